@@ -1,7 +1,7 @@
 import { AssertionError } from 'node:assert'
 import { expect, test } from 'vitest'
 import { z } from 'zod'
-import type { Store } from '../../index.js'
+import { type Delivery, RetryLater, type Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 
 const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
@@ -128,3 +128,22 @@ test('a scenario that is awaited without a check fails the test', async () => {
   const start = await Promise.resolve(given(placed))
   await start.when(pay).appends(paid)
 })
+
+test.each([false, true])(
+  'after() drives timers and RetryLater (distribute: %s)',
+  async (distribute) => {
+    const start = (store: Store) => {
+      let isLimited = true
+      const handler = (_: unknown, { append }: Delivery) => {
+        if (!isLimited) return append(invoiced)
+        isLimited = false
+        throw new RetryLater(500)
+      }
+      return store.consume('c', { fact: 'placed' }, handler, { distribute, due: { afterMs: 1000 } })
+    }
+    const scenario = given(placed).with({ start })
+    await scenario.after(999).appends()
+    await scenario.after(1000).after(499).appends()
+    await scenario.after(1000).after(500).appends(invoiced)
+  },
+)

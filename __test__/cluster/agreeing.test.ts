@@ -331,6 +331,25 @@ describe.runIf(IS_LINUX)('clocks', () => {
     expect(await a.store.all().count()).toBe(3)
   })
 
+  test('a node whose clock is ahead fires no timer early', async () => {
+    allowWarnings('TETRALOG_CLOCK_OFF')
+    const { journal, a, b } = await twoNodes()
+    const child = await childNode(journal.way(), { env: clockAhead(60 * DAY_S) })
+    const timers = [-1000, DAY_S * 1000].map((ms) => ({
+      ...EVENT,
+      payload: { at: Date.now() + ms },
+    }))
+    await a.store.append(timers)
+    await child.run(`
+      scope.fired = []
+      await store.consume('c', {}, ({ position }) => fired.push(position), { due: { at: 'payload.at' } })`)
+    await eventually(async () => {
+      for (const { store } of [a, b]) await clusterOf(store).report()
+      expect(await child.run('return [fired, warnings.length]')).toEqual([[0], 1])
+      expect(await a.store.consumers.get('c')).toMatchObject({ scheduled: 1, lag: 0 })
+    })
+  })
+
   test('the last report of a node that was closed an hour ago says nothing of the clock', async () => {
     const journal = new MemoryJournal()
     const child = await childNode(journal.way(), { env: clockAhead(-3600) })

@@ -18,7 +18,7 @@ export function temporaryFolder(): string {
 /** Set in the projects `shared` and `connected` of vitest.config.ts, whose tests reach their stores over RPC. */
 export const WAY = process.env.TETRALOG_WAY as 'shared' | 'connected' | undefined
 
-const leftOut = (): void => {}
+const leftOut: unknown = Object.assign(() => {}, { each: () => () => {} })
 /** A test of what only a store with its files can do, such as `backup()` and `appendSync()`. */
 export const testWithFiles = (WAY === 'connected' ? leftOut : test) as typeof test
 /** A test that reaches into the writer. */

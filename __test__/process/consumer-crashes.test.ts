@@ -64,6 +64,24 @@ describe.skipIf(process.platform === 'win32')('a consumer whose process is kille
     ])
   }, 120_000)
 
+  test.each([{}, { due: {} }])(
+    'parks one that does it from a callback, beside other handlers: %j',
+    async (options) => {
+      const handler = `({ entity }) => {
+      if (entity === 'e1') setTimeout(() => ${KILL}, 150)
+      return new Promise((resolve) => setTimeout(resolve, entity === 'e1' ? 2000 : 200))
+    }`
+      const { parked } = await supervised(
+        await folderWith(4),
+        handler,
+        { ...options, attempts: 2, concurrency: 4 },
+        6,
+      )
+      expect(parked).toMatchObject([{ position: 1 }])
+    },
+    120_000,
+  )
+
   test('finds it among thousands that are handled between two saves', async () => {
     const handler = `({ entity }) => { if (entity === 'e4000') ${KILL} }`
     const folder = await folderWith(5000)

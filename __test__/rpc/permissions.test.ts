@@ -28,7 +28,7 @@ const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
     catchUp cluster savedPlace unsettled wouldForget delete2DryRun refuseLostState awaitConsumer getConsumer listParked
-    flushConsumer readClock
+    flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun`,
   append: `append sync setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents

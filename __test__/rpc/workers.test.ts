@@ -1,7 +1,10 @@
 // Several workers of one consumer: shared, connected, and on nodes.
 
+import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
-import type { Filter, Store } from '../../index.js'
+import type { Filter } from '../../index.js'
+import { generateKey, type Store } from '../../index.js'
 import { DELETE_CONSUMER } from '../../src/features/consumers/calls.js'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -57,6 +60,32 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
     endB.resolve()
     await second.consumer.upTo((await b.append(jobs('xy'))).lastPosition)
     expect([...first.seen, ...second.seen].sort()).toEqual([0, 1, 2, 3])
+  })
+
+  test('timers go to the workers, whose definition the other side cannot replace', async () => {
+    const [a, b] = await pair()
+    const { seen, consumer } = await worker(a, undefined, JOB, { ...WORKER, due: { afterMs: 300 } })
+    await rejected(() => b.consumers.create('c', JOB), 'ERR_CONSUMER_RUNNING')
+    const before = Date.now()
+    await b.append(jobs('xy'))
+    await eventually(() => expect(seen).toEqual([0, 1]))
+    expect(Date.now() - before).toBeGreaterThanOrEqual(300)
+    await consumer.upTo()
+    await eventually(async () =>
+      expect((await b.consumers.get('c'))?.workers).toMatchObject([{ pid: process.pid }]),
+    )
+  })
+
+  test('a worker at which everything fails backs off, and uses up no attempts', async () => {
+    const [a, b] = await pair()
+    const options = { ...WORKER, attempts: 3, retryDelayMs: [1, 1], onRetry() {} } as const
+    let failures = 0
+    const healthy = await a.consume('c', JOB, () => sleep(30), options)
+    await b.consume('c', JOB, () => Promise.reject(++failures), options)
+    await a.append(jobs('abcdefghijklmnopqrstuvwxyz'))
+    await healthy.upTo()
+    expect(await a.consumers.parked('c').toArray()).toEqual([])
+    expect(failures).toBeLessThan(100)
   })
 
   test('a consumer is created, used, changed and deleted from either side', async () => {
@@ -165,4 +194,70 @@ test('a worker without ref lets its process end', async () => {
     const store = await Store.open(given.folder, { shared: true })
     ;(await store.consume('c', {}, () => {}, { distribute: true })).unref()`
   expect((await program(source, { folder: temporaryFolder() }).ended).code).toBe(0)
+})
+
+test.each(['consume', 'receive'])(
+  'a lease of %s() lasts while its event is downloaded',
+  async (how) => {
+    const { store, port, token } = await served({ host: '127.0.0.1' })
+    const relay = await relayTo(port)
+    const client = await connected(relay.url, { token })
+    await store.append({ entity: 'x', ...JOB, payload: randomBytes(400_000) })
+    relay.set({ bytesPerSecond: 100_000 }, 'down')
+    const options = { leaseMs: 1500, attempts: 1 }
+    if (how === 'consume')
+      await (await worker(client, undefined, JOB, { ...WORKER, ...options })).consumer.upTo()
+    else {
+      await client.consumers.create('c', JOB, options)
+      const renew = (await client.consumers.receive('c')).map(({ lease }) => lease)
+      expect([renew.length, await store.consumers.settle('c', { renew })]).toEqual([
+        1,
+        { ignored: [] },
+      ])
+    }
+    expect(await store.consumers.get('c')).toMatchObject({ parked: 0, error: undefined })
+  },
+)
+
+test('an event uses up no attempt while its worker waits for the vault, or loses its connection', async () => {
+  const [events, secrets, keys] = [
+    await served({ host: '127.0.0.1' }),
+    await served({ host: '127.0.0.1' }),
+    generateKey(),
+  ]
+  const [toEvents, toVault] = [await relayTo(events.port), await relayTo(secrets.port)]
+  const shop = await connected(events.url, {
+    token: events.token,
+    encryption: { keys, vault: secrets.store },
+  })
+  await shop.append({ entity: 'x', ...JOB, payload: 1, encrypt: { subject: 'ada' } })
+  const vault = await connected(toVault.url, { token: secrets.token })
+  const store = await connected(toEvents.url, { token: events.token, encryption: { keys, vault } })
+  toVault.partition()
+  const attempts: number[] = []
+  const options = { distribute: true, attempts: 1, leaseMs: 400 }
+  const consumer = await store.consume(
+    'c',
+    JOB,
+    (_, { attempt }) => attempts.push(attempt),
+    options,
+  )
+  await sleep(1200)
+  toEvents.partition()
+  await eventually(async () =>
+    expect((await events.store.consumers.get('c'))?.error).toMatch(/expired/),
+  )
+  for (const relay of [toEvents, toVault]) relay.heal()
+  await consumer.upTo()
+  expect([attempts, await events.store.consumers.parked('c').count()]).toEqual([[1], 0])
+})
+
+test('once close() has resolved, another client can reset the consumer', async () => {
+  const { store, port, token } = await served({ host: '127.0.0.1' })
+  const relay = await relayTo(port)
+  const { consumer } = await worker(await connected(relay.url, { token }), undefined, JOB, {})
+  relay.set({ delayMs: 200 }, 'up')
+  await consumer.close()
+  await store.consumers.reset('c', { from: 'start' })
+  expect((await store.consumers.get('c'))?.running).toBe(false)
 })

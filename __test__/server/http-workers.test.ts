@@ -110,3 +110,49 @@ test.skipIf(!isInstalled('python3'))(
     )
   },
 )
+
+test('a worker settles by lease, postpones with retryAt, and gets timers', async () => {
+  const { store, post, call } = await jobs()
+  const put = (body: object) => call('/consumers/jobs', { method: 'PUT', body })
+  const match = { fact: 'placed' }
+  expect(await put({ match, due: { at: 'endsAt' } })).toMatchObject({
+    status: 400,
+    json: { code: 'ERR_INVALID_ARGUMENT' },
+  })
+  expect((await put({ match, due: { at: 'payload.endsAt' } })).json.due).toEqual({
+    at: 'payload.endsAt',
+    afterMs: 0,
+  })
+  const [soon, late] = [300, 86_400_000].map((ms) => new Date(Date.now() + ms).toISOString())
+  await store.append([late, soon].map((endsAt) => ({ ...PLACED, payload: { endsAt } })))
+  const [{ event, lease }] = await post('jobs/receive', { waitMs: 20_000 })
+  expect([event.position, Date.now() >= Date.parse(soon as string)]).toEqual([1, true])
+  expect(await post('jobs/settle', { done: ['1.2.3'] })).toMatchObject({
+    status: 400,
+    detail: expect.stringContaining('no lease'),
+  })
+  expect(await post('jobs/settle', { release: [lease], retryAt: late })).toEqual({ ignored: [] })
+  expect(await post('jobs/settle', { park: [lease] })).toEqual({ ignored: [lease] })
+  expect(await post('jobs/receive')).toEqual([])
+  expect((await call('/consumers/jobs')).json).toMatchObject({
+    scheduled: 1,
+    nextDueAt: late,
+    unfinished: 1,
+  })
+  const { text } = await call('/metrics')
+  expect(text).toContain('tetralog_consumer_scheduled{consumer="jobs"} 1\n')
+  expect(text).toContain(
+    `_next_due_timestamp_seconds{consumer="jobs"} ${Date.parse(late as string) / 1000}\n`,
+  )
+})
+
+test('a PUT with another filter is a conflict while workers in Node.js are attached', async () => {
+  const { store, call } = await jobs()
+  await store.consume('jobs', { fact: 'placed' }, () => {}, { distribute: true })
+  expect(
+    await call('/consumers/jobs', { method: 'PUT', body: { match: { fact: 'paid' } } }),
+  ).toMatchObject({
+    status: 409,
+    json: { code: 'ERR_CONSUMER_RUNNING' },
+  })
+})

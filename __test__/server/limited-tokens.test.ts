@@ -111,7 +111,7 @@ const RPC_DENIED =
   `identify hasExpiredBy stats stateGet stateList explain verify recomputeRoot signHead proveEvent
   cluster savedPlace unsettled wouldForget awaitConsumer getConsumer listParked treeHead consistency setValues saveState
   deleteSnapshots runModel beginModel saveModel touchModel holdConsumer saveConsumer saveConsumers noteHandover inclusion
-  createConsumer receiveEvents settleEvents forwardPull flushConsumer readClock commitConsumer createTimedConsumer settleDeferring
+  createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock commitConsumer createTimedConsumer settleDeferring
   forward removeNode noteBackup forget delete2 delete2DryRun unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   declareIndex awaitIndex listIndexes deleteIndex`.split(/\s+/)
 

@@ -42,6 +42,43 @@ const commands = {
     return seen
   },
 
+  /** Appends an event for each of many entities, and lets a consumer park them all. */
+  async parkMany(count) {
+    await store.append(
+      Array.from({ length: count }, (_, nth) => ({ entity: `job:${nth}`, fact: 'job' })),
+    )
+    const options = { attempts: 1, onRetry() {} }
+    const consumer = await store.consume(
+      'jobs',
+      { fact: 'job' },
+      () => Promise.reject('no'),
+      options,
+    )
+    await consumer.upTo()
+    await consumer.close()
+    return (await store.consumers.get('jobs')).parked
+  },
+
+  /** Retries what `parkMany` has left. Returns the number of events that were handled. */
+  async handleParked() {
+    let handled = 0
+    const consumer = await store.consume('jobs', { fact: 'job' }, () => handled++)
+    await store.consumers.retry('jobs')
+    await consumer.upTo()
+    await consumer.close()
+    return handled
+  },
+
+  /** Runs a consumer until it has read the log. Returns the number of its timers. */
+  async schedule(name, options) {
+    const consumer = await store.consume(name, {}, () => assert.fail('a timer is early'), options)
+    await consumer.upTo()
+    await consumer.close()
+    return (await store.consumers.get(name)).scheduled
+  },
+
+  receive: (name) => store.consumers.receive(name),
+
   positionNow: () => store.positionAt(new Date()),
 
   /** Opens a store, and returns the code of the first warning. */

@@ -79,6 +79,44 @@ describe.each(UPGRADED_FROM)('beside the release %s', (commit) => {
     }
   })
 
+  test.each([...PAIRS, ['new', 'new'] as [Release, Release]])(
+    'many events that a %s client has parked are all handled by a %s one, through a server of either release',
+    async (from, to) => {
+      for (const release of ['old', 'new'] as const) {
+        const [server, first, second] = [member(release), member(from), member(to)]
+        await server('open', temporaryFolder())
+        const url = await server('serve', tokensFile())
+        for (const client of [first, second]) await client('connect', url, TOKENS.admin)
+        expect(await first('parkMany', 1200)).toBe(1200)
+        expect(await second('parkMany', 1200)).toBe(1200)
+        expect(await first('handleParked')).toBe(2400)
+      }
+    },
+  )
+
+  test('it is refused a consumer with timers, and leaves them as they are', async () => {
+    const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
+    const due = { afterMs: 86_400_000 }
+    await newer('open', folder)
+    await newer('fill', 100)
+    expect(await newer('schedule', 'one', { due })).toBe(100)
+    expect(await newer('schedule', 'many', { due, distribute: true })).toBe(100)
+    await newer('close')
+    await older('open', folder)
+    await older('call', 'delete', 'e0')
+    await older('call', 'compact')
+    for (const name of ['one', 'many'])
+      await expect(older('schedule', name)).rejects.toThrow('timers, which need a newer release')
+    await expect(older('receive', 'many')).rejects.toThrow()
+    await newer('connect', await older('serve', tokensFile()), TOKENS.admin)
+    for (const options of [{ due }, { due, distribute: true }])
+      await expect(newer('schedule', 'other', options)).rejects.toThrow(/older version.*upgrade it/)
+    await newer('close')
+    await older('close')
+    await newer('open', folder)
+    expect(await newer('schedule', 'one', { due })).toBe(100)
+  })
+
   test('as a server it is refused for a number that it would round', async () => {
     const older = member('old')
     await older('open', temporaryFolder())

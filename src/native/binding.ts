@@ -239,6 +239,8 @@ export interface NativeStore {
   stats(): Promise<string>
   sync(): Promise<void>
   stateGet(kind: string, name: string): Promise<Uint8Array | null>
+  /** May return only the values of the first names, if they are many or large. */
+  stateGetMany(kind: string, names: readonly string[]): Promise<(Uint8Array | null)[]>
   /** Puts a saved state into `out`, and returns its length. -2 means that there is none, and -1 that `stateGet` has to read it. */
   snapshotNow(name: string, out: Uint8Array): number
   /** Returns the position that a value depends on, or -1. */

@@ -18,6 +18,7 @@ export type EngineCall =
   | 'recomputeRoot'
   | 'stats'
   | 'stateGet'
+  | 'stateGetMany'
   | 'stateList'
 
 /** What an engine knows at once. Over RPC, it is as new as the last answer. */

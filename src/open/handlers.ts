@@ -9,7 +9,7 @@ import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
 import { noteHandover } from '../features/consumers/handover.js'
 import * as consumers from '../features/consumers/managing.js'
-import { consumerInfo } from '../features/consumers/progress.js'
+import { consumerInfos } from '../features/consumers/progress.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
@@ -174,7 +174,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(consumerCalls.NOTE_HANDOVER, noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
-  handle(consumerCalls.GET_CONSUMER, (open, name) => consumerInfo(open, name)),
+  handle(consumerCalls.GET_CONSUMER, async (open, name) => (await consumerInfos(open, [name]))[0]),
+  handle(consumerCalls.GET_CONSUMERS, consumerInfos),
   handle(consumerCalls.LIST_PARKED, consumers.parked),
   handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
   handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),

@@ -121,6 +121,7 @@ export const READING_CALLS = {
   linkStart: ofEngine('linkStart'),
   stats: ofEngine('stats'),
   stateGet: ofEngine('stateGet'),
+  stateGetMany: ofEngine('stateGetMany'),
   stateList: ofEngine('stateList'),
   count: whole('count'),
   explain: whole('explain'),

@@ -41,6 +41,10 @@ export function remoteEngine(rpc: RpcClient): Engine {
     server: { signHead: remote('signHead'), proveEvent: remote('proveEvent') },
     stats: remote('stats'),
     stateGet: ofValues('stateGet'),
+    stateGetMany: (kind, names) =>
+      rpc.peer.version < 4
+        ? Promise.all(names.map((name) => ofValues('stateGet')(kind, name)))
+        : ofValues('stateGetMany')(kind, names),
     stateList: ofValues('stateList'),
     info: () => rpc.info,
     newest: () => rpc.status.newest,

@@ -157,7 +157,7 @@ async function execute(
 ): Promise<void> {
   const { start, time = manualTime(), ...options } = setup
   const store = await Store.memory({ ...options, time })
-  const [consumers, inputs] = [new WatchedConsumers(store), new Set<number>()]
+  const [consumers, inputs] = [new WatchedConsumers(store, time), new Set<number>()]
   const run = async (): Promise<void> => {
     // One append each, because some may have ids and others none.
     for (const event of history) await store.append(event)

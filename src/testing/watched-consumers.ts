@@ -2,7 +2,15 @@
 
 import { fail } from 'node:assert'
 import type { Store } from '../../index.js'
-import type { Consumer, ConsumerOptions, Delivery, Filter, RecordedEvent } from '../types/index.js'
+import { isRetryLater } from '../base/handler-errors.js'
+import type {
+  Consumer,
+  ConsumerOptions,
+  Delivery,
+  Filter,
+  ManualTime,
+  RecordedEvent,
+} from '../types/index.js'
 
 /** Handlers that still append after this many rounds never stop. */
 const MAX_ROUNDS = 200
@@ -19,12 +27,21 @@ export class WatchedConsumers {
   /** Rejects with the first error of a handler. */
   readonly failure: Promise<never>
   readonly #store: Store
+  readonly #time: ManualTime
+  #handling = 0
   readonly #running = new Map<Consumer, Watched>()
   readonly #starting: Promise<Consumer>[] = []
   #fail!: (error: unknown) => void
 
-  constructor(store: Store) {
+  #noteDeferral!: () => void
+  /** Resolves when a handler throws `RetryLater`. From then on `upTo()` may wait for the test's clock. */
+  readonly #deferral = new Promise<void>((resolve) => {
+    this.#noteDeferral = resolve
+  })
+
+  constructor(store: Store, time: ManualTime) {
     this.#store = store
+    this.#time = time
     this.failure = new Promise((_, reject) => {
       this.#fail = reject
     })
@@ -47,10 +64,15 @@ export class WatchedConsumers {
     }
     const watching: Handler = async (event, delivery) => {
       watched.first ??= event.position
+      this.#handling++
       try {
         await handler(event, delivery)
       } catch (error) {
-        this.#fail(error)
+        if (!isRetryLater(error)) return this.#fail(error)
+        this.#noteDeferral()
+        throw error
+      } finally {
+        this.#handling--
       }
     }
     const { consume } = Object.getPrototypeOf(this.#store) as Store
@@ -69,11 +91,18 @@ export class WatchedConsumers {
       if (newest === head) return head
       head = newest
       // A consumer that closes meanwhile has nothing more to do.
-      await Promise.allSettled([...this.#running.keys()].map((consumer) => consumer.upTo(newest)))
+      const done = [...this.#running.keys()].map((consumer) => consumer.upTo(newest))
+      await Promise.race([Promise.allSettled(done), this.#deferral.then(() => this.#calm())])
     }
     return fail(
       'The consumers do not stop appending. Does a filter match the events of its own handler?',
     )
+  }
+
+  /** Resolves when no handler runs, and the store is at rest. */
+  async #calm(): Promise<void> {
+    do await this.#time.advance(0)
+    while (this.#handling > 0)
   }
 
   /** Delivers the events of every consumer again. */

@@ -13,6 +13,12 @@ use crate::work::{Work, Writing, writing};
 /// What `snapshot_now` returns if there is no such state.
 const ABSENT: i32 = -2;
 
+/// The limits of one answer of `state_get_many`.
+const MAX_VALUES_AT_ONCE: usize = 4096;
+const MAX_BYTES_AT_ONCE: usize = 1 << 20;
+
+type Values = Work<Vec<Option<Vec<u8>>>, Vec<Option<Uint8Array>>>;
+
 /// Some values of a list.
 #[napi(object)]
 pub struct NativeStatePage {
@@ -65,6 +71,26 @@ impl NativeStore {
         let store = self.engine();
         let get = move || store?.state().get(kind_of(&kind)?, &name);
         Work::start(get, |value| value.map(Uint8Array::from))
+    }
+
+    /// The values with these names. The list ends early once it is large, and the caller asks for the rest.
+    #[napi(catch_unwind)]
+    pub fn state_get_many(&self, kind: String, names: Vec<String>) -> AsyncTask<Values> {
+        let store = self.engine();
+        let get = move || {
+            let (store, kind) = (store?, kind_of(&kind)?);
+            let (mut values, mut bytes) = (Vec::new(), 0);
+            for name in names.iter().take(MAX_VALUES_AT_ONCE) {
+                let value = store.state().get(kind, name)?;
+                bytes += value.as_ref().map_or(0, Vec::len);
+                values.push(value);
+                if bytes >= MAX_BYTES_AT_ONCE {
+                    break;
+                }
+            }
+            Ok(values)
+        };
+        Work::start(get, |values| values.into_iter().map(|one| one.map(Uint8Array::from)).collect())
     }
 
     /// Writes a saved state to `out`. Returns its length, -2 if there is none, or -1 if another thread has to read it.

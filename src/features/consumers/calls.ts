@@ -80,6 +80,13 @@ export const GET_CONSUMER: CallDeclaration<string, ConsumerInfo | undefined> = {
   action: 'consumers.get()',
 }
 
+export const GET_CONSUMERS: CallDeclaration<readonly string[], (ConsumerInfo | undefined)[]> = {
+  ...READ,
+  name: 'getConsumers',
+  action: 'consumers.list()',
+  since: 4,
+}
+
 /** Lets a running consumer save, so that the caller can read its parked keys from the state log. */
 export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
   ...READ,

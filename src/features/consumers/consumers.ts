@@ -14,6 +14,7 @@ import {
   DELETE_CONSUMER,
   FLUSH_CONSUMER,
   GET_CONSUMER,
+  GET_CONSUMERS,
   LIST_PARKED,
   RESET_CONSUMER,
   RETRY_PARKED,
@@ -47,7 +48,12 @@ export function consumersOf(context: StoreContext): Consumers {
     list: () =>
       new Listing('consumers', async function* () {
         for await (const page of state.listAll('consumer', '')) {
-          const infos = await Promise.all(page.map(({ name }) => get(name)))
+          const names = page.map(({ name }) => name)
+          const infos = await writer()
+            .call(GET_CONSUMERS, names)
+            .catch((error: unknown) =>
+              isUnknownCall(error) ? Promise.all(names.map(get)) : Promise.reject(error),
+            )
           yield infos.filter((info) => info !== undefined)
         }
       }),

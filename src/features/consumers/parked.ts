@@ -4,7 +4,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { Parked } from '../../types/index.js'
 import { withoutDeleted } from './erasure.js'
 import { eventsOfKey, type KeyRecord, type Positioned } from './key.js'
-import { type ConsumerRecord, type KeyPage, listKeys, readKey } from './records.js'
+import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './records.js'
 import type { ConsumerState } from './state.js'
 
 /** The parked events that a call of `retry()` or `skip()` found. If the call is repeated, it affects no later ones. */
@@ -30,17 +30,11 @@ export async function* parkedKeys(
   { since, waiting }: ConsumerRecord,
   key?: string,
 ): AsyncGenerator<KeyPage, void> {
-  const isParked = ([, record]: readonly [string, KeyRecord | undefined]) =>
-    record?.parkedAt !== undefined
   // A few parked keys among very many retries are found without reading these.
   const cached = waiting?.index?.evicted.parked === 0 ? waiting.index.cached.toSorted() : undefined
   const known = key === undefined ? cached : [key]
-  if (known === undefined) {
-    for await (const page of listKeys(state, name, since)) yield page.filter(isParked)
-    return
-  }
-  const read = known.map(async (one) => [one, await readKey(state, name, since, one)] as const)
-  yield (await Promise.all(read)).filter(isParked) as KeyPage
+  const pages = known ? [readKeys(state, name, since, known)] : listKeys(state, name, since)
+  for await (const page of pages) yield page.filter(([, { parkedAt }]) => parkedAt !== undefined)
 }
 
 /** Lists the dead letters as programs see them. The first one comes alone, because each costs a count of the events behind it. */

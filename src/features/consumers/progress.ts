@@ -1,5 +1,6 @@
 // What `consumers.get()` reports: from the consumer itself if it runs, and otherwise from its record.
 
+import { limitExceeded } from '../../base/errors.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { countMissed } from '../../log/read/missed.js'
 import { readHead } from '../../log/read/single-events.js'
@@ -8,8 +9,10 @@ import type { ConsumerInfo, WorkerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { settingsOf } from './pull/options.js'
-import { type ConsumerRecord, readRecord, type WaitingSummary } from './records.js'
+import { type ConsumerRecord, decodeConsumer, type WaitingSummary } from './records.js'
 import { ConsumerState } from './state.js'
+
+const MAX_NAMES = 1024
 
 /** What an owner tells the writer. Owners of earlier releases leave out the optional fields. */
 export interface Progress {
@@ -76,29 +79,41 @@ async function savedProgress(
   })
 }
 
-export async function consumerInfo(
+/** Returns undefined for a name that no consumer has. */
+export async function consumerInfos(
+  context: ConsumerContext,
+  names: readonly string[],
+): Promise<(ConsumerInfo | undefined)[]> {
+  if (names.length > MAX_NAMES) throw limitExceeded('names', 'consumers', MAX_NAMES, names.length)
+  const [records, head] = [
+    await context.state.getMany('consumer', names),
+    await readHead(context.session),
+  ]
+  const describe = async (name: string, bytes: Uint8Array | undefined) =>
+    bytes && infoOf(context, name, decodeConsumer(bytes), head)
+  // An owner in another process may remove a page of timers right after its record was read.
+  const again = async (name: string) => describe(name, await context.state.get('consumer', name))
+  return Promise.all(
+    names.map((name, index) => describe(name, records[index]).catch(() => again(name))),
+  )
+}
+
+async function infoOf(
   context: ConsumerContext,
   name: string,
-  isRepeated = false,
-): Promise<ConsumerInfo | undefined> {
-  const { state, session, owners, pullConsumers } = context
-  const record = await readRecord(state, name)
-  if (record === undefined) return undefined
+  record: ConsumerRecord,
+  head: number,
+): Promise<ConsumerInfo> {
+  const { session, owners, pullConsumers } = context
   const { filters, order, due, pull } = record
   const own = (await owners.ask(name, 'progress'))?.value
-  // An owner in another process may remove a page of timers right after its record was read.
-  const again = (error: unknown): undefined => {
-    if (isRepeated || due === undefined) throw error
-    return undefined
-  }
-  const progress = own ?? (await savedProgress(context, name, record).catch(again))
-  if (progress === undefined) return consumerInfo(context, name, true)
+  const progress = own ?? (await savedProgress(context, name, record))
   const { position, done, missed, unfinished, parked, error, paused, nextDueAt } = progress
   const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
   return {
     name,
     position: order === 'log' ? done : position,
-    lag: Math.max((await readHead(session)) - done, 0) + (progress.overdue ?? 0),
+    lag: Math.max(head - done, 0) + (progress.overdue ?? 0),
     missed: missed.events + (await countMissed(session, filters, { after: missed.upTo })),
     unfinished,
     parked,

@@ -3,6 +3,7 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument, isStateLost, stateLost } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import type { SavedQueue } from '../../log/state/due-queue.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
@@ -140,7 +141,7 @@ export const pageName = (consumer: string, page: string): string => `\0${consume
 export const handoverName = (consumer: string): string => `\0${consumer}`
 
 export const encodeKey = (record: KeyRecord, since: string): Uint8Array =>
-  encodeRecord({ ...record, since })
+  Buffer.from(stringifyJson({ ...record, since }))
 
 /** Returns undefined for a record from before a reset. */
 export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undefined {
@@ -148,17 +149,24 @@ export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undef
   return since === current ? record : undefined
 }
 
-export async function readKey(
+export type KeyPage = readonly (readonly [key: string, record: KeyRecord])[]
+
+/** Returns those of the keys that have a record. */
+export async function readKeys(
   state: StateLog,
   consumer: string,
   since: string,
-  key: string,
-): Promise<KeyRecord | undefined> {
-  const bytes = await state.get('waiting', keyRecordName(consumer, key))
-  return bytes && decodeKey(bytes, since)
+  keys: readonly string[],
+): Promise<KeyPage> {
+  const values = await state.getMany(
+    'waiting',
+    keys.map((key) => keyRecordName(consumer, key)),
+  )
+  return values.flatMap((bytes, index) => {
+    const record = bytes && decodeKey(bytes, since)
+    return record ? [[keys[index] as string, record] as const] : []
+  })
 }
-
-export type KeyPage = readonly (readonly [key: string, record: KeyRecord])[]
 
 /** Lists the waiting keys of a consumer. Rejects if one is lost, because the consumer would skip its events. */
 export async function* listKeys(

@@ -163,15 +163,17 @@ export class Retries<E extends Positioned> {
     // A first attempt counts even in an outage, so that bad events in a row get no more attempts than a single one.
     const counts = !isBlameless && (!isExcused || before.attempts === 0)
     const record: KeyRecord = {
-      ...before,
+      position,
+      dueAt: 0,
       attempts: before.attempts + (cause === 'undelivered' ? 0 : attempts),
       counted: before.counted + (counts ? attempts : 0),
-      isDeferred: undefined,
       failedAt: now,
       error: message,
       errorEpoch: key.readEpoch ?? this.#epoch,
       successes,
       isAlone: mayBeOutage && successes === waiting.successes && !before.hadSecondChance,
+      hadSecondChance: before.hadSecondChance,
+      backfill: before.backfill,
     }
     const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts
     if (cause !== 'permanent' && !isExhausted) {
@@ -181,7 +183,7 @@ export class Retries<E extends Positioned> {
     }
     if (onExhausted === 'stop') {
       // The next consumer of this name makes all attempts again.
-      schedule.postpone(key, { ...record, attempts: 0, counted: 0, dueAt: 0 })
+      schedule.postpone(key, { ...record, attempts: 0, counted: 0 })
       return 'stop'
     }
     schedule.postpone(key, { ...record, parkedAt: now })

@@ -15,7 +15,7 @@ import {
   type KeyPage,
   listKeys,
   type NewestFailure,
-  readKey,
+  readKeys,
   type WaitingSummary,
 } from './records.js'
 
@@ -286,12 +286,9 @@ export class WaitingKeys<E extends Positioned> {
     return this.#read([...new Set(unknown as string[])])
   }
 
-  async #read(keys: readonly string[]): Promise<KeyPage> {
+  #read(keys: readonly string[]): Promise<KeyPage> {
     const { context, name, record } = this.#dependencies
-    const records = await Promise.all(
-      keys.map((key) => readKey(context.state, name, record.since, key)),
-    )
-    return keys.flatMap((key, index) => (records[index] ? [[key, records[index]] as const] : []))
+    return readKeys(context.state, name, record.since, keys)
   }
 
   #load(name: string, stored: KeyRecord, record = stored): Key<E> {

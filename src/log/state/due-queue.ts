@@ -187,8 +187,13 @@ export class DueQueue {
   }
 
   #drainHeap(): Float64Array {
-    const pairs = new Float64Array(2 * this.#heap.items.length)
-    for (let at = 0; at < pairs.length; at += 2) pairs.set(this.#heap.shift() as DueEntry, at)
+    const entries = this.#heap.items.splice(0).sort(compare)
+    const pairs = new Float64Array(2 * entries.length)
+    let at = 0
+    for (const entry of entries) {
+      pairs[at++] = entry[0]
+      pairs[at++] = entry[1]
+    }
     return pairs
   }
 

@@ -10,7 +10,10 @@ export function encodeRecord(record: object): Uint8Array {
 }
 
 export function decodeRecord(bytes: Uint8Array): unknown {
-  return parseJson(Buffer.from(bytes).toString(), (_, value: unknown) => {
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
+  // A reviver makes parsing ten times slower, and few records have bytes.
+  if (!text.includes('"$bytes"')) return parseJson(text)
+  return parseJson(text, (_, value: unknown) => {
     const { $bytes } = (value ?? {}) as { $bytes?: unknown }
     return typeof $bytes === 'string' ? new Uint8Array(Buffer.from($bytes, 'hex')) : value
   })

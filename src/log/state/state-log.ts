@@ -51,6 +51,8 @@ const TOGETHER_BYTES = 8 << 20
 /** The most writes that go together. A node refuses a commit of many more values. */
 export const COMMIT_VALUES = 4096
 
+const NAMES_AT_ONCE = 1024
+
 /** What the engine's `snapshotNow` returns if there is no such state. */
 const ABSENT = -2
 
@@ -82,6 +84,22 @@ export class StateLog {
     this.#session.refuseIfClosed()
     try {
       return (await this.#native.stateGet(kind, name)) ?? undefined
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  /** Returns several values like `get`, in far less time than a call for each. */
+  async getMany(kind: StateKind, names: readonly string[]): Promise<(Uint8Array | undefined)[]> {
+    this.#session.refuseIfClosed()
+    const values: (Uint8Array | undefined)[] = []
+    try {
+      while (values.length < names.length) {
+        const next = names.slice(values.length, values.length + NAMES_AT_ONCE)
+        for (const value of await this.#native.stateGetMany(kind, next))
+          values.push(value ?? undefined)
+      }
+      return values
     } catch (error) {
       throw fromNative(error)
     }

@@ -203,6 +203,7 @@ function restrictedEngine(
     },
 
     stateGet: rejectValues,
+    stateGetMany: rejectValues,
     stateList: rejectValues,
     hasExpiredBy: rejectValues,
     stats: reject('stats()'),

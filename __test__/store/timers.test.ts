@@ -1,0 +1,279 @@
+// Consumers with the option `due`.
+import { expect, test } from 'vitest'
+import {
+  type ConsumerOptions,
+  generateKey,
+  manualTime,
+  type RecordedEvent,
+  Store,
+} from '../../index.js'
+import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { randomOf } from '../rpc/random.mjs'
+import { eventually } from '../server/servers.js'
+
+allowWarnings('TETRALOG_EVENTS_MISSED')
+
+const DAY = 86_400_000
+const SET = { fact: 'set' }
+const DUE = { due: { at: 'payload.at' } }
+const timer = (entity: string, at: unknown) => ({ entity, ...SET, payload: { at } })
+const atOf = ({ payload }: RecordedEvent): number => (payload as { at: number }).at
+const KINDS = [
+  ['a handler', {}],
+  ['a worker', { distribute: true, leaseMs: 60_000 }],
+] as const
+
+async function consuming(store: Store, options: ConsumerOptions = DUE) {
+  const fired: string[] = []
+  const consumer = await store.consume('c', SET, ({ entity }) => void fired.push(entity), options)
+  return { fired, consumer, info: () => store.consumers.get('c') }
+}
+
+test.each(KINDS)(
+  '%s gets timers in the order of their due times, and none early',
+  async (_, kind) => {
+    const store = await memoryStore()
+    const now = Date.now()
+    const times = [now + DAY, now - 1000, now + 400, now - 5000, now + 200]
+    await store.append(times.map((at) => timer('one entity', at)))
+    const fired: number[] = []
+    const handler = (event: RecordedEvent): void =>
+      void fired.push(Date.now() >= atOf(event) ? event.position : -1)
+    const consumer = await store.consume('c', SET, handler, { ...DUE, ...kind })
+    await eventually(() => expect(fired).toEqual([3, 1, 4, 2]))
+    await consumer.upTo()
+    expect(await store.consumers.get('c')).toMatchObject({
+      lag: 0,
+      scheduled: 1,
+      nextDueAt: new Date(now + DAY),
+      due: { at: 'payload.at', afterMs: 0 },
+    })
+  },
+)
+
+testOfWriter.each(KINDS)('a manual time drives the timers of %s', async (_, kind) => {
+  const time = manualTime()
+  await using store = await Store.memory({ time })
+  const { fired, consumer, info } = await consuming(store, { due: { afterMs: 400 * DAY }, ...kind })
+  await store.append({ entity: 'a', ...SET })
+  await time.advance(400 * DAY - 1)
+  await consumer.upTo()
+  expect([fired, await info()]).toMatchObject([[], { lag: 0, scheduled: 1 }])
+  await time.advance(1)
+  expect([fired, await info()]).toMatchObject([
+    ['a'],
+    { lag: 0, scheduled: 0, nextDueAt: undefined },
+  ])
+})
+
+test('thousands of timers outlast restarts, and each is delivered once', async () => {
+  const [folder, random, now] = [temporaryFolder(), randomOf(3), Date.now()]
+  const fired: number[] = []
+  for (let round = 1; round <= 3; round++) {
+    const store = await openStore(folder)
+    const times = Array.from(
+      { length: 5000 },
+      (_, nth) => now + (nth % 5 ? DAY + random(DAY) : -random(DAY)),
+    )
+    await store.append(times.map((at) => timer('a', at)))
+    const consumer = await store.consume('c', SET, (event) => void fired.push(atOf(event)), DUE)
+    await consumer.upTo()
+    await consumer.close()
+    expect(fired.splice(0)).toEqual(times.filter((at) => at <= now).sort((a, b) => a - b))
+    expect(await store.consumers.get('c')).toMatchObject({ lag: 0, scheduled: 4000 * round })
+    await store.close()
+  }
+})
+
+test('a poll gets what became due while the store was closed, and lag counts it', async () => {
+  const folder = temporaryFolder()
+  const store = await openStore(folder)
+  const soon = Date.now() + 1500
+  await store.append([
+    timer('late', soon + DAY),
+    ...Array.from({ length: 100 }, () => timer('a', soon)),
+  ])
+  await store.consumers.create('c', SET, DUE)
+  const early = await store.consumers.receive('c')
+  expect(early.length > 0 && Date.now() < soon).toBe(false)
+  await store.close()
+  await eventually(() => expect(Date.now()).toBeGreaterThan(soon))
+  const { consumers } = await openStore(folder)
+  expect(await consumers.get('c')).toMatchObject({
+    lag: 100,
+    scheduled: 101,
+    nextDueAt: new Date(soon),
+  })
+  expect(await consumers.receive('c', { limit: 1000 })).toHaveLength(100)
+  expect(await consumers.get('c')).toMatchObject({
+    lag: 100,
+    scheduled: 1,
+    unfinished: 100,
+    nextDueAt: new Date(soon + DAY),
+  })
+})
+
+test('an event without a valid time is parked, with a message that names the path', async () => {
+  const store = await memoryStore()
+  const seconds = Math.floor(Date.now() / 1000) + 60
+  const values = [
+    undefined,
+    'soon',
+    '2026-02-30',
+    seconds,
+    [1],
+    null,
+    '2020-01-01T00:00:00+02:00',
+    '2020-01-01',
+  ]
+  await store.append([
+    ...values.map((at, nth) => timer(`e${nth}`, at)),
+    { entity: 'bytes', ...SET, payload: Buffer.from('x') },
+  ])
+  const parked: number[] = []
+  const { fired, consumer } = await consuming(store, {
+    ...DUE,
+    onParked: ({ event }) => parked.push(event.position),
+  })
+  await consumer.upTo()
+  expect([fired, parked]).toEqual([
+    ['e6', 'e7'],
+    [0, 1, 2, 3, 4, 5, 8],
+  ])
+  const errors = (await store.consumers.parked('c').toArray()).map(({ error }) => error)
+  const reasons = [
+    'missing',
+    "'soon'",
+    'no day 2026-02-30',
+    'looks like seconds',
+    '',
+    'null',
+    'missing',
+  ]
+  expect(errors).toEqual(
+    reasons.map((reason) => expect.stringMatching(`payload.at is .*${reason}`)),
+  )
+  await store.consumers.skip('c', '0')
+  await store.consumers.retry('c', '1')
+  await consumer.upTo()
+  expect(fired.slice(2)).toEqual(['e1'])
+})
+
+test('the due time is read as it is stored, and the handler gets the event decrypted and upcast', async () => {
+  const encryption = { keys: generateKey(), vault: await Store.memory() }
+  const upcast = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
+  const store = await memoryStore({ encryption, upcast })
+  const event = { ...timer('a', 1), payload: { at: 1, name: 'Ada' } }
+  await store.append({ ...event, encrypt: { subject: 'ada', except: ['at'] } })
+  await store.append({ ...event, encrypt: { subject: 'ada' } })
+  const payloads: unknown[] = []
+  const options = { ...DUE, onParked() {} }
+  await (
+    await store.consume('c', SET, ({ payload }) => void payloads.push(payload), options)
+  ).upTo()
+  expect(payloads).toEqual([{ at: expect.closeTo(Date.now() + DAY, -6), name: 'Ada' }])
+  expect(await store.consumers.parked('c').toArray()).toMatchObject([
+    { position: 1, error: expect.stringMatching(/payload\.at is missing or encrypted.*except/) },
+  ])
+  await encryption.vault.close()
+})
+
+testOfWriter.each(KINDS)(
+  '%s gets no timer whose event is hidden, and an expired one counts as missed',
+  async (_, kind) => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    await store.append(
+      ['kept', 'deleted', 'expired', 'expired', 'undone'].map((entity) => ({ entity, ...SET })),
+    )
+    const { fired, consumer, info } = await consuming(store, { due: { afterMs: DAY }, ...kind })
+    await consumer.upTo()
+    await store.delete('deleted')
+    await store.undelete((await store.delete('undone')).id)
+    const warnings = await warningsOf('TETRALOG_TIMERS_MAY_EXPIRE', () =>
+      store.retention.set({ name: 'short', match: { entity: 'expired' }, maxAgeMs: 1000 }),
+    )
+    expect(warnings).toEqual([expect.stringMatching(/'short'.*'c'/)])
+    await time.advance(3_600_000)
+    await store.compact()
+    await time.advance(DAY)
+    await consumer.upTo()
+    expect([fired, await info()]).toMatchObject([
+      ['kept', 'undone'],
+      { missed: 2, scheduled: 0, lag: 0 },
+    ])
+  },
+)
+
+test('consume() and create() warn only of rules that can expire their timers', async () => {
+  const store = await memoryStore()
+  await store.retention.set({ name: 'long', match: SET, maxAgeMs: 30 * DAY })
+  await store.retention.set({
+    name: 'other',
+    match: [{ fact: 'settled' }, { entity: 'sensor:*' }],
+    maxCount: 1,
+  })
+  const filter = { ...SET, entity: 'order:*' }
+  const warnings = await warningsOf('TETRALOG_TIMERS_MAY_EXPIRE', async () => {
+    await store.consume('safe', filter, () => {}, { due: { afterMs: 14 * DAY } })
+    await store.consume('late', filter, () => {}, { due: { afterMs: 31 * DAY } })
+    await store.consumers.create('any', filter, DUE)
+  })
+  expect(warnings).toEqual([
+    expect.stringMatching(/'long'.*'late'/),
+    expect.stringMatching(/'long'.*'any'/),
+  ])
+})
+
+test('a timer that fails is retried, and holds up no other', async () => {
+  const store = await memoryStore()
+  await store.append([timer('a', 1), timer('a', 2)])
+  const calls: string[] = []
+  const handler = ({ position }: RecordedEvent, { attempt }: { attempt: number }): void => {
+    calls.push(`${position}#${attempt}`)
+    if (position === 0) throw new Error('no')
+  }
+  await (await store.consume('c', SET, handler, { ...DUE, attempts: 2, onRetry() {} })).upTo()
+  expect(calls).toEqual(['0#1', '1#1', '0#2'])
+  expect(await store.consumers.get('c')).toMatchObject({ parked: 1, lag: 0, scheduled: 0 })
+})
+
+test('another due needs a reset, which schedules all timers again', async () => {
+  const store = await memoryStore()
+  await store.append(Array.from({ length: 100 }, () => timer('a', Date.now() + DAY)))
+  const { consumer } = await consuming(store)
+  await consumer.upTo()
+  await consumer.close()
+  const sooner = { due: { at: 'payload.at', afterMs: -DAY } }
+  for (const options of [sooner, {}, { order: 'none' } as const]) {
+    expect(
+      (await rejectedArgument(() => consuming(store, options), 'options.due')).message,
+    ).toContain('reset()')
+    await rejectedArgument(() => store.consumers.create('c', SET, options), 'options.due')
+  }
+  await store.consumers.reset('c', { from: 'start' })
+  const next = await consuming(store, sooner)
+  await next.consumer.upTo()
+  expect(next.fired).toHaveLength(100)
+})
+
+test('a wrong due is refused', async () => {
+  const store = await memoryStore()
+  for (const [options, argument] of [
+    [{ due: 1000 }, 'options.due'],
+    [{ due: { at: 'endsAt' } }, 'options.due.at'],
+    [{ due: { at: new Date() } }, 'options.due.at'],
+    [{ due: { at: 'payload.items[0]' } }, 'options.due.at'],
+    [{ due: { afterMs: '1d' } }, 'options.due.afterMs'],
+    [{ due: {}, order: 'entity' }, 'options.order'],
+  ] as const) {
+    await rejectedArgument(() => consuming(store, options as never), argument)
+    await rejectedArgument(() => store.consumers.create('c', SET, options as never), argument)
+  }
+  await rejected(() => consuming(store, { due: { delay: 1 } } as never), 'ERR_INVALID_ARGUMENT', {
+    suggestion: 'afterMs',
+  })
+  expect(await store.consumers.get('c')).toBeUndefined()
+})
