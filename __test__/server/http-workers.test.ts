@@ -1,7 +1,7 @@
 // Pull consumers over HTTP.
 import { spawn } from 'node:child_process'
 import { expect, test, vi } from 'vitest'
-import { contextOf } from '../../src/store.js'
+import { embeddedContextOf } from '../helpers/stores.js'
 import { blocks, untilTestEnds } from './documented.js'
 import { bearer, eventually, isInstalled, PLACED, served, TOKENS, tokensFile } from './servers.js'
 
@@ -66,7 +66,7 @@ test('the first effect of a step stands, until a reset asks for new ones', async
 
 test('a long poll ends when its client leaves, and when the server stops', async () => {
   const { store, post, raw, close } = await jobs()
-  const receive = vi.spyOn(contextOf(store, 'test').pullConsumers, 'receive')
+  const receive = vi.spyOn(embeddedContextOf(store).pullConsumers, 'receive')
   const body = '{"waitMs":300000}'
   const { socket } = raw(
     `POST /consumers/jobs/receive HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${body.length}\r\n\r\n${body}`,

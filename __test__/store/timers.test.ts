@@ -164,7 +164,7 @@ test('an event without a valid time is parked, with a message that names the pat
 test('the due time is read as it is stored, and the handler gets the event decrypted and upcast', async () => {
   const encryption = { keys: generateKey(), vault: await Store.memory() }
   const upcast = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
-  const store = await memoryStore({ encryption, upcast })
+  const store = await openStore(temporaryFolder(), { encryption, upcast })
   const event = { ...timer('a', 1), payload: { at: 1, name: 'Ada' } }
   await store.append({ ...event, encrypt: { subject: 'ada', except: ['at'] } })
   await store.append({ ...event, encrypt: { subject: 'ada' } })

@@ -188,7 +188,8 @@ describe('the schedule of a consumer', () => {
     const schedule = scheduleOf(5, true, -1)
     add(schedule, '...')
     const [log] = takeAll(schedule) as [Key<Positioned>]
-    expect(schedule.setAsideSlow(0)).toBe(0)
+    schedule.setAsideSlow(0)
+    expect(schedule.checkpoint).toBe(-1)
     park(schedule, log, 1)
     expect(schedule.hasRoom).toBe(false)
     expect(schedule.isDone(99)).toBe(true)

@@ -242,9 +242,10 @@ export interface Consumers {
    * ERR_OVERLOADED if 1024 calls wait already.
    */
   receive(name: string, options?: ReceiveOptions): Promise<Lease[]>
-  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if a lease is not of this consumer, or a position has not been delivered. */
-  settle(name: string, settlement: Settlement): Promise<SettleResult>
+  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if a lease is not of this consumer. */
   settle(name: string, settlement: Settlement<string>): Promise<SettleResult<string>>
+  /** The same by positions. It rejects a position that has not been delivered. */
+  settle(name: string, settlement: Settlement): Promise<SettleResult>
   /** Lists them by name. */
   list(): Reading<ConsumerInfo>
   /** Returns the state of a consumer, or `undefined` if none has this name. */

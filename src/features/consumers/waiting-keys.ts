@@ -195,7 +195,7 @@ export class WaitingKeys<E extends Positioned> {
   }
 
   get #isScanning(): boolean {
-    return this.#evicted.mustScan || this.#scan !== undefined
+    return this.hasEvicted && (this.#evicted.mustScan || this.#scan !== undefined)
   }
 
   /** Brings the next evicted keys that are due into memory. */
