@@ -81,10 +81,10 @@ function lostEvents({
   }
 }
 
-/** Returns the name of a value as people know it: the entity of a snapshot, and a consumer with the key that it has set aside. */
+/** Returns the name of a value as people know it: the entity of a snapshot, and a consumer with its waiting key or page. */
 function readableName(kind: LostValue['kind'], name: string): string {
   const parts = name.split('\0')
-  if (kind === 'waiting') return parts.join(': ')
+  if (kind === 'waiting') return parts.filter(Boolean).join(': ')
   if (kind !== 'snapshot' && kind !== 'model') return name
   const [source, of = '', fold = ''] = parts
   return source === 'entity' ? of : fold

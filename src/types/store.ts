@@ -216,7 +216,7 @@ export interface RepairOptions {
 
 /** A value in `state/` that is lost, or may be. Setting or removing it ends that. */
 export interface LostValue {
-  /** `waiting` is a key that a consumer has set aside, `model` what is known of a read model. */
+  /** `waiting` is a consumer's waiting key or a page of its timers, `model` what is known of a read model. */
   readonly kind: 'meta' | 'snapshot' | 'consumer' | 'waiting' | 'retention' | 'model'
   /** Missing for all others of the kind that may be lost, whose names nobody knows. */
   readonly name?: string
