@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { filtersOf, keyOf } from '../../src/features/consumers/key.js'
+import { filtersOf, keyOf } from '../../src/features/consumers/state/key.js'
 import { checkFilters } from '../../src/log/read/filter.js'
 import { LogQuery } from '../../src/log/read/query.js'
 import { contextOf } from '../../src/store.js'

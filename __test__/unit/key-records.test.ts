@@ -1,7 +1,7 @@
 // Records of a consumer's keys, which stores keep from one version to the next.
 import { expect, test } from 'vitest'
-import type { KeyRecord } from '../../src/features/consumers/key.js'
-import { encodeKey, listKeys } from '../../src/features/consumers/records.js'
+import type { KeyRecord } from '../../src/features/consumers/state/key.js'
+import { encodeKey, listKeys } from '../../src/features/consumers/state/records.js'
 import type { StateLog } from '../../src/log/state/state-log.js'
 
 const stored = {

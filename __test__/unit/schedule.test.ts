@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import { type Key, type Positioned, pendingAt } from '../../src/features/consumers/key.js'
-import { Schedule } from '../../src/features/consumers/schedule.js'
-import { WaitingKeys } from '../../src/features/consumers/waiting-keys.js'
+import { type Key, pendingAt } from '../../src/features/consumers/state/key.js'
+import { Schedule } from '../../src/features/consumers/state/schedule.js'
+import { WaitingKeys } from '../../src/features/consumers/state/waiting-keys.js'
 import { DueQueue } from '../../src/log/state/due-queue.js'
 
-const waitingOf = new WeakMap<object, WaitingKeys<Positioned>>()
+const waitingOf = new WeakMap<object, WaitingKeys>()
 
 /** Makes a schedule whose waiting keys all stay in memory. */
 function scheduleOf(
@@ -20,21 +20,21 @@ function scheduleOf(
   return schedule
 }
 
-const waiting = (schedule: object) => waitingOf.get(schedule) as WaitingKeys<Positioned>
+const waiting = (schedule: object) => waitingOf.get(schedule) as WaitingKeys
 
-function park(schedule: Schedule<Positioned>, key: Key<Positioned>, parkedAt: number): void {
+function park(schedule: Schedule, key: Key, parkedAt: number): void {
   schedule.postpone(key, { ...pendingAt(key.nextPosition), parkedAt })
 }
 
 /** Adds events, one for each letter, from a position on. */
-function add(schedule: Schedule<Positioned>, keys: string, from = 0): void {
+function add(schedule: Schedule, keys: string, from = 0): void {
   for (const [nth, key] of [...keys].entries()) schedule.add(key, { position: from + nth })
   waiting(schedule).logReadTo = from + keys.length - 1
 }
 
 /** Takes every key that may run, and starts its event. */
-function takeAll(schedule: Schedule<Positioned>, now = 0): Key<Positioned>[] {
-  const taken: Key<Positioned>[] = []
+function takeAll(schedule: Schedule, now = 0): Key[] {
+  const taken: Key[] = []
   for (let key = schedule.take(now, true); key !== undefined; key = schedule.take(now, true)) {
     key.startedAt ??= now
     taken.push(key)
@@ -42,9 +42,8 @@ function takeAll(schedule: Schedule<Positioned>, now = 0): Key<Positioned>[] {
   return taken
 }
 
-const next = (key: Key<Positioned> | undefined): number | undefined =>
-  key?.events[0]?.event.position
-const names = (keys: readonly Key<Positioned>[]): string => keys.map((key) => key.name).join('')
+const next = (key: Key | undefined): number | undefined => key?.events[0]?.event.position
+const names = (keys: readonly Key[]): string => keys.map((key) => key.name).join('')
 
 describe('the schedule of a consumer', () => {
   test('runs several keys side by side, and the events of each in order', () => {
@@ -52,9 +51,9 @@ describe('the schedule of a consumer', () => {
     add(schedule, 'aabcda')
     const [a, b, c] = takeAll(schedule)
     expect([a, b, c].map(next)).toEqual([0, 2, 3])
-    schedule.done(b as Key<Positioned>)
+    schedule.done(b as Key)
     expect(takeAll(schedule).map(next)).toEqual([4])
-    schedule.done(a as Key<Positioned>)
+    schedule.done(a as Key)
     expect(takeAll(schedule).map(next)).toEqual([1])
   })
 
@@ -68,7 +67,7 @@ describe('the schedule of a consumer', () => {
       [a, 1],
       [c, 7],
     ] as const) {
-      schedule.done(key as Key<Positioned>)
+      schedule.done(key as Key)
       expect(schedule.checkpoint).toBe(place)
     }
   })
@@ -76,9 +75,9 @@ describe('the schedule of a consumer', () => {
   test('knows what is done after its checkpoint, and passes it over after a restart', () => {
     const before = scheduleOf(9, false, -1)
     add(before, 'abcd')
-    const [a, b, , d] = takeAll(before) as Key<Positioned>[]
-    before.done(b as Key<Positioned>)
-    before.done(d as Key<Positioned>)
+    const [a, b, , d] = takeAll(before) as Key[]
+    before.done(b as Key)
+    before.done(d as Key)
     expect([before.checkpoint, before.ahead]).toEqual([-1, [1, 3]])
     const after = scheduleOf(9, false, before.checkpoint, before.ahead)
     add(after, 'abcd')
@@ -86,7 +85,7 @@ describe('the schedule of a consumer', () => {
     expect(left.map(next)).toEqual([0, 2])
     for (const key of left) after.done(key)
     expect([after.checkpoint, after.ahead]).toEqual([3, []])
-    before.done(a as Key<Positioned>)
+    before.done(a as Key)
     expect([before.checkpoint, before.ahead]).toEqual([1, [3]])
   })
 
@@ -99,10 +98,10 @@ describe('the schedule of a consumer', () => {
     expect(schedule.setAsideSlow(0)).toBe(undefined)
     expect(schedule.checkpoint).toBe(1)
     const [b] = takeAll(schedule)
-    schedule.done(b as Key<Positioned>)
+    schedule.done(b as Key)
     expect(schedule.checkpoint).toBe(3)
     expect(schedule.isDone(3)).toBe(false)
-    const key = a as Key<Positioned>
+    const key = a as Key
     expect([...waiting(schedule).changed]).toEqual(['a'])
     expect(key.record).toMatchObject({ position: 0 })
 
@@ -122,7 +121,7 @@ describe('the schedule of a consumer', () => {
   test('reads a key again that got events while it was aside', () => {
     const schedule = scheduleOf(2, false, -1)
     add(schedule, 'a')
-    const [a] = takeAll(schedule) as [Key<Positioned>]
+    const [a] = takeAll(schedule) as [Key]
     schedule.setAsideSlow(0)
     add(schedule, 'ba', 1)
     schedule.done(a)
@@ -148,12 +147,12 @@ describe('the schedule of a consumer', () => {
   test('lets a failed key wait outside the window, and take a free handler when it is due', () => {
     const schedule = scheduleOf(1, false, -1)
     add(schedule, 'aab')
-    const [a] = takeAll(schedule) as [Key<Positioned>]
+    const [a] = takeAll(schedule) as [Key]
     schedule.postpone(a, { ...pendingAt(0), dueAt: 50 })
     expect([schedule.checkpoint, schedule.isDone(0)]).toEqual([1, false])
     const [b] = takeAll(schedule, 49)
     expect(takeAll(schedule, 50)).toEqual([])
-    schedule.done(b as Key<Positioned>)
+    schedule.done(b as Key)
     expect([takeAll(schedule, 49), takeAll(schedule, 50)]).toEqual([[], [a]])
   })
 
@@ -163,14 +162,14 @@ describe('the schedule of a consumer', () => {
     while (schedule.hasRoom) schedule.add(`key ${position % 7}`, { position: position++ })
     expect(position).toBe(1024)
     const [key] = takeAll(schedule)
-    schedule.done(key as Key<Positioned>)
+    schedule.done(key as Key)
     expect(schedule.hasRoom).toBe(true)
   })
 
   test('keeps a parked key until it is resumed or skipped', () => {
     const schedule = scheduleOf(2, false, -1)
     add(schedule, 'aab')
-    const [a] = takeAll(schedule) as [Key<Positioned>]
+    const [a] = takeAll(schedule) as [Key]
     park(schedule, a, 5)
     expect(takeAll(schedule)).toEqual([])
     expect([schedule.get('a')?.isParked, schedule.checkpoint]).toEqual([true, 1])
@@ -187,7 +186,7 @@ describe('the schedule of a consumer', () => {
   test('does nothing else while the one key of a log is parked', () => {
     const schedule = scheduleOf(5, true, -1)
     add(schedule, '...')
-    const [log] = takeAll(schedule) as [Key<Positioned>]
+    const [log] = takeAll(schedule) as [Key]
     schedule.setAsideSlow(0)
     expect(schedule.checkpoint).toBe(-1)
     park(schedule, log, 1)
@@ -206,7 +205,7 @@ describe('the schedule of a consumer', () => {
   test('takes back keys that were aside before a restart', () => {
     const before = scheduleOf(2, false, -1)
     add(before, 'ab')
-    const [a, b] = takeAll(before) as [Key<Positioned>, Key<Positioned>]
+    const [a, b] = takeAll(before) as [Key, Key]
     before.setAsideSlow(0)
     park(before, b, 1)
     const after = scheduleOf(2, false, before.checkpoint)

@@ -30,7 +30,7 @@ export const packageMutants = [
     ),
     edits: [
       [
-        'src/features/consumers/state.ts',
+        'src/features/consumers/state/state.ts',
         '(await query.toArray()).filter((event) => event.position <= seen)',
         'await query.toArray()',
       ],
@@ -40,7 +40,11 @@ export const packageMutants = [
     name: 'a consumer forgets what came for a key that was aside',
     ...typescript('unit/schedule', 'reads a key again that got events while it was aside'),
     edits: [
-      ['src/features/consumers/waiting-keys.ts', 'key.seen = Math.max(key.seen, position)', ''],
+      [
+        'src/features/consumers/state/waiting-keys.ts',
+        'key.seen = Math.max(key.seen, position)',
+        '',
+      ],
     ],
   },
   {

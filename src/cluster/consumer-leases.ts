@@ -11,7 +11,7 @@ import type {
   ConsumerRequest,
   OwnerCall,
   OwnerReply,
-} from '../features/consumers/owners.js'
+} from '../features/consumers/ownership/owners.js'
 import type { PullRequest } from '../features/consumers/pull/calls.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { FencingToken } from '../log/writer.js'

@@ -2,10 +2,10 @@
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
-import type { NamedNote } from './handover.js'
-import type { OwnerCall } from './owners.js'
-import type { Owner } from './records.js'
-import type { Saved } from './saving.js'
+import type { NamedNote } from './ownership/handover.js'
+import type { OwnerCall } from './ownership/owners.js'
+import type { Owner } from './state/records.js'
+import type { Saved } from './state/saving.js'
 
 export interface Hold {
   readonly name: string

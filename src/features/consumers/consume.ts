@@ -9,10 +9,10 @@ import { presentStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
 import { warnOfRules } from './due.js'
+import { OwnedConsumer } from './handler/owned-consumer.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
-import { OwnedConsumer } from './owned-consumer.js'
 import { Worker } from './pull/worker.js'
-import { type Handler, newOwner } from './start.js'
+import { type Handler, newOwner } from './run/start.js'
 
 export async function consume(
   context: StoreContext,

@@ -23,7 +23,7 @@ import {
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
-import { knownRecord } from './records.js'
+import { knownRecord } from './state/records.js'
 
 export function consumersOf(context: StoreContext): Consumers {
   const { session, state, order, ownConsumers } = context

@@ -1,5 +1,5 @@
 import type { WriterContext } from '../../log/context.js'
-import type { ConsumerOwners } from './owners.js'
+import type { ConsumerOwners } from './ownership/owners.js'
 import type { PullConsumers } from './pull/pull-consumers.js'
 
 /** What the handlers of consumer calls need. */

@@ -11,7 +11,7 @@ import { checkMemberPath, shownPath } from '../../log/read/member-path.js'
 import { mayOverlap } from '../../log/read/patterns.js'
 import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
 import type { Due, RecordedEvent } from '../../types/index.js'
-import { listRecords, nullIfLost } from './records.js'
+import { listRecords, nullIfLost } from './state/records.js'
 
 export interface CheckedDue {
   readonly at: readonly string[]

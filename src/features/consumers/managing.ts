@@ -12,11 +12,11 @@ import type { Call, Effect } from '../../log/writer.js'
 import type { Parked } from '../../types/index.js'
 import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
 import type { ConsumerContext } from './context.js'
-import { removeHandover } from './handover.js'
-import type { Positioned } from './key.js'
 import { consumerName } from './options.js'
-import type { OwnerCall } from './owners.js'
+import { removeHandover } from './ownership/handover.js'
+import type { OwnerCall } from './ownership/owners.js'
 import { listParked, type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
+import { checkpointOf, checkStart, resetsOf } from './run/start.js'
 import {
   decodeKey,
   encodeConsumer,
@@ -26,10 +26,9 @@ import {
   pageName,
   readRecord,
   unknownConsumer,
-} from './records.js'
-import { valuesOf } from './saving.js'
-import { checkpointOf, checkStart, resetsOf } from './start.js'
-import { ConsumerState } from './state.js'
+} from './state/records.js'
+import { valuesOf } from './state/saving.js'
+import { ConsumerState } from './state/state.js'
 
 export async function hold(
   { owners, pullConsumers }: ConsumerContext,
@@ -189,7 +188,7 @@ function changeStopped(
   context: ConsumerContext,
   name: string,
   { fencingTokens }: Effect,
-  change: (state: ConsumerState<Positioned>) => Promise<unknown>,
+  change: (state: ConsumerState) => Promise<unknown>,
 ): Promise<void> {
   return context.owners.whileStopped(name, async () => {
     const record = await knownRecord(context.state, name)

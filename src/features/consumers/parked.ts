@@ -2,10 +2,10 @@
 
 import type { StoreContext } from '../../log/context.js'
 import type { Parked } from '../../types/index.js'
-import { withoutDeleted } from './erasure.js'
-import { eventsOfKey, type KeyRecord, type Positioned } from './key.js'
-import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './records.js'
-import type { ConsumerState } from './state.js'
+import { withoutDeleted } from './state/erasure.js'
+import { eventsOfKey, type KeyRecord } from './state/key.js'
+import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './state/records.js'
+import type { ConsumerState } from './state/state.js'
 
 /** The parked events that a call of `retry()` or `skip()` found. If the call is repeated, it affects no later ones. */
 export interface ParkedSelection {
@@ -55,8 +55,8 @@ export async function* listParked(
 }
 
 /** Lets one parked key continue, or all of them. Returns their number. */
-export async function retryParked<E extends Positioned>(
-  state: ConsumerState<E>,
+export async function retryParked(
+  state: ConsumerState,
   key: string | undefined,
   only: ParkedSelection | undefined,
 ): Promise<number> {
@@ -79,8 +79,8 @@ export async function retryParked<E extends Positioned>(
 }
 
 /** Gives up the event of a parked key. Returns whether there is one. */
-export async function skipParked<E extends Positioned>(
-  state: ConsumerState<E>,
+export async function skipParked(
+  state: ConsumerState,
   key: string,
   only: ParkedSelection | undefined,
 ): Promise<boolean> {
@@ -95,10 +95,7 @@ export async function skipParked<E extends Positioned>(
 }
 
 /** Saves a key again, because its events were deleted or redacted. A parked key continues if its event is gone. */
-export async function passDeleted<E extends Positioned>(
-  state: ConsumerState<E>,
-  name: string,
-): Promise<void> {
+export async function passDeleted(state: ConsumerState, name: string): Promise<void> {
   const { waiting, context } = state
   await waiting.withKeys(
     [name],

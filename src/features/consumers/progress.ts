@@ -9,8 +9,8 @@ import type { ConsumerInfo, WorkerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { settingsOf } from './pull/options.js'
-import { type ConsumerRecord, decodeConsumer, type WaitingSummary } from './records.js'
-import { ConsumerState } from './state.js'
+import { type ConsumerRecord, decodeConsumer, type WaitingSummary } from './state/records.js'
+import { ConsumerState } from './state/state.js'
 
 const MAX_NAMES = 1024
 

@@ -3,8 +3,8 @@
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../../log/writer.js'
 import type { Selection } from '../options.js'
-import type { PullRecord } from '../records.js'
-import type { Deferral, Outcome } from '../retries.js'
+import type { Deferral, Outcome } from '../run/retries.js'
+import type { PullRecord } from '../state/records.js'
 
 export interface Definition extends Selection {
   readonly name: string

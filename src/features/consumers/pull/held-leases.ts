@@ -5,7 +5,7 @@ import { leaseLost } from '../../../base/errors.js'
 import type { Timer } from '../../../base/loop/time.js'
 import { nextTick, pause } from '../../../base/platform.js'
 import type { StoreContext } from '../../../log/context.js'
-import type { EventDelivery } from '../delivery.js'
+import type { EventDelivery } from '../handler/delivery.js'
 import {
   type Entry,
   type EntryResult,

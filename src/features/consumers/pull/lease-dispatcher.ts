@@ -6,11 +6,11 @@ import { Mutex } from '../../../base/loop/mutex.js'
 import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { WorkerInfo } from '../../../types/index.js'
-import type { DeliveryStrategy, LogConsumer } from '../consumer.js'
-import type { Positioned } from '../key.js'
-import type { LeasingRecord, PullRecord, RunState } from '../records.js'
+import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
+import type { Key, Positioned } from '../state/key.js'
+import type { LeasingRecord, PullRecord, RunState } from '../state/records.js'
 import { type EntryResult, type Grant, type Receive, releasesOf, type Settle } from './calls.js'
-import { EXPIRED, type LeasedKey, Leases } from './leases.js'
+import { EXPIRED, Leases } from './leases.js'
 import { type AttachedWorker, Workers } from './workers.js'
 
 const MAX_RECEIVERS = 1024
@@ -26,8 +26,8 @@ interface Receiver {
   answer(grants: readonly Grant[] | undefined): void
 }
 
-export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
-  readonly #consumer: LogConsumer<Positioned>
+export class LeaseDispatcher implements DeliveryStrategy {
+  readonly #consumer: LogConsumer
   readonly #attempts: number
   readonly #workers: Workers
   readonly #leases: Leases
@@ -38,16 +38,12 @@ export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
   /** If the last run crashed, this is undefined until the first event goes out. */
   #cautiousUntil: number | undefined
   /** The last key that was given a final attempt after an expiry. */
-  #suspect: LeasedKey | undefined
+  #suspect: Key | undefined
   #hasTaken = false
   #isQueued = false
   #isStopped = false
 
-  constructor(
-    consumer: LogConsumer<Positioned>,
-    pull: PullRecord,
-    earlier: LeasingRecord | undefined,
-  ) {
+  constructor(consumer: LogConsumer, pull: PullRecord, earlier: LeasingRecord | undefined) {
     this.#consumer = consumer
     this.#attempts = pull.attempts
     this.#workers = new Workers(() => consumer.alarms.now(), earlier)
@@ -179,18 +175,18 @@ export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
   }
 
   /** A handler may run in the writer's process, and crash it. Only a saved lease lets that count as an attempt. */
-  #mayCrash(keys: readonly LeasedKey[]): boolean {
+  #mayCrash(keys: readonly Key[]): boolean {
     this.#cautiousUntil ??= now() + CAUTIOUS_MS
     return now() < this.#cautiousUntil || keys.some(({ record }) => record?.error === EXPIRED)
   }
 
   /** A worker that backs off is probed with a single event, a new one if there is any. */
-  async #take({ limit, worker }: Receiver, isProbe: boolean): Promise<LeasedKey[]> {
+  async #take({ limit, worker }: Receiver, isProbe: boolean): Promise<Key[]> {
     const { state, retries } = this.#consumer
     const { native } = state.context.session
     const mayBeHidden = native.deletionEpoch > 0 || native.hasExpired
-    const keys: LeasedKey[] = []
-    const postponed: LeasedKey[] = []
+    const keys: Key[] = []
+    const postponed: Key[] = []
     for (let hasLoaded = false; keys.length < (isProbe ? 1 : limit) && !this.#isStopped; ) {
       const key = retries.take(isProbe)
       if (key === undefined) {
@@ -210,8 +206,8 @@ export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
   }
 
   /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
-  #admit(key: LeasedKey): boolean {
-    const isSuspect = ({ state, record }: LeasedKey): boolean =>
+  #admit(key: Key): boolean {
+    const isSuspect = ({ state, record }: Key): boolean =>
       state === 'running' && record?.error === EXPIRED && record.counted + 1 >= this.#attempts
     if (!isSuspect(key)) return true
     if (this.#suspect !== undefined && this.#suspect !== key && isSuspect(this.#suspect))
@@ -221,7 +217,7 @@ export class LeaseDispatcher implements DeliveryStrategy<Positioned> {
   }
 
   /** Returns whether the next event of a key can be delivered. A hidden one is passed over. */
-  async #load(key: LeasedKey): Promise<boolean> {
+  async #load(key: Key): Promise<boolean> {
     const { state } = this.#consumer
     if (key.events.length === 0) {
       const { events, readTo } = await state.readAgain(key, false)

@@ -3,11 +3,11 @@
 import { randomInt } from 'node:crypto'
 import { invalidArgument } from '../../../base/errors.js'
 import { readEvents } from '../../../log/read/by-position.js'
-import type { LogConsumer } from '../consumer.js'
-import { shortened } from '../failures.js'
-import { type Key, keyOf, type Positioned } from '../key.js'
-import type { LeasingRecord } from '../records.js'
-import type { Cause } from '../retries.js'
+import { shortened } from '../handler/failures.js'
+import type { LogConsumer } from '../run/consumer.js'
+import type { Cause } from '../run/retries.js'
+import { type Key, keyOf } from '../state/key.js'
+import type { LeasingRecord } from '../state/records.js'
 import type { Entry, EntryResult, Grant } from './calls.js'
 import type { AttachedWorker, Workers } from './workers.js'
 
@@ -18,11 +18,9 @@ const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
 export const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
 
-export type LeasedKey = Key<Positioned>
-
 interface ActiveLease {
   readonly id: number
-  readonly key: LeasedKey
+  readonly key: Key
   readonly worker: AttachedWorker | undefined
   expiresAt: number
   /** Whether a handler has the event, as far as is known. Only then does an expiry use up an attempt. */
@@ -30,14 +28,14 @@ interface ActiveLease {
 }
 
 export class Leases {
-  readonly #consumer: LogConsumer<Positioned>
+  readonly #consumer: LogConsumer
   readonly #workers: Workers
   readonly #leaseMs: number
   readonly #sweepBy: (time: number) => void
   /** By position. */
   readonly #active = new Map<number, ActiveLease>()
   /** For a key whose next event was delivered before: its position, and the expired leases that may still report success. */
-  readonly #ended = new WeakMap<LeasedKey, { position: number; expiredIds: readonly number[] }>()
+  readonly #ended = new WeakMap<Key, { position: number; expiredIds: readonly number[] }>()
   /** Earlier runs may have delivered the events up to here. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
@@ -47,7 +45,7 @@ export class Leases {
 
   /** `earlier` is what the last run saved. It is undefined for a consumer that is new, or was reset. */
   constructor(
-    consumer: LogConsumer<Positioned>,
+    consumer: LogConsumer,
     workers: Workers,
     leaseMs: number,
     earlier: LeasingRecord | undefined,
@@ -97,13 +95,13 @@ export class Leases {
    * Leases the next event of a key that was taken from the schedule. A receiver that `reportsStart` does so with its first renewal,
    * which costs nothing. But a handler may crash its process before that, so after an expiry the report has to come first.
    */
-  grant(key: LeasedKey, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
+  grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
     this.#begin(key, ++this.#lastId, worker, !reportsStart)
     key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
     return [key.nextPosition, key.attempts + 1, this.#lastId, key.record?.error === EXPIRED]
   }
 
-  #begin(key: LeasedKey, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
+  #begin(key: Key, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
     const now = this.#consumer.alarms.now()
     key.startedAt ??= now
     if (worker !== undefined) worker.busy++
@@ -133,7 +131,7 @@ export class Leases {
   }
 
   /** Finds the key of an event that is not leased now. */
-  async #lateKeyOf({ position, action, leaseId }: Entry): Promise<LeasedKey | undefined> {
+  async #lateKeyOf({ position, action, leaseId }: Entry): Promise<Key | undefined> {
     const isAhead = position > this.#grantedUpTo
     const key = isAhead ? undefined : await this.#keyOf(position)
     const isUndelivered =
@@ -151,7 +149,7 @@ export class Leases {
     )
   }
 
-  async #keyOf(position: number): Promise<LeasedKey | undefined> {
+  async #keyOf(position: number): Promise<Key | undefined> {
     const { context, record, schedule, waiting } = this.#consumer.state
     const [event] = await readEvents(context.session, [position], false)
     if (event === undefined) return undefined
@@ -165,7 +163,7 @@ export class Leases {
     return schedule.get(name)
   }
 
-  #apply(entry: Entry, key: LeasedKey | undefined, hasSuccess: boolean): EntryResult {
+  #apply(entry: Entry, key: Key | undefined, hasSuccess: boolean): EntryResult {
     const { position, action, leaseId } = entry
     const { state, retries, alarms } = this.#consumer
     if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
@@ -210,7 +208,7 @@ export class Leases {
     return worker !== undefined && this.#workers.failed(worker) ? 'worker' : 'unknown'
   }
 
-  #expiredIds(key: LeasedKey): readonly number[] {
+  #expiredIds(key: Key): readonly number[] {
     const ended = this.#ended.get(key)
     return ended?.position === key.nextPosition ? ended.expiredIds : []
   }
@@ -229,7 +227,7 @@ export class Leases {
     })
   }
 
-  #fail(key: LeasedKey, cause: Cause, message: string): EntryResult {
+  #fail(key: Key, cause: Cause, message: string): EntryResult {
     return this.#consumer.retries.failed(key, { cause, message, error: message })
   }
 

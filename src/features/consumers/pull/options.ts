@@ -11,8 +11,7 @@ import { checkFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import { startOf } from '../../../log/subscribe/options.js'
 import type { PullSettings } from '../../../types/index.js'
-import { shortened } from '../failures.js'
-import { idOf } from '../handover.js'
+import { shortened } from '../handler/failures.js'
 import {
   attemptsOf,
   consumerName,
@@ -22,7 +21,8 @@ import {
   orderingOf,
   type Selection,
 } from '../options.js'
-import type { PullRecord } from '../records.js'
+import { idOf } from '../ownership/handover.js'
+import type { PullRecord } from '../state/records.js'
 import {
   ACTIONS,
   type Definition,

@@ -13,8 +13,8 @@ import { Locks } from '../../../base/loop/locks.js'
 import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
 import type { ConsumerContext } from '../context.js'
-import type { OwnerReply } from '../owners.js'
-import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../records.js'
+import type { OwnerReply } from '../ownership/owners.js'
+import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../state/records.js'
 import {
   type Definition,
   type PullReplies,

@@ -3,11 +3,10 @@
 import { consumerRunning, hasCode } from '../../../base/errors.js'
 import { within } from '../../../base/loop/time.js'
 import { clearInterval, now, setInterval } from '../../../base/platform.js'
-import { LogConsumer } from '../consumer.js'
 import type { ConsumerContext } from '../context.js'
-import type { Positioned } from '../key.js'
-import type { OwnerReply, OwnerRequest } from '../owners.js'
-import { newOwner, prepare } from '../start.js'
+import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
+import { LogConsumer } from '../run/consumer.js'
+import { newOwner, prepare } from '../run/start.js'
 import type { Definition, PullReplies, PullRequest, Received, Status } from './calls.js'
 import { LeaseDispatcher } from './lease-dispatcher.js'
 import { selectionOf } from './options.js'
@@ -20,7 +19,7 @@ const READING_MS = 2000
 export class PullRun {
   /** Resolves when the checkpoint is saved and the name is released. Rejects with the error that ended the run, if any. */
   readonly stopped: Promise<void>
-  readonly #consumer: LogConsumer<Positioned, LeaseDispatcher>
+  readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
   readonly #terms: Pick<Received, 'leaseMs' | 'generation' | 'canDefer'>
   #calledAt = now()
@@ -34,7 +33,7 @@ export class PullRun {
     define: () => Promise<Definition>,
   ): Promise<PullRun | undefined> {
     const [holder, hold] = [newOwner(), new AbortController()]
-    let consumer: LogConsumer<Positioned, LeaseDispatcher> | undefined
+    let consumer: LogConsumer<LeaseDispatcher> | undefined
     const run = async (): Promise<PullRun> => {
       const definition = await define()
       const { order, due, pull } = definition
@@ -68,7 +67,7 @@ export class PullRun {
   }
 
   private constructor(
-    consumer: LogConsumer<Positioned, LeaseDispatcher>,
+    consumer: LogConsumer<LeaseDispatcher>,
     definition: Definition,
     generation: number,
     hold: AbortController,

@@ -3,7 +3,7 @@
 // A worker that cannot reach a service fails fast, so it is always free, and would get most events and use up their attempts.
 // While other workers do better, its failures do not count, and it gets one event at a time, at growing intervals.
 import type { WorkerInfo } from '../../../types/index.js'
-import type { LeasingRecord } from '../records.js'
+import type { LeasingRecord } from '../state/records.js'
 
 /** A worker without a lease or a waiting call may be between two calls for this long. */
 const GAP_MS = 2000

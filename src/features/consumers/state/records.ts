@@ -1,17 +1,17 @@
 // What the state log holds for a consumer: its own record, one record for each waiting key, and the pages of its queues.
 // docs/format.md has the layout.
 
-import { describe } from '../../base/describe.js'
-import { invalidArgument, isStateLost, stateLost } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
-import { suggest } from '../../base/validate/suggestion.js'
-import type { SavedQueue } from '../../log/state/due-queue.js'
-import { decodeRecord, encodeRecord } from '../../log/state/records.js'
-import type { StateLog } from '../../log/state/state-log.js'
-import type { Checkpoint, WorkerInfo } from '../../types/index.js'
-import type { RunMarker } from './crashes.js'
+import { describe } from '../../../base/describe.js'
+import { invalidArgument, isStateLost, stateLost } from '../../../base/errors.js'
+import { stringifyJson } from '../../../base/platform.js'
+import { suggest } from '../../../base/validate/suggestion.js'
+import type { SavedQueue } from '../../../log/state/due-queue.js'
+import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
+import type { StateLog } from '../../../log/state/state-log.js'
+import type { Checkpoint, WorkerInfo } from '../../../types/index.js'
+import type { RunMarker } from '../handler/crashes.js'
+import type { Selection } from '../options.js'
 import { type KeyRecord, pendingAt } from './key.js'
-import type { Selection } from './options.js'
 
 export interface ConsumerRecord extends Selection, RunState {
   /** The checkpoint. Everything up to here is done, belongs to a waiting key, or is among the timers. */

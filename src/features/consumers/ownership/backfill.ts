@@ -1,16 +1,16 @@
 // Events that a consumer has passed under the filters of one release, while another release that wants them was on standby.
 
-import { warn } from '../../base/warnings.js'
-import { positionOf } from '../../log/codec/checkpoint.js'
-import { LogQuery } from '../../log/read/query.js'
-import { checkpointBefore } from '../../log/subscribe/follower.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { warn } from '../../../base/warnings.js'
+import { positionOf } from '../../../log/codec/checkpoint.js'
+import { LogQuery } from '../../../log/read/query.js'
+import { checkpointBefore } from '../../../log/subscribe/follower.js'
+import type { RecordedEvent } from '../../../types/index.js'
+import type { Job } from '../run/start.js'
+import { scheduleTimer } from '../run/timers.js'
+import { deliverable, keyOf, pendingAt } from '../state/key.js'
+import { type ConsumerRecord, listKeys, readRecord } from '../state/records.js'
+import type { ConsumerState } from '../state/state.js'
 import { type Handover, idOf, type Period, sendNote } from './handover.js'
-import { deliverable, keyOf, type Positioned, pendingAt } from './key.js'
-import { type ConsumerRecord, listKeys, readRecord } from './records.js'
-import type { Job } from './start.js'
-import type { ConsumerState } from './state.js'
-import { scheduleTimer } from './timers.js'
 
 /** Events that are compared at once. */
 const PAGE = 1024
@@ -55,9 +55,9 @@ export async function periodOf({ context, name }: Job, record: ConsumerRecord): 
 }
 
 /** Gives an owner whose filters differ from those of the stored record the events that it has missed, as waiting keys or timers. */
-export async function backfill<E extends Positioned>(
+export async function backfill(
   job: Job,
-  state: ConsumerState<E>,
+  state: ConsumerState,
   stored: ConsumerRecord,
   { waiting, periods }: Handover,
   standby: Standby | undefined,

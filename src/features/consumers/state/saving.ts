@@ -1,7 +1,7 @@
 // Writes a consumer's record together with its changed keys and pages, so that a crash at any moment loses no event.
 
-import { COMMIT_VALUES } from '../../log/state/state-log.js'
-import type { NewValue } from '../../log/writer.js'
+import { COMMIT_VALUES } from '../../../log/state/state-log.js'
+import type { NewValue } from '../../../log/writer.js'
 import { type ConsumerRecord, encodeConsumer, keyRecordName, pageName } from './records.js'
 
 /** New values by name. Undefined removes one. */

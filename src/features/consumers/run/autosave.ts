@@ -1,17 +1,16 @@
 // Decides when a running consumer saves: shortly after a change, or at once if much has changed.
 import type { LogConsumer } from './consumer.js'
-import type { Positioned } from './key.js'
 
 /** It is longer on a node, where each save costs a journal entry and a sync on every node. */
 const DELAY_MS = { plain: 100, node: 1000 } as const
 
-export class Autosave<E extends Positioned> {
-  readonly #consumer: LogConsumer<E>
+export class Autosave {
+  readonly #consumer: LogConsumer
   #isScheduled = false
   /** False during an urgent save, and from a failed one until the next succeeds. */
   #mayHurry = true
 
-  constructor(consumer: LogConsumer<E>) {
+  constructor(consumer: LogConsumer) {
     this.#consumer = consumer
   }
 

@@ -4,11 +4,11 @@
 // delivered, and failing ones never hold them up. An outage affects only the failed events: their attempts stop counting, so none
 // is dead-lettered, and their retries are throttled, so the service that is down gets a few requests instead of all of them.
 
-import { publishChange } from '../../base/telemetry.js'
-import type { ConsumerChange } from '../../types/index.js'
+import { publishChange } from '../../../base/telemetry.js'
+import type { ConsumerChange } from '../../../types/index.js'
+import { type Key, type KeyRecord, pendingAt } from '../state/key.js'
+import type { ConsumerState } from '../state/state.js'
 import type { Alarms } from './alarms.js'
-import { type Key, type KeyRecord, type Positioned, pendingAt } from './key.js'
-import type { ConsumerState } from './state.js'
 
 /** After this long, a running handler stops holding back other keys. */
 export const SLOW_MS = 1000
@@ -55,10 +55,10 @@ export interface Deferral {
 /** What follows a failure. `pause` is a retry that announces an outage. */
 export type Outcome = 'retry' | 'pause' | 'park' | 'stop'
 
-export class Retries<E extends Positioned> {
+export class Retries {
   /** Whether an outage has been announced. */
   isPaused = false
-  readonly #state: ConsumerState<E>
+  readonly #state: ConsumerState
   readonly #options: RetryOptions
   readonly #alarms: Alarms
   readonly #onChange: () => void
@@ -77,12 +77,7 @@ export class Retries<E extends Positioned> {
   #epoch = 0
   #isWatching = false
 
-  constructor(
-    state: ConsumerState<E>,
-    options: RetryOptions,
-    alarms: Alarms,
-    onChange: () => void,
-  ) {
+  constructor(state: ConsumerState, options: RetryOptions, alarms: Alarms, onChange: () => void) {
     this.#state = state
     this.#options = options
     this.#alarms = alarms
@@ -101,7 +96,7 @@ export class Retries<E extends Positioned> {
   }
 
   /** Takes the next key to run. Waiting keys and new ones alternate, unless `prefersNew`. */
-  take(prefersNew = false): Key<E> | undefined {
+  take(prefersNew = false): Key | undefined {
     const now = this.#alarms.now()
     const dueBy = this.isPaused && now < this.#nextProbeAt ? -Infinity : now
     const prefersWaiting = this.#prefersWaiting && !prefersNew && now >= this.#prefersNewUntil
@@ -127,7 +122,7 @@ export class Retries<E extends Positioned> {
     })
   }
 
-  succeeded(key: Key<E>): void {
+  succeeded(key: Key): void {
     const { schedule, waiting } = this.#state
     waiting.noteSuccess()
     if (key.attempts > 0) this.#recoveredAt = waiting.successes
@@ -139,7 +134,7 @@ export class Retries<E extends Positioned> {
   }
 
   /** Delivers the event again at a time that the handler chose. This is no attempt. */
-  defer(key: Key<E>, { retryAt, retryAfterMs = 0 }: Deferral): void {
+  defer(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
     const now = this.#noteTimeLost(key)
     const dueAt = Math.ceil(retryAt ?? now + retryAfterMs)
     const record = key.record ?? pendingAt(key.nextPosition)
@@ -150,7 +145,7 @@ export class Retries<E extends Positioned> {
     })
   }
 
-  failed(key: Key<E>, { cause, message, error, attempts = 1 }: FailedAttempt): Outcome {
+  failed(key: Key, { cause, message, error, attempts = 1 }: FailedAttempt): Outcome {
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
     const now = this.#noteTimeLost(key)
@@ -193,13 +188,13 @@ export class Retries<E extends Positioned> {
   }
 
   /** Returns the present time. */
-  #noteTimeLost({ startedAt }: Key<E>): number {
+  #noteTimeLost({ startedAt }: Key): number {
     const now = this.#alarms.now()
     this.#prefersNewUntil = now + Math.min(now - (startedAt ?? now), SLOW_MS)
     return now
   }
 
-  #suspect(key: Key<E>, successesAtFirstFailure: number, now: number): void {
+  #suspect(key: Key, successesAtFirstFailure: number, now: number): void {
     const { successes, unfinished } = this.#state.waiting
     const since = successes - Math.max(successesAtFirstFailure, this.#recoveredAt)
     if (since > 0 && since * FAILURES_PER_SUCCESS >= unfinished) return

@@ -2,27 +2,25 @@
 // while some events fail and others are not due yet. This class drives the parts that do so: it reads the log into the schedule,
 // loads retries and timers when they are due, lets a `DeliveryStrategy` hand out events, and saves the progress.
 
-import { consumerClosed, hasCode } from '../../base/errors.js'
-import { within } from '../../base/loop/time.js'
-import { nextTick } from '../../base/platform.js'
-import { rejectTraced } from '../../base/rejection.js'
-import { publishChange } from '../../base/telemetry.js'
-import { warn } from '../../base/warnings.js'
-import { syncStore } from '../../log/close.js'
-import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
-import type { EventType, RecordedEvent, WorkerInfo } from '../../types/index.js'
+import { consumerClosed, hasCode } from '../../../base/errors.js'
+import { within } from '../../../base/loop/time.js'
+import { rejectTraced } from '../../../base/rejection.js'
+import { publishChange } from '../../../base/telemetry.js'
+import { syncStore } from '../../../log/close.js'
+import type { RecordedEvent, WorkerInfo } from '../../../types/index.js'
+import type { RunningHandlers } from '../handler/running-handlers.js'
+import { CLOSING_MS } from '../options.js'
+import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/owners.js'
+import { type ParkedSelection, passDeleted, retryParked, skipParked } from '../parked.js'
+import { type Progress, progressOf } from '../progress.js'
+import type { Positioned } from '../state/key.js'
+import type { RunState } from '../state/records.js'
+import type { ConsumerState } from '../state/state.js'
 import { Alarms } from './alarms.js'
 import { Autosave } from './autosave.js'
-import { deliverable, keyOf, type Positioned } from './key.js'
-import { CLOSING_MS } from './options.js'
-import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from './owners.js'
-import { type ParkedSelection, passDeleted, retryParked, skipParked } from './parked.js'
-import { type Progress, progressOf } from './progress.js'
-import type { RunState } from './records.js'
+import { LogReader } from './log-reader.js'
 import { Retries, type RetryOptions } from './retries.js'
-import type { RunningHandlers } from './running-handlers.js'
-import type { ConsumerState } from './state.js'
-import { scheduleTimer, Timers } from './timers.js'
+import { Timers } from './timers.js'
 
 /** JavaScript timers do not notice when the clock jumps, so a consumer with waiting events also checks this often. */
 const CLOCK_CHECK_MS = 1000
@@ -30,15 +28,15 @@ const CLOCK_CHECK_MS = 1000
 const SCHEDULING_MS = 200
 
 /** How events go out: to a handler (`handler-runner.ts`), or as leases (`pull/lease-dispatcher.ts`). */
-export interface DeliveryStrategy<E extends Positioned> {
+export interface DeliveryStrategy {
   readonly handlers?: RunningHandlers
   readonly workers?: readonly WorkerInfo[]
   /** A save that `upTo()` has to wait for. */
   readonly saving?: Promise<void> | undefined
   /** Returns what the schedule keeps of an event. */
-  keep(event: RecordedEvent): E
+  keep(event: RecordedEvent): Positioned
   /** Returns the same for due timers, or undefined where an event is hidden. */
-  read(positions: readonly number[]): Promise<(E | undefined)[]>
+  read(positions: readonly number[]): Promise<(Positioned | undefined)[]>
   runState(isClosed: boolean): RunState
   /** Delivers the events that are due. */
   run(): void
@@ -54,26 +52,19 @@ interface Waiter {
   resolve(value?: PromiseLike<never>): void
 }
 
-export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = DeliveryStrategy<E>>
+export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   implements RunningConsumerCalls
 {
-  readonly state: ConsumerState<E>
+  readonly state: ConsumerState
   readonly alarms: Alarms
-  readonly retries: Retries<E>
+  readonly retries: Retries
   readonly delivery: D
   readonly stopped: Promise<void>
-  readonly #timers: Timers<E> | undefined
-  readonly #follower: Follower<EventType>
-  readonly #autosave: Autosave<E>
+  readonly timers: Timers | undefined
+  readonly #reader: LogReader
+  readonly #autosave: Autosave
   readonly #wakeBy: (time: number) => void
-  #isLive = false
-  #hasCaughtUp: boolean
-  /** The count of missed events above which the consumer warns. */
-  #missedWithoutWarning: number
-  /** The head of the log when the consumer last fell behind. */
-  #catchUpTo: number | undefined
   #waiters: Waiter[] = []
-  #onRoom: (() => void) | undefined
   #loading: Promise<void> | undefined
   #isCheckingClock = false
   #ending: Promise<void> | undefined
@@ -91,30 +82,26 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
   }
 
   constructor(
-    state: ConsumerState<E>,
+    state: ConsumerState,
     options: RetryOptions,
-    createDelivery: (consumer: LogConsumer<E>) => D,
+    createDelivery: (consumer: LogConsumer) => D,
   ) {
     const { context, record, name } = state
     this.state = state
     this.alarms = new Alarms(context.time)
     this.retries = new Retries(state, options, this.alarms, this.onChange)
-    // Only a handler that gets events straight from the log needs their data keys now.
-    const decrypt = record.due || record.pull ? false : undefined
-    this.#follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
-    this.#timers = record.due && new Timers(state, (positions) => this.delivery.read(positions))
+    this.timers = record.due && new Timers(state, (positions) => this.delivery.read(positions))
     this.#autosave = new Autosave(this)
     this.#wakeBy = this.alarms.earliest(this.onChange)
-    this.#hasCaughtUp = record.hasCaughtUp === true
-    this.#missedWithoutWarning = state.missed
+    this.#reader = new LogReader(this)
     this.delivery = createDelivery(this)
     state.hooks = {
       fields: (checkpoint) => ({
         ...this.delivery.runState(this.#ending !== undefined),
-        missed: this.#follower.missed.upTo(checkpoint),
-        hasCaughtUp: this.#hasCaughtUp,
+        missed: this.#reader.follower.missed.upTo(checkpoint),
+        hasCaughtUp: this.#reader.hasCaughtUp,
       }),
-      openTimers: () => this.#timers?.open ?? [],
+      openTimers: () => this.timers?.open ?? [],
       // Handlers may have written without waiting for it. Those of a pull consumer wait before they settle.
       async sync() {
         if (record.pull !== undefined) return
@@ -126,13 +113,13 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
       this.#settle = { resolve, reject }
     })
     publishChange({ path: context.path, name, change: 'begin', position: this.position })
-    this.#readLog().catch(this.onFailure)
+    this.#reader.run().catch(this.onFailure)
   }
 
   get position(): number {
     const { schedule, waiting, record } = this.state
     // A follower that waits reports other events only some time after it has passed them.
-    waiting.logReadTo = Math.max(waiting.logReadTo, this.#follower.position)
+    waiting.logReadTo = Math.max(waiting.logReadTo, this.#reader.follower.position)
     const wholeLog = record.order === 'log' ? waiting.unfinishedInMemory.get('') : undefined
     return Math.min(schedule.checkpoint, (wholeLog?.nextPosition ?? Infinity) - 1)
   }
@@ -140,21 +127,24 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
   get live(): boolean {
     const { schedule, waiting } = this.state
     const isIdle = schedule.isDone(waiting.logReadTo) && schedule.keys.size === 0
-    return this.#isLive && isIdle && this.#loading === undefined && this.#follower.isConnected
+    return this.#reader.isLive && isIdle && this.#loading === undefined
   }
 
   async progress(): Promise<Progress> {
     const { state } = this
     const { schedule, waiting, context } = state
-    if (this.#timers)
+    if (this.timers)
       await within(SCHEDULING_MS, this.#readTo(context.session.native.newest()), undefined)
     return state.lock.run(() =>
-      progressOf(state.timers, context.time.now() + (this.#timers?.clockOffset ?? 0), {
+      progressOf(state.timers, context.time.now() + (this.timers?.clockOffset ?? 0), {
         position: this.position,
         waiting: waiting.summary('memory'),
-        missed: { events: state.missed + this.#follower.missed.found, upTo: waiting.logReadTo },
+        missed: {
+          events: state.missed + this.#reader.follower.missed.found,
+          upTo: waiting.logReadTo,
+        },
         started: [...schedule.keys.values()].filter((key) => key.startedAt !== undefined).length,
-        openTimers: this.#timers?.open,
+        openTimers: this.timers?.open,
         paused: this.retries.isPaused,
         workers: this.delivery.workers,
       }),
@@ -163,7 +153,7 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
 
   async upTo(position: number): Promise<void> {
     const { schedule, name, context } = this.state
-    const timers = this.#timers
+    const timers = this.timers
     if (timers) await this.#readTo(position)
     const now = timers ? await timers.writerTime() : 0
     if (this.#ending !== undefined) throw consumerClosed(name)
@@ -190,14 +180,14 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
   async #readTo(position: number): Promise<void> {
     const { schedule, waiting } = this.state
     const isRead = (): boolean =>
-      !schedule.hasRoom || (waiting.logReadTo >= position && !this.#timers?.isBehind)
+      !schedule.hasRoom || (waiting.logReadTo >= position && !this.timers?.isBehind)
     if (this.#ending === undefined && !isRead()) await this.#until(isRead).catch(() => {})
   }
 
   #until(isDone: () => boolean): Promise<void> {
     return new Promise((resolve) => {
       this.#waiters.push({ isDone, resolve })
-      this.#follower.hurry(true)
+      this.#reader.follower.hurry(true)
     })
   }
 
@@ -226,8 +216,8 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
 
   /** Says whether waiting keeps the process alive. */
   keepAlive(keepsAlive: boolean): void {
-    if (keepsAlive) this.#follower.ref()
-    else this.#follower.unref()
+    if (keepsAlive) this.#reader.follower.ref()
+    else this.#reader.follower.unref()
     this.alarms.keepAlive(keepsAlive)
   }
 
@@ -236,30 +226,27 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
     if (this.#ending !== undefined) return
     const now = this.alarms.now()
     this.delivery.run()
-    if (this.state.waiting.size > 0 || this.#timers !== undefined) this.#watchDueTimes(now)
+    if (this.state.waiting.size > 0 || this.timers !== undefined) this.#watchDueTimes(now)
     if (this.#waiters.length > 0) {
-      this.#waiters = this.#waiters.filter((waiter) => !waiter.isDone() || void waiter.resolve())
-      this.#follower.hurry(this.#waiters.length > 0)
+      for (const waiter of this.#waiters.splice(0)) {
+        if (waiter.isDone()) waiter.resolve()
+        else this.#waiters.push(waiter)
+      }
+      this.#reader.follower.hurry(this.#waiters.length > 0)
     }
-    if (this.#onRoom === undefined || !this.#hasRoom) return
-    this.#onRoom()
-    this.#onRoom = undefined
+    this.#reader.resumeIfRoom()
   }
 
   /** Sets an alarm for whatever falls due after `now`. What was due by then is waiting for a handler, not for the clock. */
   #watchDueTimes(now: number): void {
     void this.loadDue()
-    const times = [
-      this.retries.nextRetryAt,
-      this.state.waiting.nextLoadAt,
-      this.#timers?.nextLoadAt,
-    ]
+    const times = [this.retries.nextRetryAt, this.state.waiting.nextLoadAt, this.timers?.nextLoadAt]
     for (const time of times) if (time !== undefined && time > now) this.#wakeBy(time)
     if (this.#isCheckingClock || this.state.waiting.unfinished + this.state.timers.size === 0)
       return
     this.#isCheckingClock = true
     const check = async (): Promise<void> => {
-      await this.#timers?.writerTime().catch(() => {})
+      await this.timers?.writerTime().catch(() => {})
       this.#isCheckingClock = false
       this.#wake()
     }
@@ -269,7 +256,7 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
   /** Loads the next retries and timers that are due from disk. Returns undefined if there are none. Never rejects. */
   loadDue(): Promise<void> | undefined {
     if (this.#loading !== undefined || this.#ending !== undefined) return this.#loading
-    const [{ waiting, context }, timers, now] = [this.state, this.#timers, this.alarms.now()]
+    const [{ waiting, context }, timers, now] = [this.state, this.timers, this.alarms.now()]
     const loads = [
       ...(waiting.nextLoadAt <= now ? [waiting.loadDue(now)] : []),
       ...(timers !== undefined && timers.nextLoadAt <= now ? [timers.loadDue()] : []),
@@ -283,73 +270,6 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
     return this.#loading
   }
 
-  get #hasRoom(): boolean {
-    return this.state.schedule.hasRoom && !this.state.isSaveUrgent
-  }
-
-  async #readLog(): Promise<void> {
-    const { schedule, waiting, record, name } = this.state
-    // The caller of consume() has the consumer before its handler is called.
-    await new Promise<void>(nextTick)
-    await this.#timers?.writerTime()
-    for (;;) {
-      while (!this.#hasRoom) {
-        await new Promise<void>((resolve) => {
-          this.#onRoom = resolve
-          this.onChange()
-        })
-      }
-      if (this.#isLive && schedule.keys.size === 0 && !this.#loading) this.retries.noteEpoch()
-      const batch = await this.#follower.next()
-      if (this.#ending !== undefined) return
-      if (batch === undefined) return void this.end()
-      const events = deliverable(name, record.filters, batch.events)
-      if (!waiting.hasEvicted || this.#timers) this.#add(batch, events)
-      else {
-        const keys = events.map((event) => keyOf(record.order, event))
-        const add = (evicted: ReadonlySet<string>): void =>
-          this.#add(
-            batch,
-            events.filter((_, index) => !evicted.has(keys[index] as string)),
-          )
-        const adding = waiting.withEvicted(keys, add)
-        this.state.context.time.during(adding)
-        await adding
-      }
-      this.onChange()
-    }
-  }
-
-  #add({ upTo, live }: FollowedBatch<EventType>, events: readonly RecordedEvent[]): void {
-    const { state, delivery } = this
-    const { schedule, waiting, record, context } = state
-    for (const event of events) {
-      if (this.#timers === undefined) schedule.add(keyOf(record.order, event), delivery.keep(event))
-      else {
-        const error = scheduleTimer(state, event)
-        if (error !== undefined) delivery.onParked?.(event, error)
-      }
-    }
-    waiting.logReadTo = Math.max(waiting.logReadTo, upTo)
-    this.#catchUpTo = live ? undefined : (this.#catchUpTo ?? context.session.native.newest())
-    if (this.#timers) this.#timers.isBehind = upTo < (this.#catchUpTo ?? -1)
-    this.#warnOfMissed()
-    this.#isLive = live
-    this.#hasCaughtUp ||= live
-  }
-
-  /** Warns once. A new consumer does not warn of the events that expired before it first caught up. */
-  #warnOfMissed(): void {
-    const missed = this.state.missed + this.#follower.missed.found
-    if (missed <= this.#missedWithoutWarning) return
-    this.#missedWithoutWarning = this.#hasCaughtUp ? Infinity : missed
-    if (!this.#hasCaughtUp) return
-    warn(
-      'TETRALOG_EVENTS_MISSED',
-      `The consumer '${this.state.name}' misses events, because retention rules have hidden them before it reached them, or they were lost to damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
-    )
-  }
-
   /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
   async end(limitMs = CLOSING_MS): Promise<void> {
     this.#ending ??= this.#end(limitMs, undefined)
@@ -360,7 +280,7 @@ export class LogConsumer<E extends Positioned, D extends DeliveryStrategy<E> = D
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const { state } = this
     const { name, context } = state
-    this.#follower.close()
+    this.#reader.follower.close()
     this.alarms.cancel()
     await this.delivery.stop(limitMs, consumerClosed(name))
     // The next owner need not wait for this one to come back.

@@ -3,9 +3,9 @@
 // New events enter a window in memory, in the order of the log, and the checkpoint is the position before the oldest open one.
 // A key that fails or takes long would hold the window back. So it becomes a waiting key (`waiting-keys.ts`): its events leave the
 // window, and are read again when the key is due.
-import { Heap } from '../../base/heap.js'
-import { Queue } from '../../base/queue.js'
-import type { DueEntry } from '../../log/state/due-queue.js'
+import { Heap } from '../../../base/heap.js'
+import { Queue } from '../../../base/queue.js'
+import type { DueEntry } from '../../../log/state/due-queue.js'
 import { type HeldEvent, Key, type KeyRecord, type Positioned, pendingAt } from './key.js'
 import type { WaitingKeys } from './waiting-keys.js'
 
@@ -22,18 +22,18 @@ const MAX_AHEAD = 4096
 /** Slow keys cannot be evicted from memory. Beyond this number they stay in the window, which stops the reading. */
 const MAX_SLOW_KEYS = 16_384
 
-export class Schedule<E extends Positioned> {
+export class Schedule {
   readonly limits: ScheduleLimits
-  readonly #waiting: WaitingKeys<E>
+  readonly #waiting: WaitingKeys
   /** Whether the whole log is one key, so that nothing else can run while it waits. */
   readonly #isOneKey: boolean
   /** The keys in the window. */
-  readonly #keys = new Map<string, Key<E>>()
-  readonly #window = new Queue<HeldEvent<E>>()
+  readonly #keys = new Map<string, Key>()
+  readonly #window = new Queue<HeldEvent>()
   // A key may have changed since it was put into one of these, so whoever takes it checks its state.
-  readonly #released = new Queue<Key<E>>()
-  readonly #ready = new Queue<Key<E>>()
-  readonly #timers = new Heap<Key<E>>(
+  readonly #released = new Queue<Key>()
+  readonly #ready = new Queue<Key>()
+  readonly #timers = new Heap<Key>(
     (one, other) => (one.timerDueAt ?? 0) - (other.timerDueAt ?? 0) || +one.name - +other.name,
   )
   /** Finished positions that the checkpoint has not passed, because an earlier event is open. */
@@ -43,7 +43,7 @@ export class Schedule<E extends Positioned> {
 
   /** `ahead` is what the last run saved. */
   constructor(
-    waiting: WaitingKeys<E>,
+    waiting: WaitingKeys,
     limits: ScheduleLimits,
     isOneKey: boolean,
     ahead: readonly number[] = [],
@@ -78,7 +78,7 @@ export class Schedule<E extends Positioned> {
 
   #dropDone(): void {
     while (this.#window.first?.isOpen === false)
-      this.#doneAhead.delete((this.#window.shift() as HeldEvent<E>).event.position)
+      this.#doneAhead.delete((this.#window.shift() as HeldEvent).event.position)
   }
 
   get isRunning(): boolean {
@@ -86,12 +86,12 @@ export class Schedule<E extends Positioned> {
   }
 
   /** The keys in the window. */
-  get keys(): ReadonlyMap<string, Key<E>> {
+  get keys(): ReadonlyMap<string, Key> {
     return this.#keys
   }
 
   /** Returns a key if it is in memory. */
-  get(name: string): Key<E> | undefined {
+  get(name: string): Key | undefined {
     return this.#keys.get(name) ?? this.#waiting.get(name)
   }
 
@@ -102,7 +102,7 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Adds the next event of the log. Its key must not be one that waits on disk only. */
-  add(name: string, event: E): void {
+  add(name: string, event: Positioned): void {
     if (this.#doneAhead.has(event.position)) return
     let key = this.#keys.get(name)
     if (key === undefined) {
@@ -117,10 +117,11 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Adds a timer that is due. The checkpoint has passed its event long ago. */
-  addTimer(event: E, dueAt: number): void {
-    const key = new Key<E>(String(event.position))
+  addTimer(event: Positioned, dueAt: number, readEpoch: number): void {
+    const key = new Key(String(event.position))
     if (this.get(key.name) !== undefined) return
     key.timerDueAt = dueAt
+    key.readEpoch = readEpoch
     key.events.push({ event, isOpen: false })
     this.#keys.set(key.name, key)
     this.#timers.push(key)
@@ -135,7 +136,7 @@ export class Schedule<E extends Positioned> {
    * Returns the next key to run, if a handler is free. Waiting keys qualify if they are due by `dueBy`. Their events may not be in
    * memory, and then the caller has to `load` them.
    */
-  take(dueBy: number, prefersWaiting: boolean): Key<E> | undefined {
+  take(dueBy: number, prefersWaiting: boolean): Key | undefined {
     if (this.#running >= this.limits.concurrency) return undefined
     const key =
       this.#takeReleased() ??
@@ -146,26 +147,26 @@ export class Schedule<E extends Positioned> {
     return key
   }
 
-  #takeReleased(): Key<E> | undefined {
+  #takeReleased(): Key | undefined {
     for (;;) {
       const key = this.#released.shift()
       if (key === undefined || key.state === 'released') return key
     }
   }
 
-  #takeNew(): Key<E> | undefined {
+  #takeNew(): Key | undefined {
     for (;;) {
       const key = this.#ready.shift() ?? this.#timers.shift()
       if (key === undefined || (key.state === 'idle' && key.record === undefined)) return key
     }
   }
 
-  #start(key: Key<E>): void {
+  #start(key: Key): void {
     key.state = 'running'
     this.#running++
   }
 
-  #stop(key: Key<E>): void {
+  #stop(key: Key): void {
     if (key.isSlow) this.#slow--
     else this.#running--
     key.isSlow = false
@@ -173,14 +174,14 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Runs a key out of turn, even if it is parked or not due. `next` is its next event. */
-  seize(key: Key<E>, next: E): void {
+  seize(key: Key, next: Positioned): void {
     this.#start(key)
     if (key.isParked) this.#waiting.put(key, pendingAt(next.position, key.record))
     if (key.events.length === 0) this.load(key, [next], next.position)
   }
 
   /** Gives a running key the events that were read again. Returns false if there are none, which ends its turn. */
-  load(key: Key<E>, events: readonly E[], readTo: number): boolean {
+  load(key: Key, events: readonly Positioned[], readTo: number): boolean {
     key.events = events.map((event) => ({ event, isOpen: false }))
     key.readTo = readTo
     const [next] = events
@@ -194,9 +195,9 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Finishes the next event of a running key. */
-  done(key: Key<E>): void {
+  done(key: Key): void {
     this.#stop(key)
-    const held = key.events.shift() as HeldEvent<E>
+    const held = key.events.shift() as HeldEvent
     held.isOpen = false
     key.startedAt = undefined
     this.#noteDone(held.event.position)
@@ -209,7 +210,7 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Gives up the event of a parked key, and continues after it. */
-  skip(key: Key<E>): void {
+  skip(key: Key): void {
     this.#noteDone(key.nextPosition)
     this.#waiting.resume(key, key.nextPosition + 1)
   }
@@ -220,14 +221,14 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Undoes `take`. The key is the next to run. */
-  release(key: Key<E>): void {
+  release(key: Key): void {
     this.#stop(key)
     key.state = 'released'
     this.#released.push(key)
   }
 
   /** Makes a running key wait, as its record says. With `isImmediate`, it is the next to run. */
-  postpone(key: Key<E>, record: KeyRecord, isImmediate = false): void {
+  postpone(key: Key, record: KeyRecord, isImmediate = false): void {
     if (isImmediate) this.release(key)
     else this.#stop(key)
     key.startedAt = undefined
@@ -261,7 +262,7 @@ export class Schedule<E extends Positioned> {
   }
 
   /** Makes a key a waiting one. It keeps only `kept` of its events, because each may hold a whole batch in memory. */
-  #setAside(key: Key<E>, record: KeyRecord, kept: 0 | 1): void {
+  #setAside(key: Key, record: KeyRecord, kept: 0 | 1): void {
     if (key.record === undefined) {
       for (const held of key.events) held.isOpen = false
       key.seen = key.events.at(-1)?.event.position ?? record.position

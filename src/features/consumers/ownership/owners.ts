@@ -1,16 +1,16 @@
 // The writer's record of who runs which consumer. A name has one owner at a time, in any process; the others are on standby.
 
 import { hostname } from 'node:os'
-import { consumerRunning, hasCode, isOutdatedDecision } from '../../base/errors.js'
-import { aborted, offAbort, onAbort } from '../../base/loop/abort.js'
-import { Mutex } from '../../base/loop/mutex.js'
-import { within } from '../../base/loop/time.js'
-import { isAlive, now, setTimeout } from '../../base/platform.js'
-import type { StateLog } from '../../log/state/state-log.js'
-import type { Call, FencingToken, NewValue } from '../../log/writer.js'
-import type { ParkedSelection } from './parked.js'
-import type { Progress } from './progress.js'
-import { type Owner, readRecord } from './records.js'
+import { consumerRunning, hasCode, isOutdatedDecision } from '../../../base/errors.js'
+import { aborted, offAbort, onAbort } from '../../../base/loop/abort.js'
+import { Mutex } from '../../../base/loop/mutex.js'
+import { within } from '../../../base/loop/time.js'
+import { isAlive, now, setTimeout } from '../../../base/platform.js'
+import type { StateLog } from '../../../log/state/state-log.js'
+import type { Call, FencingToken, NewValue } from '../../../log/writer.js'
+import type { ParkedSelection } from '../parked.js'
+import type { Progress } from '../progress.js'
+import { type Owner, readRecord } from '../state/records.js'
 
 /** An owner that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
 const GRACE_MS = 3000

@@ -1,24 +1,24 @@
 // The consumer that programs see: it runs while this process owns its name, and is on standby while another one does.
 
 import { inspect } from 'node:util'
-import { closed, consumerClosed, hasCode, isWriterUnavailable } from '../../base/errors.js'
-import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { KeepAlive } from '../../base/loop/alive.js'
-import { inPresentContext } from '../../base/loop/context.js'
-import { within } from '../../base/loop/time.js'
-import { pause, wait } from '../../base/platform.js'
-import { withCallerStack } from '../../base/rejection.js'
-import { strictMethods } from '../../base/validate/arity.js'
-import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
-import type { Consumer, RecordedEvent } from '../../types/index.js'
-import { beginStandby, type Standby } from './backfill.js'
-import { AWAIT_CONSUMER, GET_CONSUMER, HOLD_CONSUMER } from './calls.js'
-import { LogConsumer } from './consumer.js'
+import { closed, consumerClosed, hasCode, isWriterUnavailable } from '../../../base/errors.js'
+import { offAbort, onAbort } from '../../../base/loop/abort.js'
+import { KeepAlive } from '../../../base/loop/alive.js'
+import { inPresentContext } from '../../../base/loop/context.js'
+import { within } from '../../../base/loop/time.js'
+import { pause, wait } from '../../../base/platform.js'
+import { withCallerStack } from '../../../base/rejection.js'
+import { strictMethods } from '../../../base/validate/arity.js'
+import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import type { Consumer } from '../../../types/index.js'
+import { AWAIT_CONSUMER, GET_CONSUMER, HOLD_CONSUMER } from '../calls.js'
+import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
+import { beginStandby, type Standby } from '../ownership/backfill.js'
+import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
+import { LogConsumer } from '../run/consumer.js'
+import { type HandlerJob, prepare } from '../run/start.js'
 import { presentDelivery } from './delivery.js'
 import { HandlerRunner } from './handler-runner.js'
-import { awaitedPosition, CLOSING_MS, closingTimeout } from './options.js'
-import type { OwnerReply, OwnerRequest } from './owners.js'
-import { type HandlerJob, prepare } from './start.js'
 
 /** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
 const PAUSE_MS = 20
@@ -45,7 +45,7 @@ export class OwnedConsumer implements Consumer {
   #holds = false
   /** Aborted with the error that ended the ownership. The checkpoint may belong to a log that is gone, so it is not saved. */
   readonly #lost = new AbortController()
-  #running: LogConsumer<RecordedEvent> | undefined
+  #running: LogConsumer | undefined
   /** The position at which it stopped running. */
   #position = -1
   #standby: Standby | undefined
@@ -146,7 +146,7 @@ export class OwnedConsumer implements Consumer {
   async #run(): Promise<void> {
     if (this.#running !== undefined || this.#ending !== undefined) return
     const job = this.#job
-    const prepared = await prepare<RecordedEvent>(job, this.#standby, this.#lost.signal)
+    const prepared = await prepare(job, this.#standby, this.#lost.signal)
     this.#standby = undefined
     if (this.#ending !== undefined) return
     this.#noteBegun()

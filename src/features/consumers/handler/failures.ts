@@ -2,14 +2,14 @@
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import { hasCode } from '../../base/errors.js'
-import { isPermanent, type RetryLater } from '../../base/handler-errors.js'
-import { queueMicrotask } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
-import { asStored } from '../../log/read/event.js'
-import type { Failure } from '../../types/index.js'
-import type { CheckedConsumerOptions } from './options.js'
-import type { Deferral, Outcome } from './retries.js'
+import { hasCode } from '../../../base/errors.js'
+import { isPermanent, type RetryLater } from '../../../base/handler-errors.js'
+import { queueMicrotask } from '../../../base/platform.js'
+import { warn } from '../../../base/warnings.js'
+import { asStored } from '../../../log/read/event.js'
+import type { Failure } from '../../../types/index.js'
+import type { CheckedConsumerOptions } from '../options.js'
+import type { Deferral, Outcome } from '../run/retries.js'
 
 /** Cuts an error message to a length that every record can have. */
 export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()

@@ -1,19 +1,19 @@
 // The progress of a consumer, in memory and in the state log: its checkpoint, waiting keys and timers. A running consumer has one of
 // these, and the writer opens one to change a consumer that is stopped.
 
-import { isUnknownCall } from '../../base/error-data.js'
-import { stateLost } from '../../base/errors.js'
-import { Mutex } from '../../base/loop/mutex.js'
-import { stringifyJson } from '../../base/platform.js'
-import { positionOf } from '../../log/codec/checkpoint.js'
-import type { StoreContext } from '../../log/context.js'
-import { checkpointAt } from '../../log/read/by-position.js'
-import { countMissed } from '../../log/read/missed.js'
-import { readHead } from '../../log/read/single-events.js'
-import { DueQueue, type SavedQueue } from '../../log/state/due-queue.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { isUnknownCall } from '../../../base/error-data.js'
+import { stateLost } from '../../../base/errors.js'
+import { Mutex } from '../../../base/loop/mutex.js'
+import { stringifyJson } from '../../../base/platform.js'
+import { positionOf } from '../../../log/codec/checkpoint.js'
+import type { StoreContext } from '../../../log/context.js'
+import { checkpointAt } from '../../../log/read/by-position.js'
+import { countMissed } from '../../../log/read/missed.js'
+import { readHead } from '../../../log/read/single-events.js'
+import { DueQueue, type SavedQueue } from '../../../log/state/due-queue.js'
+import type { RecordedEvent } from '../../../types/index.js'
 import { ERASED, withoutDeleted } from './erasure.js'
-import { deliverable, eventsOfKey, type Key, type KeyRecord, type Positioned } from './key.js'
+import { deliverable, eventsOfKey, type Key, type KeyRecord } from './key.js'
 import { type ConsumerRecord, encodeKey, pageName } from './records.js'
 import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
@@ -46,11 +46,11 @@ export interface RunHooks {
   sync(): Promise<void>
 }
 
-export class ConsumerState<E extends Positioned> {
+export class ConsumerState {
   readonly context: StoreContext
   readonly name: string
-  readonly schedule: Schedule<E>
-  readonly waiting: WaitingKeys<E>
+  readonly schedule: Schedule
+  readonly waiting: WaitingKeys
   readonly timers: DueQueue
   /** Held for reads that change the queues, and while a save decides what to write. */
   readonly lock = new Mutex()
@@ -118,7 +118,7 @@ export class ConsumerState<E extends Positioned> {
 
   /** Reads the next events of a waiting key, for `Schedule.load()`. */
   async readAgain(
-    key: Key<E>,
+    key: Key,
     decrypt?: false,
   ): Promise<{ events: readonly RecordedEvent[]; readTo: number }> {
     const { session } = this.context
@@ -141,7 +141,7 @@ export class ConsumerState<E extends Positioned> {
   }
 
   /** Counts the events of a key that expired while it waited, up to a position before which it has no visible ones. */
-  async #passExpired(key: Key<E>, upTo: number): Promise<void> {
+  async #passExpired(key: Key, upTo: number): Promise<void> {
     const { session } = this.context
     const after = key.readTo
     if (!session.native.hasExpired || upTo <= after) return

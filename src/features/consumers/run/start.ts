@@ -1,23 +1,22 @@
 // Starts a consumer whose name this process owns.
 
 import { hostname } from 'node:os'
-import { invalidArgument } from '../../base/errors.js'
-import { pid, stringifyJson, timeOrigin } from '../../base/platform.js'
-import { RESERVED_PREFIX } from '../../base/system-events.js'
-import { positionOf } from '../../log/codec/checkpoint.js'
-import type { StoreContext } from '../../log/context.js'
-import { checkpointAt } from '../../log/read/by-position.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import { readHead, readVersion } from '../../log/read/single-events.js'
-import { checkpointBefore, Follower, type FollowStart } from '../../log/subscribe/follower.js'
-import type { Checkpoint, Delivery, RecordedEvent } from '../../types/index.js'
-import { backfill, periodOf, type Standby } from './backfill.js'
-import { COMMIT_CONSUMER, SAVE_CONSUMER } from './calls.js'
-import { Crashes } from './crashes.js'
-import type { Origin } from './delivery.js'
-import { idOf, readHandover, sendNote } from './handover.js'
-import type { Positioned } from './key.js'
-import type { CheckedConsumerOptions } from './options.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { pid, stringifyJson, timeOrigin } from '../../../base/platform.js'
+import { RESERVED_PREFIX } from '../../../base/system-events.js'
+import { positionOf } from '../../../log/codec/checkpoint.js'
+import type { StoreContext } from '../../../log/context.js'
+import { checkpointAt } from '../../../log/read/by-position.js'
+import type { CheckedFilter } from '../../../log/read/filter.js'
+import { readHead, readVersion } from '../../../log/read/single-events.js'
+import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
+import type { Checkpoint, Delivery, RecordedEvent } from '../../../types/index.js'
+import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
+import { Crashes } from '../handler/crashes.js'
+import type { Origin } from '../handler/delivery.js'
+import type { CheckedConsumerOptions } from '../options.js'
+import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
+import { idOf, readHandover, sendNote } from '../ownership/handover.js'
 import {
   type ConsumerRecord,
   encodeKey,
@@ -28,9 +27,9 @@ import {
   type PullRecord,
   pageName,
   readRecord,
-} from './records.js'
-import type { SaveCall } from './saving.js'
-import { ConsumerState } from './state.js'
+} from '../state/records.js'
+import type { SaveCall } from '../state/saving.js'
+import { ConsumerState } from '../state/state.js'
 
 /** A lease costs little memory, because only its position is held. So pull consumers read further ahead. */
 const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
@@ -58,9 +57,9 @@ export interface HandlerJob extends Job {
 }
 
 /** What a run begins with. */
-export interface Prepared<E extends Positioned> {
+export interface Prepared {
   readonly origin: Origin
-  readonly state: ConsumerState<E>
+  readonly state: ConsumerState
   readonly crashes: Crashes
   /** Events that an earlier owner has finished, although the record says otherwise. */
   readonly finished: readonly Checkpoint[]
@@ -78,11 +77,7 @@ export function resetsOf(consumer: string): string {
 }
 
 /** Loads the state that the last run left, and records that this one continues it. Saves reject once `lost` is aborted. */
-export async function prepare<E extends Positioned>(
-  job: Job,
-  standby?: Standby,
-  lost?: AbortSignal,
-): Promise<Prepared<E>> {
+export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): Promise<Prepared> {
   const { context, name, filters, pull, options, start, holder } = job
   const { session, writer, time } = context
   const { order, due, concurrency } = options
@@ -106,7 +101,7 @@ export async function prepare<E extends Positioned>(
     await writer.call(call, { ...saved, name, holding: holder.holding })
   }
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
-  const state = new ConsumerState<E>({ context, name, stored, record, limits, write })
+  const state = new ConsumerState({ context, name, stored, record, limits, write })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined) await adopt(state, stored)
   if (due || stored?.due)
@@ -130,8 +125,8 @@ export async function prepare<E extends Positioned>(
 }
 
 /** Refuses options that do not fit the events that are waiting, and removes pages that an earlier release has left unused. */
-async function adopt<E extends Positioned>(
-  { context, name, record, waiting, timers, extra }: ConsumerState<E>,
+async function adopt(
+  { context, name, record, waiting, timers, extra }: ConsumerState,
   stored: ConsumerRecord,
 ): Promise<void> {
   if (stringifyJson(stored.due) !== stringifyJson(record.due) && timers.size + waiting.size > 0) {

@@ -1,31 +1,29 @@
 // Delivers events to a handler in the process that owns the consumer.
 
-import { isRetryLater } from '../../base/handler-errors.js'
-import { answering } from '../../base/loop/turn-budget.js'
-import { isThenable } from '../../base/thenable.js'
-import { syncStore } from '../../log/close.js'
-import { readEvents } from '../../log/read/by-position.js'
-import type { Checkpoint, RecordedEvent } from '../../types/index.js'
-import type { DeliveryStrategy, LogConsumer } from './consumer.js'
+import { isRetryLater } from '../../../base/handler-errors.js'
+import { answering } from '../../../base/loop/turn-budget.js'
+import { isThenable } from '../../../base/thenable.js'
+import { syncStore } from '../../../log/close.js'
+import { readEvents } from '../../../log/read/by-position.js'
+import type { Checkpoint, RecordedEvent } from '../../../types/index.js'
+import { sendNote } from '../ownership/handover.js'
+import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
+import { type FailedAttempt, SLOW_MS } from '../run/retries.js'
+import type { HandlerJob, Prepared } from '../run/start.js'
+import type { Key } from '../state/key.js'
+import type { RunState } from '../state/records.js'
 import type { Crashes } from './crashes.js'
 import { EventDelivery, type Origin } from './delivery.js'
 import { causeOf, deferralOf, FailureReports, textOf } from './failures.js'
-import { sendNote } from './handover.js'
-import type { Key } from './key.js'
-import type { RunState } from './records.js'
-import { type FailedAttempt, SLOW_MS } from './retries.js'
 import { RunningHandlers } from './running-handlers.js'
-import type { HandlerJob, Prepared } from './start.js'
 
 const MAX_SLOW_EVENTS = 64
 
-type EventKey = Key<RecordedEvent>
-
-export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
+export class HandlerRunner implements DeliveryStrategy {
   readonly handlers: RunningHandlers
   /** The save that the next event waits for. */
   saving: Promise<void> | undefined
-  readonly #consumer: LogConsumer<RecordedEvent>
+  readonly #consumer: LogConsumer
   readonly #job: HandlerJob
   readonly #origin: Origin
   readonly #crashes: Crashes
@@ -36,11 +34,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
   #waitsForTurn = false
   #isStopped = false
 
-  constructor(
-    consumer: LogConsumer<RecordedEvent>,
-    job: HandlerJob,
-    prepared: Prepared<RecordedEvent>,
-  ) {
+  constructor(consumer: LogConsumer, job: HandlerJob, prepared: Prepared) {
     const { origin, crashes, finished } = prepared
     this.#consumer = consumer
     this.#job = job
@@ -127,8 +121,8 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     state.context.time.during(saving)
   }
 
-  #handle(key: EventKey): void {
-    const event = key.events[0]?.event
+  #handle(key: Key): void {
+    const event = key.events[0]?.event as RecordedEvent | undefined
     if (event === undefined) {
       this.#job.context.time.during(this.#readAgain(key).catch(this.#consumer.onFailure))
       return
@@ -153,7 +147,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     }
   }
 
-  async #readAgain(key: EventKey): Promise<void> {
+  async #readAgain(key: Key): Promise<void> {
     const { state, onChange } = this.#consumer
     const { events, readTo } = await state.readAgain(key)
     if (this.#isStopped) return
@@ -161,7 +155,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     onChange()
   }
 
-  #deliver(key: EventKey, event: RecordedEvent, attempt: number): void {
+  #deliver(key: Key, event: RecordedEvent, attempt: number): void {
     const delivery = new EventDelivery(this.#origin, event, attempt)
     let result: unknown
     try {
@@ -176,7 +170,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
 
   #await(
     result: PromiseLike<unknown>,
-    key: EventKey,
+    key: Key,
     event: RecordedEvent,
     delivery: EventDelivery,
   ): void {
@@ -196,7 +190,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     )
   }
 
-  #succeeded(key: EventKey, event: RecordedEvent): void {
+  #succeeded(key: Key, event: RecordedEvent): void {
     const slow = this.#slowEvents
     if (slow !== undefined && this.#consumer.alarms.now() - (key.startedAt ?? 0) >= SLOW_MS) {
       if (slow.push(event.checkpoint) > MAX_SLOW_EVENTS) slow.shift()
@@ -205,7 +199,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     this.#consumer.retries.succeeded(key)
   }
 
-  #threw(key: EventKey, event: RecordedEvent, error: unknown): void {
+  #threw(key: Key, event: RecordedEvent, error: unknown): void {
     if (isRetryLater(error)) {
       this.#crashes.end(event.position, false)
       this.#consumer.retries.defer(key, deferralOf(error))
@@ -214,7 +208,7 @@ export class HandlerRunner implements DeliveryStrategy<RecordedEvent> {
     }
   }
 
-  #fail(key: EventKey, event: RecordedEvent, failure: FailedAttempt): void {
+  #fail(key: Key, event: RecordedEvent, failure: FailedAttempt): void {
     const { error, attempts = 1 } = failure
     const attempt = key.attempts + attempts
     const outcome = this.#consumer.retries.failed(key, failure)

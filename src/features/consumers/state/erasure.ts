@@ -1,14 +1,14 @@
 // Erases what the records of consumers hold of hidden events: entity names, error messages and the terms of filters.
 
-import { positionOf } from '../../log/codec/checkpoint.js'
-import type { StoreContext } from '../../log/context.js'
-import { countMissed } from '../../log/read/missed.js'
-import { type FilterTerms, withoutTerms } from '../snapshots/filter-terms.js'
-import { isOutdated } from '../snapshots/outdated.js'
-import type { ConsumerContext } from './context.js'
-import { erasePeriods } from './handover.js'
+import { positionOf } from '../../../log/codec/checkpoint.js'
+import type { StoreContext } from '../../../log/context.js'
+import { countMissed } from '../../../log/read/missed.js'
+import { type FilterTerms, withoutTerms } from '../../snapshots/filter-terms.js'
+import { isOutdated } from '../../snapshots/outdated.js'
+import type { ConsumerContext } from '../context.js'
+import type { Selection } from '../options.js'
+import { erasePeriods } from '../ownership/handover.js'
 import { eventsOfKey, type KeyRecord, pendingAt } from './key.js'
-import type { Selection } from './options.js'
 import {
   type ConsumerRecord,
   decodeConsumer,

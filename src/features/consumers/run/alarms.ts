@@ -1,5 +1,5 @@
 // The JavaScript timers of one run of a consumer. They are cancelled together, and keep the process alive together or not at all.
-import type { Time, Timer } from '../../base/loop/time.js'
+import type { Time, Timer } from '../../../base/loop/time.js'
 
 export class Alarms {
   isCancelled = false

@@ -1,19 +1,19 @@
 // The second argument of handlers: idempotent appends and decisions.
 
 import { inspect } from 'node:util'
-import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
-import { refuseExtraArguments } from '../../base/validate/arity.js'
-import { refuseUnknownKeys } from '../../base/validate/options.js'
-import { APPEND_OPTIONS } from '../../log/append/append-options.js'
-import { appendOnce } from '../../log/append/idempotency.js'
-import type { StoreContext } from '../../log/context.js'
-import { asStored } from '../../log/read/event.js'
-import { type InspectArguments, shown } from '../../log/read/inspection.js'
-import type { Delivery, Execute, Fold, RecordedEvent } from '../../types/index.js'
-import { executeOn } from '../folds/execute.js'
-import { asEffects } from '../lineage/members.js'
+import { describe, isRecord } from '../../../base/describe.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { stringifyJson } from '../../../base/platform.js'
+import { refuseExtraArguments } from '../../../base/validate/arity.js'
+import { refuseUnknownKeys } from '../../../base/validate/options.js'
+import { APPEND_OPTIONS } from '../../../log/append/append-options.js'
+import { appendOnce } from '../../../log/append/idempotency.js'
+import type { StoreContext } from '../../../log/context.js'
+import { asStored } from '../../../log/read/event.js'
+import { type InspectArguments, shown } from '../../../log/read/inspection.js'
+import type { Delivery, Execute, Fold, RecordedEvent } from '../../../types/index.js'
+import { executeOn } from '../../folds/execute.js'
+import { asEffects } from '../../lineage/members.js'
 
 /** The consumer that an append is made for. */
 export interface Origin {

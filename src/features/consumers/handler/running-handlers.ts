@@ -1,8 +1,8 @@
 // The handlers of a consumer that have not ended.
 
-import { FOREVER_MS } from '../../base/loop/alive.js'
-import { type Time, type Timer, within } from '../../base/loop/time.js'
-import { warn } from '../../base/warnings.js'
+import { FOREVER_MS } from '../../../base/loop/alive.js'
+import { type Time, type Timer, within } from '../../../base/loop/time.js'
+import { warn } from '../../../base/warnings.js'
 import { type EventDelivery, presentDelivery } from './delivery.js'
 
 const LONG_WAIT_MS = 10_000

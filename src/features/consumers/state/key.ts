@@ -1,23 +1,24 @@
 // A key is the unit of ordering in a consumer: an entity, a scope, the whole log, or a single event. Its events are handled one
 // after the other.
 
-import { GROUP_PREFIX } from '../../base/system-events.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import { admits } from '../../log/read/patterns.js'
-import { LogQuery } from '../../log/read/query.js'
-import type { Session } from '../../log/read/session.js'
-import { withoutSystemEvents } from '../../log/read/system-events.js'
-import type { Window } from '../../log/read/window.js'
-import type { EventType, RecordedEvent } from '../../types/index.js'
-import type { Order, Selection } from './options.js'
+import { GROUP_PREFIX } from '../../../base/system-events.js'
+import type { CheckedFilter } from '../../../log/read/filter.js'
+import { admits } from '../../../log/read/patterns.js'
+import { LogQuery } from '../../../log/read/query.js'
+import type { Session } from '../../../log/read/session.js'
+import { withoutSystemEvents } from '../../../log/read/system-events.js'
+import type { Window } from '../../../log/read/window.js'
+import type { EventType, RecordedEvent } from '../../../types/index.js'
+import type { Order, Selection } from '../options.js'
 
+/** The schedule holds whole events for a handler, and only their positions for leases. */
 export interface Positioned {
   readonly position: number
 }
 
 /** An event in memory. The checkpoint cannot pass it while it is open. */
-export interface HeldEvent<E extends Positioned> {
-  readonly event: E
+export interface HeldEvent {
+  readonly event: Positioned
   isOpen: boolean
 }
 
@@ -60,18 +61,20 @@ export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
   return { ...record, backfill: { ...backfill, positions } }
 }
 
-export class Key<E extends Positioned> {
+export class Key {
   readonly name: string
   /** A `released` key is idle too, but goes before all others. A key is `gone` once it is finished or evicted from memory. */
   state: 'idle' | 'released' | 'running' | 'gone' = 'idle'
   /** Its events in memory, the next one first. */
-  events: HeldEvent<E>[] = []
+  events: HeldEvent[] = []
   /** When its next event was first delivered. */
   startedAt: number | undefined
   /** Whether its handler has run for so long that it does not count towards `concurrency`. */
   isSlow = false
   /** The due time of a timer that has not failed. */
   timerDueAt: number | undefined
+  /** The deletion epoch at which `events` were read, unless they came straight from the log. */
+  readEpoch: number | undefined
 
   /** Set while the key is waiting, which lets the checkpoint pass its events. The fields below apply only then. */
   record: KeyRecord | undefined
@@ -79,8 +82,6 @@ export class Key<E extends Positioned> {
   seen = -1
   /** Its events up to this position are finished or in `events`. */
   readTo = -1
-  /** The deletion epoch at which `events` were read. */
-  readEpoch: number | undefined
 
   constructor(name: string) {
     this.name = name

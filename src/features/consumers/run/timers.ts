@@ -1,21 +1,21 @@
 // Durable timers. With the option `due`, the events that a consumer reads go into a queue on disk instead of the window, and come
 // out of it when they are due. From there on they are handled like any other event.
 
-import { publishChange } from '../../base/telemetry.js'
-import type { DueEntry } from '../../log/state/due-queue.js'
-import type { RecordedEvent } from '../../types/index.js'
-import { READ_CLOCK } from './calls.js'
-import { type CheckedDue, dueTimeOf } from './due.js'
-import { shortened } from './failures.js'
-import { type Positioned, pendingAt } from './key.js'
-import type { ConsumerState } from './state.js'
+import { publishChange } from '../../../base/telemetry.js'
+import type { DueEntry } from '../../../log/state/due-queue.js'
+import type { RecordedEvent } from '../../../types/index.js'
+import { READ_CLOCK } from '../calls.js'
+import { type CheckedDue, dueTimeOf } from '../due.js'
+import { shortened } from '../handler/failures.js'
+import { type Positioned, pendingAt } from '../state/key.js'
+import type { ConsumerState } from '../state/state.js'
 
 /** Due timers are read in batches of at least this size. */
 const MIN_BATCH = 256
 
 /** Schedules the timer of an event. If the event has no valid time, this parks it, and returns the error. */
-export function scheduleTimer<E extends Positioned>(
-  { context, name, record, timers, waiting }: ConsumerState<E>,
+export function scheduleTimer(
+  { context, name, record, timers, waiting }: ConsumerState,
   event: RecordedEvent,
 ): Error | undefined {
   const [{ position }, dueAt] = [event, dueTimeOf(record.due as CheckedDue, event)]
@@ -32,11 +32,11 @@ export function scheduleTimer<E extends Positioned>(
   return error
 }
 
-export class Timers<E extends Positioned> {
+export class Timers {
   /** While the consumer is catching up, an unread event may be due before all known ones. So nothing is delivered. */
   isBehind = true
-  readonly #state: ConsumerState<E>
-  readonly #read: (positions: readonly number[]) => Promise<(E | undefined)[]>
+  readonly #state: ConsumerState
+  readonly #read: (positions: readonly number[]) => Promise<(Positioned | undefined)[]>
   readonly #limit: number
   /** The due timers whose events are being read. */
   #loading: DueEntry[] = []
@@ -44,8 +44,8 @@ export class Timers<E extends Positioned> {
   clockOffset = 0
 
   constructor(
-    state: ConsumerState<E>,
-    read: (positions: readonly number[]) => Promise<(E | undefined)[]>,
+    state: ConsumerState,
+    read: (positions: readonly number[]) => Promise<(Positioned | undefined)[]>,
   ) {
     const { concurrency, window } = state.schedule.limits
     this.#state = state
@@ -89,6 +89,7 @@ export class Timers<E extends Positioned> {
     const [now, entries] = [await this.writerTime(), this.#loading]
     await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.keys.size))
     const positions = entries.map(([, position]) => position)
+    const epoch = state.context.session.native.deletionEpoch
     const events = await this.#read(positions)
     const hidden = positions.filter((_, index) => events[index] === undefined)
     await Promise.all(hidden.map((position) => state.countIfExpired(position)))
@@ -96,7 +97,8 @@ export class Timers<E extends Positioned> {
     await waiting.withEvicted(positions.map(String), (evicted) => {
       for (const [index, [dueAt, position]] of entries.entries()) {
         const event = events[index]
-        if (event !== undefined && !evicted.has(String(position))) schedule.addTimer(event, dueAt)
+        if (event !== undefined && !evicted.has(String(position)))
+          schedule.addTimer(event, dueAt, epoch)
       }
       this.#loading = []
     })

@@ -2,15 +2,15 @@
 // is a value of its own.
 
 import { createHash } from 'node:crypto'
-import { stringifyJson } from '../../base/platform.js'
-import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
-import { decodeRecord, encodeRecord } from '../../log/state/records.js'
-import type { StateLog } from '../../log/state/state-log.js'
-import type { Checkpoint } from '../../types/index.js'
-import { NOTE_HANDOVER } from './calls.js'
-import type { ConsumerContext } from './context.js'
-import { handoverName, nullIfLost, readRecord } from './records.js'
+import { stringifyJson } from '../../../base/platform.js'
+import type { StoreContext } from '../../../log/context.js'
+import type { CheckedFilter } from '../../../log/read/filter.js'
+import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
+import type { StateLog } from '../../../log/state/state-log.js'
+import type { Checkpoint } from '../../../types/index.js'
+import { NOTE_HANDOVER } from '../calls.js'
+import type { ConsumerContext } from '../context.js'
+import { handoverName, nullIfLost, readRecord } from '../state/records.js'
 
 const MAX_FINISHED = 64
 const MAX_RELEASES = 8

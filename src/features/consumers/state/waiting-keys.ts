@@ -4,12 +4,12 @@
 // and those that are due last are evicted. An evicted key is found by its name when an event of it arrives, and by its due time
 // through a `DueQueue`. That queue holds positions, not names, so the event at the position says which key is meant. If that event
 // has been deleted, a scan of all records finds the key.
-import { Heap } from '../../base/heap.js'
-import type { Mutex } from '../../base/loop/mutex.js'
-import type { StoreContext } from '../../log/context.js'
-import { readEvents } from '../../log/read/by-position.js'
-import type { DueEntry, DueQueue } from '../../log/state/due-queue.js'
-import { Key, type KeyRecord, keyOf, type Positioned, pendingAt } from './key.js'
+import { Heap } from '../../../base/heap.js'
+import type { Mutex } from '../../../base/loop/mutex.js'
+import type { StoreContext } from '../../../log/context.js'
+import { readEvents } from '../../../log/read/by-position.js'
+import type { DueEntry, DueQueue } from '../../../log/state/due-queue.js'
+import { Key, type KeyRecord, keyOf, pendingAt } from './key.js'
 import {
   type ConsumerRecord,
   type KeyPage,
@@ -36,7 +36,7 @@ export interface WaitingKeysDependencies {
   readonly lock: Mutex
 }
 
-export class WaitingKeys<E extends Positioned> {
+export class WaitingKeys {
   /** The position up to which the consumer has read the log. */
   logReadTo: number
   /** How many events the consumer has handled successfully. */
@@ -45,9 +45,9 @@ export class WaitingKeys<E extends Positioned> {
   readonly changed = new Set<string>()
   /** What the state log holds for the keys in memory. Undefined means that a write or a removal is not confirmed. */
   readonly stored = new Map<string, KeyRecord | undefined>()
-  readonly unfinishedInMemory = new Map<string, Key<E>>()
-  readonly #parked = new Map<string, Key<E>>()
-  readonly #due = new Heap<{ readonly key: Key<E>; readonly record: KeyRecord }>(byDueTime)
+  readonly unfinishedInMemory = new Map<string, Key>()
+  readonly #parked = new Map<string, Key>()
+  readonly #due = new Heap<{ readonly key: Key; readonly record: KeyRecord }>(byDueTime)
   readonly #dependencies: WaitingKeysDependencies
   readonly #evicted = { unfinished: 0, parked: 0, hasAlone: false, mustScan: false }
   #newestEvicted: NewestFailure | undefined
@@ -96,7 +96,7 @@ export class WaitingKeys<E extends Positioned> {
   }
 
   /** Returns a key if it is in memory. */
-  get(name: string): Key<E> | undefined {
+  get(name: string): Key | undefined {
     return this.unfinishedInMemory.get(name) ?? this.#parked.get(name)
   }
 
@@ -117,12 +117,12 @@ export class WaitingKeys<E extends Positioned> {
   }
 
   /** Adds a key, or changes its record. */
-  put(key: Key<E>, record: KeyRecord): void {
+  put(key: Key, record: KeyRecord): void {
     this.changed.add(key.name)
     this.#place(key, record)
   }
 
-  #place(key: Key<E>, record: KeyRecord): void {
+  #place(key: Key, record: KeyRecord): void {
     key.record = record
     ;(key.isParked ? this.unfinishedInMemory : this.#parked).delete(key.name)
     ;(key.isParked ? this.#parked : this.unfinishedInMemory).set(key.name, key)
@@ -137,8 +137,8 @@ export class WaitingKeys<E extends Positioned> {
     this.put(this.#newKey(name, record), record)
   }
 
-  #newKey(name: string, { position }: KeyRecord): Key<E> {
-    const key = new Key<E>(name)
+  #newKey(name: string, { position }: KeyRecord): Key {
+    const key = new Key(name)
     const isOneEvent = this.#dependencies.record.order === 'none'
     key.seen = isOneEvent ? Number(name) : Math.max(this.logReadTo, position)
     key.readTo = position - 1
@@ -146,7 +146,7 @@ export class WaitingKeys<E extends Positioned> {
   }
 
   /** Lets a key continue at a position with all its attempts, or drops it if it has caught up. */
-  resume(key: Key<E>, position = key.nextPosition): void {
+  resume(key: Key, position = key.nextPosition): void {
     const next = key.events[0]?.event.position ?? Math.max(position, key.readTo + 1)
     if (next <= key.seen) this.put(key, pendingAt(next, key.record))
     else {
@@ -155,7 +155,7 @@ export class WaitingKeys<E extends Positioned> {
     }
   }
 
-  #drop(key: Key<E>): void {
+  #drop(key: Key): void {
     key.state = 'gone'
     this.unfinishedInMemory.delete(key.name)
     this.#parked.delete(key.name)
@@ -171,7 +171,7 @@ export class WaitingKeys<E extends Positioned> {
     for (const key of this.#parked.values()) if (key.record?.isAlone) this.#giveSecondChance(key)
   }
 
-  #giveSecondChance(key: Key<E>): void {
+  #giveSecondChance(key: Key): void {
     this.put(key, { ...pendingAt(key.nextPosition, key.record), hadSecondChance: true })
   }
 
@@ -184,7 +184,7 @@ export class WaitingKeys<E extends Positioned> {
     return Infinity
   }
 
-  takeDue(now: number): Key<E> | undefined {
+  takeDue(now: number): Key | undefined {
     return this.nextDueAt <= now ? this.#due.shift()?.key : undefined
   }
 
@@ -262,7 +262,7 @@ export class WaitingKeys<E extends Positioned> {
   withKeys(
     names: readonly string[],
     isWanted: (record: KeyRecord) => boolean,
-    use: (key: Key<E>) => void,
+    use: (key: Key) => void,
   ): Promise<void> {
     return this.#dependencies.lock.run(async () => {
       for (const [name, record] of await this.#readEvicted(names))
@@ -291,7 +291,7 @@ export class WaitingKeys<E extends Positioned> {
     return readKeys(context.state, name, record.since, keys)
   }
 
-  #load(name: string, stored: KeyRecord, record = stored): Key<E> {
+  #load(name: string, stored: KeyRecord, record = stored): Key {
     const kind = stored.parkedAt === undefined ? 'unfinished' : 'parked'
     this.#evicted[kind] = Math.max(this.#evicted[kind] - 1, 0)
     if (this.#evicted.unfinished === 0) this.#dependencies.retries.clear()
@@ -299,7 +299,7 @@ export class WaitingKeys<E extends Positioned> {
     return this.#cache(name, stored, record)
   }
 
-  #cache(name: string, stored: KeyRecord, record = stored): Key<E> {
+  #cache(name: string, stored: KeyRecord, record = stored): Key {
     const key = this.#newKey(name, record)
     this.stored.set(name, stored)
     this.#place(key, record)
@@ -308,7 +308,7 @@ export class WaitingKeys<E extends Positioned> {
 
   /** Removes saved keys from memory, if there are too many. The caller holds the lock. */
   evict(): void {
-    const isSaved = ({ name, state }: Key<E>): boolean =>
+    const isSaved = ({ name, state }: Key): boolean =>
       state === 'idle' && !this.changed.has(name) && this.stored.get(name) !== undefined
     if (this.#parked.size > MAX_CACHED)
       for (const key of [...this.#parked.values()].filter(isSaved).slice(0, -MAX_CACHED))
@@ -321,7 +321,7 @@ export class WaitingKeys<E extends Positioned> {
     }
   }
 
-  #evict(key: Key<E>): void {
+  #evict(key: Key): void {
     const record = key.record as KeyRecord
     this.#evicted[key.isParked ? 'parked' : 'unfinished']++
     if (key.isParked) this.#evicted.hasAlone ||= record.isAlone === true

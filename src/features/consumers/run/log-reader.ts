@@ -1,0 +1,121 @@
+// Reads the events of a running consumer from the log, as fast as there is room for them, into its window or its timers.
+
+import { nextTick } from '../../../base/platform.js'
+import { warn } from '../../../base/warnings.js'
+import { type FollowedBatch, Follower } from '../../../log/subscribe/follower.js'
+import type { EventType, RecordedEvent } from '../../../types/index.js'
+import { deliverable, keyOf } from '../state/key.js'
+import type { LogConsumer } from './consumer.js'
+import { scheduleTimer } from './timers.js'
+
+export class LogReader {
+  readonly follower: Follower<EventType>
+  /** Whether any run of the consumer has reached the end of the log. */
+  hasCaughtUp: boolean
+  readonly #consumer: LogConsumer
+  #isLive = false
+  /** The count of missed events above which the consumer warns. */
+  #missedWithoutWarning: number
+  /** The head of the log when the consumer last fell behind. */
+  #catchUpTo: number | undefined
+  #onRoom: (() => void) | undefined
+
+  constructor(consumer: LogConsumer) {
+    const { context, record, missed } = consumer.state
+    // Only a handler that gets events straight from the log needs their data keys now.
+    const decrypt = record.due || record.pull ? false : undefined
+    this.follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
+    this.hasCaughtUp = record.hasCaughtUp === true
+    this.#consumer = consumer
+    this.#missedWithoutWarning = missed
+  }
+
+  /** Whether it has read all that is stored. */
+  get isLive(): boolean {
+    return this.#isLive && this.follower.isConnected
+  }
+
+  get #hasRoom(): boolean {
+    const { schedule, isSaveUrgent } = this.#consumer.state
+    return schedule.hasRoom && !isSaveUrgent
+  }
+
+  resumeIfRoom(): void {
+    if (this.#onRoom === undefined || !this.#hasRoom) return
+    this.#onRoom()
+    this.#onRoom = undefined
+  }
+
+  /** Reads until the follower or the store is closed, and then ends the consumer. */
+  async run(): Promise<void> {
+    const consumer = this.#consumer
+    const { schedule, waiting, record, name, context } = consumer.state
+    // The caller of consume() has the consumer before its handler is called.
+    await new Promise<void>(nextTick)
+    await consumer.timers?.writerTime()
+    for (;;) {
+      while (!this.#hasRoom) {
+        await new Promise<void>((resolve) => {
+          this.#onRoom = resolve
+          consumer.onChange()
+        })
+      }
+      if (this.#isLive && schedule.keys.size === 0) consumer.retries.noteEpoch()
+      const batch = await this.follower.next()
+      if (batch === undefined || consumer.alarms.isCancelled) return void consumer.end()
+      const events = deliverable(name, record.filters, batch.events)
+      if (waiting.hasEvicted && record.due === undefined) {
+        const adding = this.#addUnlessEvicted(batch, events)
+        context.time.during(adding)
+        await adding
+      } else {
+        this.#add(batch, events)
+      }
+      consumer.onChange()
+    }
+  }
+
+  /** A key that waits on disk reads its events again when it continues, so they are left out here. */
+  #addUnlessEvicted(
+    batch: FollowedBatch<EventType>,
+    events: readonly RecordedEvent[],
+  ): Promise<void> {
+    const { waiting, record } = this.#consumer.state
+    const keys = events.map((event) => keyOf(record.order, event))
+    return waiting.withEvicted(keys, (evicted) => {
+      const others = events.filter((_, index) => !evicted.has(keys[index] as string))
+      this.#add(batch, others)
+    })
+  }
+
+  #add({ upTo, live }: FollowedBatch<EventType>, events: readonly RecordedEvent[]): void {
+    const { state, delivery, timers } = this.#consumer
+    const { schedule, waiting, record, context } = state
+    for (const event of events) {
+      if (timers === undefined) schedule.add(keyOf(record.order, event), delivery.keep(event))
+      else {
+        const error = scheduleTimer(state, event)
+        if (error !== undefined) delivery.onParked?.(event, error)
+      }
+    }
+    waiting.logReadTo = Math.max(waiting.logReadTo, upTo)
+    this.#catchUpTo = live ? undefined : (this.#catchUpTo ?? context.session.native.newest())
+    if (timers) timers.isBehind = upTo < (this.#catchUpTo ?? -1)
+    this.#warnOfMissed()
+    this.#isLive = live
+    this.hasCaughtUp ||= live
+  }
+
+  /** Warns once. A new consumer does not warn of the events that expired before it first caught up. */
+  #warnOfMissed(): void {
+    const { state } = this.#consumer
+    const missed = state.missed + this.follower.missed.found
+    if (missed <= this.#missedWithoutWarning) return
+    this.#missedWithoutWarning = this.hasCaughtUp ? Infinity : missed
+    if (!this.hasCaughtUp) return
+    warn(
+      'TETRALOG_EVENTS_MISSED',
+      `The consumer '${state.name}' misses events, because retention rules have hidden them before it reached them, or they were lost to damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
+    )
+  }
+}
