@@ -143,6 +143,25 @@ testOfWriter(
   },
 )
 
+testOfWriter(
+  'an event that was postponed comes on time, although thousands of retries are overdue',
+  async () => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    await store.append([...many('good', 1), ...many('bad', 2000)])
+    let [calls, isHandled] = [0, false]
+    const handler = (event: RecordedEvent): void => {
+      if (calls++ === 0) throw new RetryLater(5000)
+      if (isBad(event)) throw new Error('no')
+      isHandled = true
+    }
+    await store.consume('c', {}, handler, QUIET)
+    await eventually(() => expect(calls).toBe(2001))
+    await time.advance(5000)
+    expect(isHandled).toBe(true)
+  },
+)
+
 describe('more waiting keys than stay in memory', () => {
   const KEYS = 1500
 

@@ -35,7 +35,11 @@ function add(schedule: Schedule, keys: string, from = 0): void {
 /** Takes every key that may run, and starts its event. */
 function takeAll(schedule: Schedule, now = 0): Key[] {
   const taken: Key[] = []
-  for (let key = schedule.take(now, true); key !== undefined; key = schedule.take(now, true)) {
+  for (
+    let key = schedule.take(now, 0, true);
+    key !== undefined;
+    key = schedule.take(now, 0, true)
+  ) {
     key.startedAt ??= now
     taken.push(key)
   }

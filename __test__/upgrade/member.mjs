@@ -77,7 +77,7 @@ const commands = {
     return (await store.consumers.get(name)).scheduled
   },
 
-  receive: (name) => store.consumers.receive(name),
+  receive: async (name) => store.consumers.receive(name),
 
   positionNow: () => store.positionAt(new Date()),
 

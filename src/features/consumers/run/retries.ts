@@ -6,7 +6,7 @@
 
 import { publishChange } from '../../../base/telemetry.js'
 import type { ConsumerChange } from '../../../types/index.js'
-import { type Key, type KeyRecord, pendingAt } from '../state/key.js'
+import { isRetry, type Key, type KeyRecord, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
 import type { Alarms } from './alarms.js'
 
@@ -69,6 +69,7 @@ export class Retries {
   #hasSucceeded = false
   /** The count of successes when a failed event last recovered. That shows that failures can pass, so earlier successes prove nothing. */
   #recoveredAt = 0
+  /** During an outage, the time before which no further retry starts. */
   #nextProbeAt = 0
   #prefersWaiting = true
   /** Until then new events go first, so that failing retries take at most half of the handlers' time. */
@@ -92,19 +93,18 @@ export class Retries {
 
   /** The time at which `take()` can return the next waiting key. */
   get nextRetryAt(): number {
-    return Math.max(this.#state.waiting.nextDueAt, this.isPaused ? this.#nextProbeAt : 0)
+    return this.#state.waiting.nextDueAt(this.#nextProbeAt)
   }
 
   /** Takes the next key to run. Waiting keys and new ones alternate, unless `prefersNew`. */
   take(prefersNew = false): Key | undefined {
     const now = this.#alarms.now()
-    const dueBy = this.isPaused && now < this.#nextProbeAt ? -Infinity : now
     const prefersWaiting = this.#prefersWaiting && !prefersNew && now >= this.#prefersNewUntil
-    const key = this.#state.schedule.take(dueBy, prefersWaiting)
+    const key = this.#state.schedule.take(now, this.#nextProbeAt, prefersWaiting)
     if (key === undefined) return undefined
     key.startedAt ??= now
     this.#prefersWaiting = key.record === undefined
-    if (this.isPaused && key.attempts > 0)
+    if (this.isPaused && key.record !== undefined && isRetry(key.record))
       this.#nextProbeAt = now + Math.min(this.#options.retryDelayMs?.[0] ?? 0, PROBE_MS)
     return key
   }
@@ -131,6 +131,7 @@ export class Retries {
     if (this.#suspects.size > 0) this.#suspects.clear()
     if (this.isPaused) this.#publish('resume', { position: schedule.checkpoint })
     this.isPaused = false
+    this.#nextProbeAt = 0
   }
 
   /** Delivers the event again at a time that the handler chose. This is no attempt. */

@@ -2,13 +2,15 @@
 
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
+import { readEvents } from '../../../log/read/by-position.js'
 import { countMissed } from '../../../log/read/missed.js'
+import type { NewValue } from '../../../log/writer.js'
 import { type FilterTerms, withoutTerms } from '../../snapshots/filter-terms.js'
 import { isOutdated } from '../../snapshots/outdated.js'
 import type { ConsumerContext } from '../context.js'
 import type { Selection } from '../options.js'
 import { erasePeriods } from '../ownership/handover.js'
-import { eventsOfKey, type KeyRecord, pendingAt } from './key.js'
+import { eventsOfKey, type KeyRecord, keyOf, pendingAt } from './key.js'
 import {
   type ConsumerRecord,
   decodeConsumer,
@@ -34,7 +36,10 @@ export async function withoutDeleted(
   if (deletionEpoch === 0 && !hasExpired) return record
   const { position } = record
   const window = { after: position - 1, limit: 1, decrypt: false }
-  const [next] = await eventsOfKey(session, consumer, key, window).toArray()
+  // Usually the key's event is still there, which a point read shows much faster than a query.
+  const [at] = session.isRemote ? [] : await readEvents(session, [position], false)
+  const isThere = at !== undefined && keyOf(consumer.order, at) === key
+  const [next] = isThere ? [at] : await eventsOfKey(session, consumer, key, window).toArray()
   if (next === undefined) return undefined
   if (next.position !== position) return pendingAt(next.position, record)
   if (record.error === '' || record.error === ERASED) return record
@@ -48,27 +53,46 @@ export async function passDeletedEvents(context: ConsumerContext): Promise<void>
   for await (const [name, consumer] of listRecords(state)) {
     await owners.ask(name, 'saved')
     for await (const page of listKeys(state, name, consumer.since)) {
-      for (const [key, record] of page) {
-        const left = await withoutDeleted(context, consumer, key, record)
-        if (left === record || (await owners.ask(name, 'passDeleted', key)) !== undefined) continue
-        await dropSummary(context, name, await expiredBetween(context, consumer, key, record, left))
-        const value = left && encodeKey(left, consumer.since)
-        await state.set('waiting', keyRecordName(name, key), value, -1)
-      }
+      const changes = await Promise.all(
+        page.map(([key, record]) => changeOf(context, name, consumer, key, record)),
+      )
+      const unhandled = changes.filter((change) => change !== undefined)
+      if (unhandled.length === 0) continue
+      await dropSummary(
+        context,
+        name,
+        unhandled.reduce((sum, { expired }) => sum + expired, 0),
+      )
+      await state.commit(
+        unhandled.map(({ value }) => value),
+        [],
+      )
     }
   }
 }
 
-async function expiredBetween(
-  { session }: StoreContext,
+/** Returns how a key's record has to change. Returns undefined if it does not, or if a running consumer has done it. */
+async function changeOf(
+  context: ConsumerContext,
+  name: string,
   consumer: ConsumerRecord,
   key: string,
-  from: KeyRecord,
-  to: KeyRecord | undefined,
-): Promise<number> {
+  record: KeyRecord,
+): Promise<{ readonly value: NewValue; readonly expired: number } | undefined> {
+  const { session, owners } = context
+  const left = await withoutDeleted(context, consumer, key, record)
+  if (left === record || (await owners.ask(name, 'passDeleted', key)) !== undefined)
+    return undefined
   const end = consumer.order === 'none' ? Number(key) : positionOf(consumer.after)
-  const window = { after: from.position - 1, asOf: Math.min((to?.position ?? Infinity) - 1, end) }
-  return countMissed(session, eventsOfKey(session, consumer, key, {}).filters, window)
+  const passed = {
+    after: record.position - 1,
+    asOf: Math.min((left?.position ?? Infinity) - 1, end),
+  }
+  const value = left && encodeKey(left, consumer.since)
+  return {
+    value: { kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 },
+    expired: await countMissed(session, eventsOfKey(session, consumer, key, {}).filters, passed),
+  }
 }
 
 /** The summary of a stopped consumer has names and a message, and must match its keys. The next run makes a new one. */

@@ -52,6 +52,9 @@ export interface KeyRecord {
   readonly backfill?: Backfill | undefined
 }
 
+/** Whether a key waits because its last attempt failed. */
+export const isRetry = ({ attempts, isDeferred }: KeyRecord): boolean => attempts > 0 && !isDeferred
+
 /** Returns the record of a key that continues at a position, with all its attempts left. */
 export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
   const record = { position, dueAt: 0, attempts: 0, counted: 0, error: '' }

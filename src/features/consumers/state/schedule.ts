@@ -133,16 +133,16 @@ export class Schedule {
   }
 
   /**
-   * Returns the next key to run, if a handler is free. Waiting keys qualify if they are due by `dueBy`. Their events may not be in
+   * Returns the next key to run, if a handler is free. No retry is taken before `retriesFrom`. The events of a waiting key may not be in
    * memory, and then the caller has to `load` them.
    */
-  take(dueBy: number, prefersWaiting: boolean): Key | undefined {
+  take(now: number, retriesFrom: number, prefersWaiting: boolean): Key | undefined {
     if (this.#running >= this.limits.concurrency) return undefined
     const key =
       this.#takeReleased() ??
-      (prefersWaiting ? this.#waiting.takeDue(dueBy) : undefined) ??
+      (prefersWaiting ? this.#waiting.takeDue(now, retriesFrom) : undefined) ??
       this.#takeNew() ??
-      this.#waiting.takeDue(dueBy)
+      this.#waiting.takeDue(now, retriesFrom)
     if (key !== undefined) this.#start(key)
     return key
   }

@@ -65,6 +65,7 @@ export class ConsumerState {
   readonly #saving = new Mutex()
   /** False with the writer of an earlier release. The queue of retries then stays in memory, and the next run reads all keys. */
   #savesIndex = true
+  #queued: Promise<void> | undefined
   #stored: ConsumerRecord | undefined
 
   /** Makes the state of a consumer that does not run, to inspect or change it. */
@@ -112,7 +113,7 @@ export class ConsumerState {
     const { schedule, waiting, timers } = this
     if (schedule.isRunning || schedule.keys.size > 0) return false
     const isBlocked = this.record.order === 'log' && waiting.size > 0
-    const nextDueAt = Math.min(waiting.nextDueAt, waiting.nextLoadAt, timers.nextDueAt)
+    const nextDueAt = Math.min(waiting.nextDueAt(), waiting.nextLoadAt, timers.nextDueAt)
     return (isBlocked || schedule.checkpoint >= position) && nextDueAt > now
   }
 
@@ -171,7 +172,10 @@ export class ConsumerState {
   }
 
   #save(when: 'always' | 'ifMoved' | undefined): Promise<void> {
-    return this.#saving.run(async () => {
+    // A save that has not started yet includes this caller's changes too.
+    if (when === undefined && this.#queued !== undefined) return this.#queued
+    this.#queued = this.#saving.run(async () => {
+      this.#queued = undefined
       const { waiting } = this
       let names: readonly string[] = []
       try {
@@ -196,6 +200,7 @@ export class ConsumerState {
         waiting.evict()
       })
     })
+    return this.#queued
   }
 
   async #plan(names: readonly string[]): Promise<PlannedSave> {

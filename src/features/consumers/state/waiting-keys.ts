@@ -4,12 +4,12 @@
 // and those that are due last are evicted. An evicted key is found by its name when an event of it arrives, and by its due time
 // through a `DueQueue`. That queue holds positions, not names, so the event at the position says which key is meant. If that event
 // has been deleted, a scan of all records finds the key.
-import { Heap } from '../../../base/heap.js'
 import type { Mutex } from '../../../base/loop/mutex.js'
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { DueEntry, DueQueue } from '../../../log/state/due-queue.js'
-import { Key, type KeyRecord, keyOf, pendingAt } from './key.js'
+import { DueKeys } from './due-keys.js'
+import { isRetry, Key, type KeyRecord, keyOf, pendingAt } from './key.js'
 import {
   type ConsumerRecord,
   type KeyPage,
@@ -19,12 +19,9 @@ import {
   type WaitingSummary,
 } from './records.js'
 
-/** How many parked keys stay in memory, and how many that wait for a retry. */
+/** How many keys of each kind stay in memory: parked ones, retries, and others that are idle. */
 const MAX_CACHED = 512
 const LOADED_AT_ONCE = 256
-
-const byDueTime = (one: { record: KeyRecord }, other: { record: KeyRecord }): number =>
-  one.record.dueAt - other.record.dueAt || one.record.position - other.record.position
 
 export interface WaitingKeysDependencies {
   readonly context: StoreContext
@@ -47,12 +44,14 @@ export class WaitingKeys {
   readonly stored = new Map<string, KeyRecord | undefined>()
   readonly unfinishedInMemory = new Map<string, Key>()
   readonly #parked = new Map<string, Key>()
-  readonly #due = new Heap<{ readonly key: Key; readonly record: KeyRecord }>(byDueTime)
+  /** The idle keys by due time. Retries are apart from the rest, because an outage throttles only them. */
+  readonly #due = { retries: new DueKeys(), others: new DueKeys() }
   readonly #dependencies: WaitingKeysDependencies
   readonly #evicted = { unfinished: 0, parked: 0, hasAlone: false, mustScan: false }
   #newestEvicted: NewestFailure | undefined
   #hasAlone = false
-  #scan: AsyncIterator<KeyPage> | undefined
+  /** A scan that `loadsAll` began with an empty queue, so no unfinished key that it finds has an entry. */
+  #scan: { readonly pages: AsyncIterator<KeyPage>; readonly loadsAll: boolean } | undefined
 
   constructor(dependencies: WaitingKeysDependencies, checkpoint: number) {
     this.#dependencies = dependencies
@@ -127,7 +126,7 @@ export class WaitingKeys {
     ;(key.isParked ? this.unfinishedInMemory : this.#parked).delete(key.name)
     ;(key.isParked ? this.#parked : this.unfinishedInMemory).set(key.name, key)
     if (key.isParked) this.#hasAlone ||= record.isAlone === true
-    else if (key.state === 'idle') this.#due.push({ key, record })
+    else if (key.state === 'idle') this.#due[isRetry(record) ? 'retries' : 'others'].add(key)
   }
 
   /** Adds a key that has no events in the window, or replaces one that does not run. */
@@ -175,27 +174,31 @@ export class WaitingKeys {
     this.put(key, { ...pendingAt(key.nextPosition, key.record), hadSecondChance: true })
   }
 
-  /** The time at which the next key in memory is due, or Infinity. */
-  get nextDueAt(): number {
-    for (let next = this.#due.first; next !== undefined; next = this.#due.first) {
-      if (next.key.record === next.record && next.key.state === 'idle') return next.record.dueAt
-      this.#due.shift()
-    }
-    return Infinity
+  /** The time at which the next key in memory is due, or Infinity. No retry is due before `retriesFrom`. */
+  nextDueAt(retriesFrom = 0): number {
+    return Math.min(this.#due.others.nextDueAt, Math.max(this.#due.retries.nextDueAt, retriesFrom))
   }
 
-  takeDue(now: number): Key | undefined {
-    return this.nextDueAt <= now ? this.#due.shift()?.key : undefined
+  takeDue(now: number, retriesFrom: number): Key | undefined {
+    if (this.unfinishedInMemory.size === 0 || this.nextDueAt(retriesFrom) > now) return undefined
+    const { retries, others } = this.#due
+    return (retriesFrom <= now && retries.nextDueAt < others.nextDueAt ? retries : others).take()
   }
 
   /** The time from which `loadDue()` has work. It is Infinity while the keys in memory are due earlier. */
   get nextLoadAt(): number {
     const dueAt = this.#isScanning ? 0 : this.#dependencies.retries.nextDueAt
-    return dueAt < this.nextDueAt ? dueAt : Infinity
+    return dueAt < this.nextDueAt() ? dueAt : Infinity
   }
 
   get #isScanning(): boolean {
-    return this.hasEvicted && (this.#evicted.mustScan || this.#scan !== undefined)
+    const { mustScan, unfinished } = this.#evicted
+    if (!this.hasEvicted) return false
+    return (
+      mustScan ||
+      this.#scan !== undefined ||
+      (unfinished > 0 && this.#dependencies.retries.size === 0)
+    )
   }
 
   /** Brings the next evicted keys that are due into memory. */
@@ -216,24 +219,36 @@ export class WaitingKeys {
         this.#evicted.mustScan ||= found < entries.length
       }
       if (this.#isScanning) await this.#scanNextPage(now)
-      if (retries.size === 0 && !this.#isScanning) this.#evicted.unfinished = 0
     })
   }
 
   /** Loads the keys that the queue cannot lead to: those whose event is hidden, and those that get a second chance. */
   async #scanNextPage(now: number): Promise<void> {
-    const { context, name, record } = this.#dependencies
+    const { context, name, record, retries } = this.#dependencies
     if (this.#scan === undefined) {
-      this.#scan = listKeys(context.state, name, record.since)
+      this.#scan = {
+        pages: listKeys(context.state, name, record.since),
+        loadsAll: retries.size === 0,
+      }
       this.#evicted.mustScan = false
     }
-    const next = await this.#scan.next()
-    if (next.done) this.#scan = undefined
-    const page = next.done ? [] : next.value.filter(([key]) => !this.#isInMemory(key))
-    const due = page.filter(([, { parkedAt, dueAt }]) => parkedAt === undefined && dueAt <= now)
-    const owners = await this.#keysAt(due.map(([, { position }]) => position))
+    const { pages, loadsAll } = this.#scan
+    const next = await pages.next()
+    if (next.done) {
+      this.#scan = undefined
+      // A compaction may have removed keys while this consumer did not answer.
+      if (loadsAll && retries.size === 0) this.#evicted.unfinished = 0
+      return
+    }
+    const page = next.value.filter(([key]) => !this.#isInMemory(key))
+    const due = page.filter(
+      ([, one]) => one.parkedAt === undefined && (loadsAll || one.dueAt <= now),
+    )
+    const owners = loadsAll ? [] : await this.#keysAt(due.map(([, { position }]) => position))
+    // Those that are due go first, so that they are not evicted again.
     for (const [index, [key, found]] of due.entries())
-      if (owners[index] !== key) this.#load(key, found, { ...found, dueAt: 0 })
+      if (owners[index] !== key)
+        this.#load(key, found, found.dueAt > now ? found : { ...found, dueAt: 0 })
     for (const [key, found] of page) {
       if (found.parkedAt !== undefined && found.isAlone && found.successes !== this.successes)
         this.#giveSecondChance(this.#load(key, found))
@@ -313,12 +328,8 @@ export class WaitingKeys {
     if (this.#parked.size > MAX_CACHED)
       for (const key of [...this.#parked.values()].filter(isSaved).slice(0, -MAX_CACHED))
         this.#evict(key)
-    if (this.#due.items.length <= MAX_CACHED) return
-    const due = this.#due.items.splice(0).filter(({ key, record }) => key.record === record)
-    for (const [index, entry] of due.sort(byDueTime).entries()) {
-      if (index >= MAX_CACHED && isSaved(entry.key)) this.#evict(entry.key)
-      else if (entry.key.state === 'idle') this.#due.push(entry)
-    }
+    for (const due of Object.values(this.#due))
+      for (const key of due.removeAfter(MAX_CACHED, isSaved)) this.#evict(key)
   }
 
   #evict(key: Key): void {
