@@ -345,6 +345,20 @@ test('parked events are listed, tried again and skipped', async () => {
   expect((await call('/consumers/other/parked')).status).toBe(404)
 })
 
+test('a limit bounds the list of parked events', async () => {
+  const { call, store } = await served()
+  await store.append([PLACED, PLACED, PLACED])
+  await (
+    await store.consume('c', {}, () => {}, { due: { at: 'payload.no' }, onParked() {} })
+  ).upTo()
+  const { json: all } = await call('/consumers/c/parked')
+  expect(all).toHaveLength(3)
+  for (const limit of [0, 1, 2, 4])
+    expect((await call(`/consumers/c/parked?limit=${limit}`)).json).toEqual(all.slice(0, limit))
+  expect((await call('/consumers/c/parked?limit=-1')).status).toBe(400)
+  expect((await call('/consumers/other/parked?limit=0')).status).toBe(404)
+})
+
 test('metrics count by route, and health follows the store', async () => {
   const { call, store, metric } = await served()
   await call('/events', { body: [PLACED, PLACED] })

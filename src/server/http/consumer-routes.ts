@@ -8,7 +8,7 @@ import {
   skipParked,
 } from './consumers.js'
 import { inPath, json, jsonBody, query, required } from './describing.js'
-import { NEW_EVENTS, RECEIPTS } from './event-routes.js'
+import { LIMIT, NEW_EVENTS, RECEIPTS } from './event-routes.js'
 import type { Route, Schema } from './route.js'
 import {
   about,
@@ -53,7 +53,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     right: 'read',
     id: 'parked',
     summary: 'Lists what a consumer has parked',
-    parameters: [CONSUMER],
+    parameters: [CONSUMER, LIMIT],
     answers: { 200: json('The parked keys.', listOf(ref('Parked'))) },
     problems: NO_CONSUMER,
     answer: listParked,

@@ -7,6 +7,7 @@ import type { ConsumerInfo } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
 import type { Exchange } from './exchange.js'
+import { countOf } from './parameters.js'
 import { sendList } from './pump.js'
 import type { Call } from './route.js'
 
@@ -54,7 +55,17 @@ export async function deleteConsumer({ store, exchange, parameters }: Call): Pro
 }
 
 export async function listParked(call: Call): Promise<void> {
-  await sendList(call.exchange, call.store.consumers.parked(await nameOf(call)))
+  let left = countOf(call.parameters, 'limit') ?? Number.POSITIVE_INFINITY
+  const name = await nameOf(call)
+  async function* first() {
+    if (left === 0) return
+    for await (const parked of call.store.consumers.parked(name)) {
+      yield parked
+      // Asking for one more could read a whole page.
+      if (--left === 0) return
+    }
+  }
+  await sendList(call.exchange, first())
 }
 
 export async function retryParked(call: Call): Promise<void> {
