@@ -288,7 +288,10 @@ test('consumers shows what they have parked, and takes it up again', async () =>
     unfinished: 0,
     parked: 1,
     error: 'no address',
+    filters: [{ fact: ['placed'] }],
+    scheduled: 0,
   })
+  expect((await tetralog(['consumers', data, '--table'])).stdout).toMatch(/ parked +error\n/)
   const parked = await tetralog(['consumers', data, 'mails', '--table'])
   expect(parked.stdout).toMatch(/^order:1 +0 +0 +1 +20\S+ +no address$/m)
   for (const change of ['--retry', '--skip']) {
@@ -309,6 +312,37 @@ test('consumers shows what they have parked, and takes it up again', async () =>
   for (const change of [['--reset', 'start'], ['--delete']]) {
     expect(await tetralog(['consumers', data, 'mails', ...change])).toMatchObject({ code: 0 })
   }
+})
+
+test('consumers shows filters and timers, and lists only parked events for programs', async () => {
+  const store = await openStore(data)
+  const endsAt = '2200-01-04T00:00:00.000Z'
+  await store.append([{ endsAt }, {}].map((payload) => ({ entity: 't', fact: 'trial', payload })))
+  const due = { at: 'payload.endsAt', afterMs: -3 * 86_400_000 }
+  const filters = [{ fact: ['trial'] }, { entity: ['none'], clock: { from: Uint8Array.of(255) } }]
+  await (await store.consume('trials', filters, () => {}, { due, onParked() {} })).upTo()
+  await store.close()
+  const shown = async (...more: string[]) => (await tetralog(['consumers', data, ...more])).stdout
+  expect(JSON.parse(await shown())).toMatchObject({
+    filters: [filters[0], { clock: { from: 'ff' } }],
+    due,
+    scheduled: 1,
+    nextDueAt: '2200-01-01T00:00:00.000Z',
+  })
+  expect(await shown('--table')).toMatch(/ timers +next +error\ntrials .* 1 +in \d+d +The event/)
+  expect((await shown('trials', '--table')).split('\n').slice(0, 7)).toEqual([
+    'consumer  trials',
+    'filter    {"fact":["trial"]}',
+    '          or {"entity":["none"],"clock":{"from":"ff"}}',
+    'due       3 days before payload.endsAt',
+    expect.stringMatching(/^timers +1 scheduled, next due 2200-01-01T00:00:00.000Z \(in \d+d\)$/),
+    '',
+    expect.stringMatching(/^parked +position/),
+  ])
+  const { key, ...parked } = JSON.parse(await shown('trials'))
+  expect(Object.keys(parked)).toEqual(['position', 'waiting', 'attempts', 'parkedAt', 'error'])
+  const done = { code: 0, stdout: '', stderr: '' }
+  expect(await tetralog(['consumers', data, 'trials', '--skip', key])).toEqual(done)
 })
 
 test('delete counts first, and hides with --yes what it has archived', async () => {

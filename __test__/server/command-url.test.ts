@@ -1,5 +1,6 @@
 // Commands with the URL of a server for DIR.
 import { existsSync } from 'node:fs'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { ServeOptions } from '../../index.js'
@@ -38,6 +39,32 @@ test('commands that look show the same for a URL as for its directory', async ()
   }
   expect(JSON.parse((await tetralog(['info', url])).stdout)).toMatchObject({ path: url, events: 1 })
   expect(JSON.parse((await tetralog(['consumers', url])).stdout)).toMatchObject({ name: 'mails' })
+})
+
+test('consumers shows workers only if it asks the writer', async () => {
+  const { data, store, url } = await server()
+  await (await store.consume('jobs', {}, () => {}, { distribute: true, leaseMs: 60_000 })).upTo()
+  const shown = async (...words: string[]) => (await tetralog(['consumers', ...words])).stdout
+  const first = async (where: string) => JSON.parse((await shown(where)).split('\n')[0] as string)
+  const worker = { host: hostname(), pid: process.pid, failing: false }
+  expect(await first(url)).toMatchObject({ name: 'jobs', running: true, workers: [worker] })
+  expect(await shown(url, '--table')).toMatch(/ workers +error\njobs .* 1\n/)
+  expect(await shown(url, 'jobs', '--table')).toContain(
+    `running   yes\nworkers   ${worker.host}, pid ${worker.pid}\n`,
+  )
+  const reader = await openStore(data, { readOnly: true })
+  for (const where of [data, (await reader.serve({ port: 0 })).url]) {
+    expect(Object.keys(await first(where)).join()).not.toMatch(/running|workers/)
+    expect(await shown(where, 'jobs', '--table')).toMatch(/all events\nworkers +unknown/)
+  }
+})
+
+test('consumers says that a key is not parked on a server', async () => {
+  const { url, serving } = await server()
+  for (const change of ['--retry', '--skip']) {
+    const words = ['consumers', url, 'mails', change, 'a', '--token', serving.token]
+    expect(await tetralog(words)).toMatchObject(failure(2, /'a' is not parked in the consumer/))
+  }
 })
 
 test('commands change a store with the right for it, and say which one is missing', async () => {

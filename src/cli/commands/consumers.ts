@@ -1,8 +1,11 @@
 import { TetralogError } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import type { Store } from '../../store.js'
+import type { ConsumerInfo } from '../../types/index.js'
 import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
+import { detailsOf, hexFilters, timeUntil, workerCount } from '../consumer-text.js'
 import { STORE, withReader, withWriter } from '../stores.js'
-import { type Cell, writeList } from '../table.js'
+import { type Cell, Table, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
 
 const CHANGES = {
@@ -21,7 +24,7 @@ const CHANGES = {
 } as const satisfies Options
 
 export const consumers = command({
-  summary: 'show consumers, and what one has parked',
+  summary: 'show consumers, their timers and workers, and what one has parked',
   words: 'DIR [NAME]',
   options: { ...CHANGES, ...OUTPUT, ...STORE },
   examples: [
@@ -29,8 +32,9 @@ export const consumers = command({
     'tetralog consumers data mails',
     'tetralog consumers data mails --retry order:1',
   ],
-  notes: `With NAME it shows the entities or scopes that this consumer has parked. --retry and --skip reach a consumer that runs;
---reset and --delete are for one that does not.`,
+  notes: `With NAME it shows that consumer's filter, timers and workers, and the entities or scopes that it has parked; as JSON, only
+the parked ones. Workers are shown if DIR is the URL of a server that writes the store. --retry and --skip reach a consumer
+that runs; --reset and --delete are for one that does not.`,
   async run(call) {
     const { words, values, terminal } = call
     const [, name] = words
@@ -41,7 +45,7 @@ export const consumers = command({
       if (values.delete) return undefined
     }
     await withReader(call, (store) =>
-      name === undefined ? list(store, terminal) : parked(store, name, call),
+      name === undefined ? list(store, terminal) : show(store, name, call),
     )
     return undefined
   },
@@ -53,16 +57,16 @@ async function change(
   values: Values<typeof CHANGES>,
 ): Promise<void> {
   const { retry, skip, reset } = values
-  const wanted = [retry === '*' ? undefined : retry, skip].filter((key) => key !== undefined)
-  if (wanted.length > 0) {
-    const parked = new Set((await consumers.parked(name).toArray()).map(({ key }) => key))
-    const missing = wanted.find((key) => !parked.has(key))
-    if (missing !== undefined) {
-      throw new UsageError(`'${missing}' is not parked in the consumer '${name}'`)
-    }
+  const notParked = (key: string) =>
+    new UsageError(`'${key}' is not parked in the consumer '${name}'`)
+  if (retry === '*') await consumers.retry(name)
+  else if (retry !== undefined && (await consumers.retry(name, retry)) === 0) throw notParked(retry)
+  if (skip !== undefined) {
+    await consumers.skip(name, skip).catch((error: unknown) => {
+      const isInvalid = error instanceof TetralogError && error.code === 'ERR_INVALID_ARGUMENT'
+      throw isInvalid && error.argument === 'key' ? notParked(skip) : error
+    })
   }
-  if (retry !== undefined) await consumers.retry(name, retry === '*' ? undefined : retry)
-  if (skip !== undefined) await consumers.skip(name, skip)
   if (reset !== undefined) await consumers.reset(name, { from: startOf(reset) })
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
@@ -81,16 +85,65 @@ function startOf(text: string): 'start' | 'now' | number {
   throw new UsageError(`--reset must be 'start', 'now' or a position, not '${text}'`)
 }
 
-function list(store: Store, terminal: Terminal): Promise<void> {
-  const headings = ['consumer', 'position', 'behind', 'unfinished', 'parked', 'error']
-  const fields = mapped(store.consumers.list(), (consumer) => {
-    const { name, position, lag, unfinished, parked, error } = consumer
-    return { name, position, lag, unfinished, parked, error: error ?? '' }
-  })
-  return writeList(terminal, headings, fields, Object.values<Cell>)
+/** Only the writer knows what runs. A reader of the files reports every consumer as stopped and without workers. */
+const knowsWhatRuns = (store: Store): boolean => !store.readOnly
+
+type Column = readonly [heading: string, cellOf: (consumer: ConsumerInfo) => Cell]
+
+const FIGURES: readonly Column[] = [
+  ['consumer', ({ name }) => name],
+  ['position', ({ position }) => position],
+  ['behind', ({ lag }) => lag],
+  ['unfinished', ({ unfinished }) => unfinished],
+  ['parked', ({ parked }) => parked],
+]
+const TIMERS: readonly Column[] = [
+  ['timers', ({ due, scheduled }) => (due ? scheduled : '')],
+  ['next', ({ nextDueAt }) => (nextDueAt ? timeUntil(nextDueAt) : '')],
+]
+const WORKERS: Column = ['workers', ({ workers }) => workerCount(workers)]
+const ERROR: Column = ['error', ({ error }) => error ?? '']
+
+async function list(store: Store, terminal: Terminal): Promise<void> {
+  if (!terminal.isTable) {
+    for await (const consumer of store.consumers.list())
+      await terminal.line(stringifyJson(fieldsOf(consumer, knowsWhatRuns(store))))
+    return
+  }
+  const all = await store.consumers.list().toArray()
+  // Empty columns would take the room of names and errors.
+  const columns = [
+    ...FIGURES,
+    ...(all.some(({ due }) => due) ? TIMERS : []),
+    ...(all.some(({ workers }) => workers.length > 0) ? [WORKERS] : []),
+    ERROR,
+  ]
+  const table = new Table(
+    terminal,
+    columns.map(([heading]) => heading),
+  )
+  for (const consumer of all) await table.add(columns.map(([, cellOf]) => cellOf(consumer)))
+  await table.flush()
 }
 
-function parked(store: Store, name: string, { terminal }: Call<Options>): Promise<void> {
+function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
+  const { name, position, lag, unfinished, parked, error = '' } = consumer
+  const { filters, due, scheduled, nextDueAt, running, workers } = consumer
+  return {
+    ...{ name, position, lag, unfinished, parked, error },
+    ...{ filters: hexFilters(filters), due, scheduled, nextDueAt },
+    ...(isLive && { running, workers }),
+  }
+}
+
+async function show(store: Store, name: string, { terminal }: Call<Options>): Promise<void> {
+  // Programs get a list of parked events and nothing else. An unknown name fails there, with a suggestion.
+  const consumer = terminal.isTable ? await store.consumers.get(name) : undefined
+  if (consumer !== undefined) {
+    for (const line of detailsOf(consumer, knowsWhatRuns(store), terminal.width))
+      await terminal.line(line)
+    await terminal.line('')
+  }
   const headings = ['parked', 'position', 'waiting', 'attempts', 'since', 'error']
   const fields = mapped(store.consumers.parked(name), (one) => {
     const { key, position, waiting, attempts, parkedAt, error } = one
