@@ -14,7 +14,7 @@ import { consoleFile } from '../../src/server/http/console.js'
 import { listen } from '../../src/server/listen.js'
 import { keys, secretOf } from '../helpers/encryption.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
-import { eventsOf, temporaryFolder } from '../helpers/stores.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { hasChromium, launchChromium } from './browser.js'
 import { journalOnFiles } from './journal-on-files.js'
@@ -497,6 +497,82 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await button(page, 'Skip the event').click()
     await page.getByText('Parked by').waitFor({ state: 'detached' })
     expect(handled).not.toContain('b')
+  })
+
+  test('a consumer shows its filter, its due rule and its next timer', async () => {
+    const { store, page, open } = await visit({ context: { timezoneId: 'UTC' } })
+    const DAY = 86_400_000
+    await store.append({ entity: 't', fact: 'trial', payload: { endsAt: '2200-01-04T00:00:00Z' } })
+    const due = { at: 'payload.endsAt', afterMs: -3 * DAY }
+    await (await store.consume('a', { fact: ['trial', 'two words'] }, () => {}, { due })).upTo()
+    const filters = [
+      { entity: { prefix: 'o:' }, payload: { user: { id: 12345678901234567890n } } },
+      { tags: { all: ['x', 'y'] }, clock: { before: new Date('2026-03-03') } },
+    ]
+    await store.consumers.create('b', filters, { due: { afterMs: 14 * DAY } })
+    await store.consumers.create('c')
+    await open('consumers')
+    await sees(page, '14 days after occurredAt')
+    expect(await page.locator('.consumers dd').allTextContents()).toEqual([
+      'fact = trial | "two words"',
+      '3 days before payload.endsAt',
+      expect.stringMatching(/^1 scheduled, next due 2200-01-01 00:00:00 in [\d,]+ days$/),
+      'entity = o:* and payload.user.id = 12345678901234567890\nor tag = x and tag = y and time < 2026-03-03 00:00:00',
+      '14 days after occurredAt',
+      'none scheduled',
+      'all events',
+    ])
+  })
+
+  test('failing workers come first, a row stays expanded, and an older server is understood', async () => {
+    const { page, open } = await visit({ context: { viewport: { width: 320, height: 640 } } })
+    const old = { name: 'old', position: 0, lag: 1, missed: 0, unfinished: 0, parked: 0 }
+    const host = 'h'.repeat(60)
+    const workers = down(49, 0).map((pid) => ({ host, pid, failing: pid === 30 }))
+    const timers = { due: {}, scheduled: 1, nextDueAt: '2020-01-01T00:00:00.000Z' }
+    const all = [old, { ...old, name: 'new', workers, ...timers }]
+    await page.route('**/store/consumers', (route) =>
+      route.fulfill({ json: all.map((one) => ({ ...one, running: true, filters: [{}] })) }),
+    )
+    await open('consumers')
+    await sees(page, '50 attached, 1 failing')
+    await sees(page, /days overdue/)
+    expect(await page.locator('.worker').count()).toBe(4)
+    expect(await page.locator('.worker').first().textContent()).toBe(`${host}, pid 30, failing`)
+    await button(page, 'Show all of new').click()
+    old.position = 777
+    await sees(page, '777')
+    expect(await page.locator('.worker').count()).toBe(50)
+    expect(await page.locator('button:focus').textContent()).toBe('Show less')
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(320)
+  })
+
+  test('a read-only server does not call a running consumer stopped', async () => {
+    const folder = temporaryFolder()
+    await (await (await openStore(folder)).consume('c', {}, () => {})).upTo()
+    const { page, open } = await visit({ store: await Store.open(folder, { readOnly: true }) })
+    await open('consumers')
+    expect(await page.locator('td.state').textContent()).toBe('Unknown')
+  })
+
+  test('of many parked events only the first are fetched, and all are counted', async () => {
+    const { store, page, open } = await visit()
+    await store.append(eventsOf('a', 501))
+    const options = { due: { at: 'payload.no' }, onParked() {} }
+    await (await store.consume('c', {}, () => {}, options)).upTo()
+    const parked = await store.consumers.parked('c').toArray()
+    const queries = new Set<string>()
+    page.on('request', (sent) => {
+      if (sent.url().includes('/parked')) queries.add(new URL(sent.url()).search)
+    })
+    await open('consumers')
+    await sees(page, 'These are the first 50 of 501.')
+    await sees(page, 'none, never delivered')
+    await open(`event?position=${parked[0]?.position}`)
+    await sees(page, /parked by c .* It was never delivered\..*no due time/)
+    await open(`event?position=${parked[500]?.position}`)
+    await sees(page, 'This one is not among the first 500')
+    expect([...queries]).toEqual(['?limit=50', '?limit=500'])
   })
 
   test('an admin redacts and deletes one event, and undoes that', async () => {

@@ -1,7 +1,8 @@
 // @ts-check
-// Consumers with their lag, and the events that they have parked.
+// Consumers with their lag, filters, timers and workers, and the events that they have parked.
 import { showAgain, to } from '../address.js'
 import { getJson, Problem, send } from '../api.js'
+import { dueText, duration, filterLines } from '../consumer-text.js'
 import { confirmed } from '../dialog.js'
 import { h, say, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
@@ -9,45 +10,74 @@ import { badge, card, heading, messageOf, nothing, table, terms } from '../parts
 import { keepFresh } from '../pulse.js'
 import { session } from '../session.js'
 
-/** @import { ConsumerInfo, Parked as ParkedEvent } from '../../src/types/consumers.js' */
+/** @import { ConsumerInfo, Parked as ParkedEvent, WorkerInfo } from '../../src/types/consumers.js' */
 /** @typedef {Omit<ParkedEvent, 'parkedAt'> & { parkedAt: string }} Parked */
+/**
+ * A server of an older release reports neither timers nor workers.
+ * @typedef {Omit<ConsumerInfo, 'scheduled' | 'nextDueAt' | 'workers'> & {
+ *   scheduled?: number, nextDueAt?: string, workers?: WorkerInfo[]
+ * }} Consumer
+ */
+/** @typedef {Consumer & { next: { text: string, isOverdue: boolean } | undefined, isExpanded: boolean }} Row */
 /** @typedef {(action: 'retry' | 'skip', name: string, key?: string) => Promise<void>} Act */
 
 const SHOWN_PARKED = 50
+/** How many parked events of each consumer are searched for the event that is shown. */
+const SEARCHED_PARKED = 500
+/** What a row shows until it is expanded. */
+const SHOWN_WORKERS = 4
+const SHOWN_FILTER_LINES = 3
+const SHOWN_FILTER_CHARACTERS = 160
+/** A busy consumer always has a timer that has just become due. */
+const OVERDUE_MS = 5000
 /** Listing what is parked costs the server a count for each, so it is rare while the numbers stay. */
 const PARKED_EVERY_MS = 10_000
 
 /** @param {string} name */
 const pathOf = (name) => `consumers/${encodeURIComponent(name)}`
 
+/**
+ * @param {string} name
+ * @param {number} limit
+ * @param {AbortSignal} signal
+ * @returns {Promise<Parked[]>}
+ */
+const firstParked = (name, limit, signal) =>
+  getJson(`${pathOf(name)}/parked?limit=${limit}`, signal)
+
 /** @type {import('../parts.js').View} */
 export function consumers(_query, signal) {
   const note =
-    'Programs that work through the log. Lag is the number of positions that they are behind.'
+    'Programs that work through the log. Lag is the number of positions that they are behind, plus their timers that are due.'
   return { title: 'Consumers', top: heading('Consumers', note), body: read(signal) }
 }
 
 /**
- * Returns a notice for each consumer that has parked an event.
+ * Returns a notice for each consumer that has parked an event, or has parked too many to tell.
  * @param {number} position
  * @param {AbortSignal} signal
  */
 export async function parkedNotices(position, signal) {
-  /** @type {ConsumerInfo[]} */
+  /** @type {Consumer[]} */
   const all = await getJson('consumers', signal)
-  const noticeOf = async (/** @type {ConsumerInfo} */ { name }) => {
-    /** @type {Parked[]} */
-    const events = await getJson(`${pathOf(name)}/parked`, signal)
+  const noticeOf = async (/** @type {Consumer} */ { name, parked: count }) => {
+    const events = await firstParked(name, SEARCHED_PARKED, signal)
     const parked = events.find((event) => event.position === position)
-    if (parked === undefined) return undefined
+    const link = h('a', { href: to('consumers') }, h('bdi', {}, visible(name)))
+    if (parked === undefined) {
+      const rest = ` has parked ${number(count)} events. This one is not among the first ${SEARCHED_PARKED}; the others were not searched.`
+      return count > SEARCHED_PARKED && h('p', { class: 'faint' }, link, rest)
+    }
     return h(
       'p',
       { class: 'notice bad' },
       'This event is parked by ',
-      h('a', { href: to('consumers') }, h('bdi', {}, visible(name))),
+      link,
       ' since ',
       h('time', {}, moment(parked.parkedAt)),
-      `, after ${counted(parked.attempts, 'attempt')}.`,
+      parked.attempts === 0
+        ? '. It was never delivered.'
+        : `, after ${counted(parked.attempts, 'attempt')}.`,
       parked.waiting > 0 && ` ${counted(parked.waiting, 'event waits', 'events wait')} behind it.`,
       h('code', { class: 'below' }, visible(parked.error)),
     )
@@ -59,27 +89,35 @@ export async function parkedNotices(position, signal) {
 async function read(signal) {
   const list = h('div', { class: 'card' })
   const parked = h('div', { class: 'stack' })
-  const showList = showing(list, listOf)
-  const showParked = showing(parked, (/** @type {[string, Parked[], number][]} */ all) =>
-    all.map(([name, events, count]) => parkedCard(name, events, count, act)),
+  /** @type {Consumer[]} */
+  let all = []
+  /** @type {Set<string>} The list is redrawn whenever a number changes, so its elements cannot hold this. */
+  const expanded = new Set()
+  const showRows = showing(list, (/** @type {Row[]} */ rows) => listOf(rows, toggle))
+  const showList = () =>
+    showRows(all.map((one) => ({ ...one, next: nextOf(one), isExpanded: expanded.has(one.name) })))
+  /** @param {string} name */
+  function toggle(name) {
+    if (!expanded.delete(name)) expanded.add(name)
+    showList()
+  }
+  const showParked = showing(parked, (/** @type {[string, Parked[], number][]} */ cards) =>
+    cards.map(([name, events, count]) => parkedCard(name, events, count, act)),
   )
 
   let [parkedOf, parkedAt] = ['', 0]
 
   async function refresh() {
-    /** @type {ConsumerInfo[]} */
-    const all = await getJson('consumers', signal)
-    showList(all)
+    all = await getJson('consumers', signal)
+    showList()
     const stuck = all.filter((consumer) => consumer.parked > 0)
     const state = JSON.stringify(stuck.map(({ name, parked, error }) => [name, parked, error]))
     if (state === parkedOf && Date.now() < parkedAt + PARKED_EVERY_MS) return
     const events = await Promise.all(
-      stuck.map(({ name }) => getJson(`${pathOf(name)}/parked`, signal)),
+      stuck.map(({ name }) => firstParked(name, SHOWN_PARKED, signal)),
     )
     ;[parkedOf, parkedAt] = [state, Date.now()]
-    showParked(
-      stuck.map(({ name }, nth) => [name, events[nth].slice(0, SHOWN_PARKED), events[nth].length]),
-    )
+    showParked(stuck.map(({ name, parked }, nth) => [name, events[nth] ?? [], parked]))
   }
 
   /** @type {Act} */
@@ -110,8 +148,11 @@ async function read(signal) {
   return [list, parked]
 }
 
-/** @param {ConsumerInfo[]} all */
-function listOf(all) {
+/**
+ * @param {Row[]} all
+ * @param {(name: string) => void} toggle
+ */
+function listOf(all, toggle) {
   if (all.length === 0) {
     const advice = h(
       'p',
@@ -131,10 +172,11 @@ function listOf(all) {
     ['Unfinished', 'count'],
     ['Parked', 'count'],
   ]
-  return table('Consumers', 'consumers', columns, h('tbody', {}, all.map(rowOf)))
+  const rows = all.map((one) => [rowOf(one), detailsOf(one, columns.length, toggle)])
+  return table('Consumers', 'consumers', columns, h('tbody', {}, rows))
 }
 
-/** @param {ConsumerInfo} consumer */
+/** @param {Consumer} consumer */
 function rowOf(consumer) {
   const { name, position, lag, unfinished, parked, missed, error } = consumer
   /** @type {(label: string, text: string, tone?: string) => HTMLElement} */
@@ -159,8 +201,96 @@ function rowOf(consumer) {
   )
 }
 
-/** @param {ConsumerInfo} consumer */
+/**
+ * Says how far off the next timer is.
+ * @param {Consumer} consumer
+ */
+function nextOf({ nextDueAt, lag }) {
+  if (nextDueAt === undefined) return undefined
+  const ms = Date.parse(nextDueAt) - Date.now()
+  // The browser's clock may be ahead. By the server's, nothing is due while there is no lag.
+  if (ms < -OVERDUE_MS && lag > 0) return { text: `${duration(-ms)} overdue`, isOverdue: true }
+  return { text: ms < 1000 ? 'now' : `in ${duration(ms)}`, isOverdue: false }
+}
+
+/**
+ * The row below a consumer's numbers.
+ * @param {Row} consumer
+ * @param {number} colspan
+ * @param {(name: string) => void} toggle
+ */
+function detailsOf(consumer, colspan, toggle) {
+  const { name, filters, due, workers = [], isExpanded } = consumer
+  const filter = filterLines(filters).map(visible)
+  const whole = filter.join('\n')
+  const start = filter.slice(0, SHOWN_FILTER_LINES).join('\n')
+  const cut = [...start].slice(0, SHOWN_FILTER_CHARACTERS).join('')
+  // A part of a name or number would read as another one.
+  const short = cut === start ? cut : cut.replace(/\s\S*$/, '')
+  const hasMore = short !== whole || workers.length > SHOWN_WORKERS
+  const more = {
+    type: 'button',
+    id: encodeURIComponent(JSON.stringify(['expand', name])),
+    'aria-expanded': String(isExpanded),
+    'aria-label': `${isExpanded ? 'Show less' : 'Show all'} of ${visible(name)}`,
+    click: () => toggle(name),
+  }
+  const details = terms([
+    ['Filter', isExpanded || short === whole ? whole : `${short} …`],
+    due !== undefined && ['Due', visible(dueText(due))],
+    due !== undefined && ['Timers', timersOf(consumer)],
+    workers.length > 0 && ['Workers', workersOf(workers, isExpanded)],
+  ])
+  const button = hasMore && h('button', more, isExpanded ? 'Show less' : 'Show all')
+  return h('tr', { class: 'details' }, h('td', { colspan }, details, button))
+}
+
+/** @param {Row} consumer */
+function timersOf({ scheduled = 0, nextDueAt, next }) {
+  if (nextDueAt === undefined || next === undefined) return 'none scheduled'
+  return [
+    `${number(scheduled)} scheduled, next due `,
+    h('time', { datetime: nextDueAt }, moment(nextDueAt)),
+    ' ',
+    badge(next.text, next.isOverdue ? 'warning' : 'plain'),
+  ]
+}
+
+/**
+ * Lists the failing workers first, so that they are among those that are always shown.
+ * @param {WorkerInfo[]} workers
+ * @param {boolean} isExpanded
+ */
+function workersOf(workers, isExpanded) {
+  const failing = workers.filter((worker) => worker.failing).length
+  const shown = workers
+    .toSorted(
+      (a, b) =>
+        Number(b.failing) - Number(a.failing) ||
+        a.host.localeCompare(b.host, 'en', { numeric: true }) ||
+        a.pid - b.pid,
+    )
+    .slice(0, isExpanded ? undefined : SHOWN_WORKERS)
+  const items = shown.map(({ host, pid, failing }) =>
+    h(
+      'li',
+      { class: failing ? 'worker bad' : 'worker' },
+      h('bdi', {}, visible(host)),
+      `, pid ${pid}${failing ? ', failing' : ''}`,
+    ),
+  )
+  const hidden = workers.length - shown.length
+  return [
+    `${number(workers.length)} attached`,
+    failing > 0 && [', ', h('span', { class: 'strong error' }, `${number(failing)} failing`)],
+    h('ul', {}, items, hidden > 0 && h('li', {}, `and ${number(hidden)} more`)),
+  ]
+}
+
+/** @param {Consumer} consumer */
 function stateOf({ running, paused }) {
+  // A server that only reads the files cannot see what runs in the writer.
+  if (session.readOnly && !running) return badge('Unknown', 'plain')
   if (paused) return badge('Failing', 'bad')
   return running ? badge('Running', 'good') : badge('Not running', 'plain')
 }
@@ -206,7 +336,7 @@ function parkedCard(name, events, count, act) {
             String(position),
           ),
         ],
-        ['Attempts', number(attempts)],
+        ['Attempts', attempts === 0 ? 'none, never delivered' : number(attempts)],
         ['Waiting behind it', number(waiting)],
         ['Parked', moment(parkedAt)],
       ]),
@@ -223,7 +353,8 @@ function parkedCard(name, events, count, act) {
     ['Parked by ', h('bdi', {}, visible(name))],
     !session.readOnly && action,
     h('ul', { class: 'parked' }, items),
-    count > events.length &&
+    events.length === SHOWN_PARKED &&
+      count > SHOWN_PARKED &&
       h('p', { class: 'card-foot' }, `These are the first ${events.length} of ${number(count)}.`),
   )
 }
