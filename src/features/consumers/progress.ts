@@ -36,27 +36,26 @@ interface Figures extends Pick<Progress, 'position' | 'missed' | 'paused' | 'wor
   readonly waiting: WaitingSummary
   /** The keys in the window that a handler has started. */
   readonly started: number
-  /** The due timers that have left the queue. Undefined for a consumer without timers. */
-  readonly openTimers: readonly DueEntry[] | undefined
+  /** The due timers that have left the queue, and that no handler has started. Undefined for a consumer without timers. */
+  readonly unstarted: readonly DueEntry[] | undefined
 }
 
 export async function progressOf(
   timers: DueQueue,
   now: number,
-  { waiting, started, openTimers, ...rest }: Figures,
+  { waiting, started, unstarted, ...rest }: Figures,
 ): Promise<Progress> {
   const { parked, first = Infinity, newest } = waiting
   const common = { ...rest, unfinished: waiting.unfinished + started, parked, error: newest?.error }
-  if (openTimers === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
-  const scheduled = timers.size + openTimers.length - started
-  const nextDueAt =
-    openTimers.length > started ? Math.min(...openTimers.map(([at]) => at)) : timers.nextDueAt
+  if (unstarted === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
+  const scheduled = timers.size + unstarted.length
   return {
     ...common,
     done: rest.position,
     scheduled,
-    nextDueAt: scheduled > 0 ? nextDueAt : undefined,
-    overdue: waiting.unfinished + openTimers.length + (await timers.countDue(now)),
+    nextDueAt:
+      scheduled > 0 ? Math.min(timers.nextDueAt, ...unstarted.map(([at]) => at)) : undefined,
+    overdue: common.unfinished + unstarted.length + (await timers.countDue(now)),
   }
 }
 
@@ -73,7 +72,7 @@ async function savedProgress(
     waiting: record.waiting ?? state.waiting.summary('memory'),
     missed: { events: record.missed ?? 0, upTo: position },
     started: 0,
-    openTimers: record.due && [],
+    unstarted: record.due && [],
     paused: false,
     workers: record.leasing?.workers?.map(([, worker]) => worker),
   })

@@ -96,7 +96,7 @@ export class Metrics {
       ...(stats.cluster === undefined ? [] : ofNode(stats.cluster)),
       gauge(
         'consumer_lag',
-        'Positions that a consumer is behind.',
+        'Positions that a consumer is behind, plus its timers that are due.',
         ofConsumers((one) => one.lag),
       ),
       gauge(

@@ -144,7 +144,9 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
           upTo: waiting.logReadTo,
         },
         started: [...schedule.keys.values()].filter((key) => key.startedAt !== undefined).length,
-        openTimers: this.timers?.open,
+        unstarted: this.timers?.open.filter(
+          ([, position]) => schedule.get(`${position}`)?.startedAt === undefined,
+        ),
         paused: this.retries.isPaused,
         workers: this.delivery.workers,
       }),
