@@ -135,12 +135,12 @@ test('a worker settles by lease, postpones with retryAt, and gets timers', async
   expect(await post('jobs/settle', { park: [lease] })).toEqual({ ignored: [lease] })
   expect(await post('jobs/receive')).toEqual([])
   expect((await call('/consumers/jobs')).json).toMatchObject({
-    scheduled: 1,
+    scheduled: 2,
     nextDueAt: late,
-    unfinished: 1,
+    lag: 0,
   })
   const { text } = await call('/metrics')
-  expect(text).toContain('tetralog_consumer_scheduled{consumer="jobs"} 1\n')
+  expect(text).toContain('tetralog_consumer_scheduled{consumer="jobs"} 2\n')
   expect(text).toContain(
     `_next_due_timestamp_seconds{consumer="jobs"} ${Date.parse(late as string) / 1000}\n`,
   )

@@ -1,8 +1,16 @@
 // Consumers against a model: random events, and handlers that fail, take long, hang and decide otherwise each time.
 import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
-import { type Consumer, manualTime, type RecordedEvent, Store } from '../../index.js'
+import { expect, onTestFinished, test } from 'vitest'
+import {
+  type Consumer,
+  manualTime,
+  PermanentError,
+  type RecordedEvent,
+  RetryLater,
+  Store,
+} from '../../index.js'
+import { CACHE } from '../../src/features/consumers/state/waiting-keys.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
@@ -87,6 +95,8 @@ class Run {
       }
     }
     if (!this.#isCalm && this.#below(8) === 0) throw new Error('fails at once')
+    if (!this.#isCalm && this.#below(8) === 0)
+      throw this.#below(2) ? new RetryLater(this.#below(2000)) : new PermanentError('no')
     busy.add(key)
     const kind = this.#isCalm ? 0 : this.#below(5)
     const act = async (): Promise<void> => {
@@ -108,7 +118,7 @@ class Run {
     const what = this.#below(8)
     if (what < 3) {
       const events = Array.from({ length: 1 + this.#below(6) }, () => ({
-        entity: `entity:${this.#below(5)}`,
+        entity: `entity:${this.#below(CACHE.keys === 1 ? 12 : 5)}`,
         scope: `scope:${this.#below(3)}`,
         fact: 'asked',
       }))
@@ -149,12 +159,25 @@ class Run {
   }
 }
 
+async function checkModel(): Promise<void> {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
+  const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
+  await fc.assert(property, cases(40))
+}
+
 test(
   'whatever handlers do, every event is handled in order, and its effect is stored once',
-  async () => {
-    allowWarnings('TETRALOG_HANDLER_FAILED')
-    const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
-    await fc.assert(property, cases(40))
+  checkModel,
+  120_000 * SCALE,
+)
+
+test(
+  'the same holds if nearly all waiting keys are evicted from memory',
+  () => {
+    const { keys } = CACHE
+    onTestFinished(() => void Object.assign(CACHE, { keys }))
+    CACHE.keys = 1
+    return checkModel()
   },
   120_000 * SCALE,
 )

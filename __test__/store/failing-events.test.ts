@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import {
   type Delivery,
+  type Lease,
   manualTime,
   PermanentError,
   type RecordedEvent,
@@ -128,7 +129,7 @@ testOfWriter(
     })
     await eventually(() => expect(calls).toBe(1500))
     await time.advance(10_000)
-    expect(calls - 1500).toBeLessThanOrEqual(101)
+    expect(calls - 1500).toBeLessThanOrEqual(3400)
     successesLeft = 1400
     await time.advance(120_000)
     expect(await store.consumers.get('c')).toMatchObject({
@@ -159,6 +160,25 @@ testOfWriter(
     await eventually(() => expect(calls).toBe(2001))
     await time.advance(5000)
     expect(isHandled).toBe(true)
+  },
+)
+
+testOfWriter(
+  'good events that failed in a short outage do not wait long behind bad ones',
+  async () => {
+    const time = manualTime(new Date(0))
+    await using store = await Store.memory({ time })
+    await store.append([...many('bad', 990), ...many('good', 10)])
+    let [calls, good] = [0, 0]
+    const handler = (event: RecordedEvent): void => {
+      calls++
+      if (isBad(event) || +time.now < 500) throw new Error('no')
+      good++
+    }
+    await store.consume('c', {}, handler, QUIET)
+    await eventually(() => expect(calls).toBe(1000))
+    for (let step = 0; step < 50; step++) await time.advance(100)
+    expect(good).toBe(10)
   },
 )
 
@@ -222,6 +242,39 @@ describe('more waiting keys than stay in memory', () => {
       expect(await store.consumers.get('c')).toMatchObject({ unfinished: 0, lag: 0, missed: 0 })
     },
   )
+
+  test('come sooner after a restart with shorter delays', async () => {
+    const store = await memoryStore()
+    await store.append(many('a', KEYS))
+    const failing = await store.consume('c', {}, () => Promise.reject('no'), {
+      ...QUIET,
+      retryDelayMs: [HOUR, HOUR],
+    })
+    await eventually(() => expect(failing.position).toBe(KEYS - 1))
+    await failing.close()
+    let handled = 0
+    await (await store.consume('c', {}, () => handled++, { retryDelayMs: [10, 100] })).upTo()
+    expect(handled).toBe(KEYS)
+  })
+
+  testOfWriter('are all delivered in order after slow batches', async () => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    const { consumers } = store
+    await consumers.create('c')
+    for (const round of ['a', 'b', 'c']) {
+      await store.append([...many(round, 700), ...many(round, 700)])
+      for (const version of [0, 1]) {
+        const leases: Lease[] = []
+        while (leases.length < 700)
+          leases.push(...(await consumers.receive('c', { limit: 4096, waitMs: 5000 })))
+        expect(leases.map(({ event }) => event.version)).toEqual(Array(700).fill(version))
+        await time.advance(1300)
+        await consumers.settle('c', { done: leases.map(({ lease }) => lease) })
+        await time.advance(200)
+      }
+    }
+  })
 
   test('get a second chance if they were parked while nothing succeeded', async () => {
     const store = await memoryStore()

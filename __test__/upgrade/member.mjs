@@ -77,6 +77,17 @@ const commands = {
     return (await store.consumers.get(name)).scheduled
   },
 
+  consumers: (method, ...given) => store.consumers[method](...given),
+
+  /** Returns the number of events that a consumer handles without a `retry()`. */
+  async handleWaiting() {
+    let handled = 0
+    const consumer = await store.consume('jobs', { fact: 'job' }, () => handled++)
+    await consumer.upTo()
+    await consumer.close()
+    return handled
+  },
+
   receive: async (name) => store.consumers.receive(name),
 
   positionNow: () => store.positionAt(new Date()),

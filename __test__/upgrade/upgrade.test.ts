@@ -94,6 +94,26 @@ describe.each(UPGRADED_FROM)('beside the release %s', (commit) => {
     },
   )
 
+  test('what it does to the parked events of a stopped consumer is noticed', async () => {
+    const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
+    const inTurn = async (run: typeof older, ...commands: unknown[][]) => {
+      await run('open', folder)
+      let result: unknown
+      for (const command of commands) result = await run(...command)
+      await run('close')
+      return result
+    }
+    await inTurn(newer, ['parkMany', 1000])
+    await inTurn(older, ['consumers', 'retry', 'jobs'])
+    expect(await inTurn(newer, ['handleWaiting'])).toBe(1000)
+
+    await inTurn(newer, ['parkMany', 1])
+    await inTurn(older, ['call', 'delete', 'job:0'], ['call', 'compact'])
+    const info = await inTurn(newer, ['call', 'compact'], ['consumers', 'get', 'jobs'])
+    expect(info).toMatchObject({ parked: 0 })
+    expect(info).not.toHaveProperty('error')
+  })
+
   test('it is refused a consumer with timers, and leaves them as they are', async () => {
     const [older, newer, folder] = [member('old'), member('new'), temporaryFolder()]
     const due = { afterMs: 86_400_000 }

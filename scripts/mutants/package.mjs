@@ -31,8 +31,8 @@ export const packageMutants = [
     edits: [
       [
         'src/features/consumers/state/state.ts',
-        '(await query.toArray()).filter((event) => event.position <= seen)',
-        'await query.toArray()',
+        '.filter((event) => event.position <= lastPassed)',
+        '',
       ],
     ],
   },
@@ -42,7 +42,7 @@ export const packageMutants = [
     edits: [
       [
         'src/features/consumers/state/waiting-keys.ts',
-        'key.seen = Math.max(key.seen, position)',
+        'key.lastPassed = Math.max(key.lastPassed, position)',
         '',
       ],
     ],

@@ -20,9 +20,12 @@ import { checkpointOf, checkStart, resetsOf } from './run/start.js'
 import {
   decodeKey,
   encodeConsumer,
+  encodeKey,
   keyRecordName,
   knownRecord,
   nullIfLost,
+  PLACEHOLDER,
+  PLACEHOLDER_KEY,
   pageName,
   readRecord,
   unknownConsumer,
@@ -109,8 +112,11 @@ async function unpark(
   for (const until = now() + UNPARK_MS; ; await wait(50)) {
     // An owner that fails to save has acted all the same, and saves later.
     const running = await context.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
-    if (running !== undefined || only.count === 0)
-      return Math.max(Number(running?.value ?? 0), only.count)
+    if (running !== undefined) return Math.max(Number(running.value), only.count)
+    // Even without parked events, retrying all corrects an index that claims some.
+    const index =
+      parked.key === undefined && (await readRecord(context.state, parked.name))?.waiting?.index
+    if (only.count === 0 && !(index && index.evicted.parked > 0)) return 0
     try {
       await changeStopped(context, parked.name, effect, (state) =>
         how === 'skip'
@@ -134,7 +140,7 @@ export function reset(
   return context.pullConsumers.whileStopped(name, async () => {
     const old = await readRecord(context.state, name).catch(nullIfLost)
     if (old === undefined) throw await unknownConsumer(context.state, name)
-    // A client without a retry header has sent it before.
+    // The call of an old client, which cannot mark it as repeated, has taken effect already.
     if (old?.since === since) return
     await checkStart(context, start)
     const after = await checkpointOf(context, start)
@@ -143,9 +149,10 @@ export function reset(
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
     // With another `since`, the records of its keys stop counting.
-    const value = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull })
+    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull })
+    const keys = due ? [[PLACEHOLDER_KEY, encodeKey(PLACEHOLDER, since)] as const] : []
     await effect
-      .commit([{ kind: 'consumer', name, value, restsOn: await readHead(context.session) }])
+      .commit(valuesOf(name, { keys, record, restsOn: await readHead(context.session) }))
       .catch((error: unknown) =>
         isAgain && !isOutdatedDecision(error) ? throwUnknown(error) : Promise.reject(error),
       )

@@ -67,6 +67,9 @@ export async function retryParked(
       waiting.resume(parked)
       count++
     })
+  // The writer has counted the records. An earlier release may have changed them while the consumer was stopped.
+  if (key === undefined && waiting.hasEvicted && only?.count !== waiting.parked)
+    await waiting.reindex()
   await retry(key === undefined ? waiting.parkedInMemory : [key])
   if (key === undefined && waiting.parked > 0) {
     for await (const page of listKeys(state.context.state, state.name, state.record.since)) {

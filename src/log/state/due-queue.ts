@@ -93,6 +93,10 @@ export class DueQueue {
     return this.unsavedPages.size * PAGE_ENTRIES > 2 * MAX_RUN_ENTRIES
   }
 
+  hasPage(name: string): boolean {
+    return this.#runs.some(({ id }) => name.startsWith(`${this.#prefix}${id}/`))
+  }
+
   push(entry: DueEntry): void {
     this.#heap.push(entry)
     this.#minPosition = undefined

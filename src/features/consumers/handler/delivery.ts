@@ -19,7 +19,7 @@ import { asEffects } from '../../lineage/members.js'
 export interface Origin {
   readonly context: StoreContext
   readonly name: string
-  /** Number of times that its appends were to be made anew. */
+  /** The number of its resets with `again`. Appends are deduplicated only within one generation. */
   readonly generation: number
   /** Whether what its handler appends names the handled event as its cause. */
   readonly lineage: boolean

@@ -230,7 +230,7 @@ export class OwnedConsumer implements Consumer {
 
   #applyKeepsAlive(): this {
     this.#running?.keepAlive(this.#keepsAlive)
-    // One that runs elsewhere keeps it alive while it waits for a server too.
+    // A standby, or a consumer that waits for a remote writer, has nothing else that keeps the process alive.
     const isWaiting = this.#running === undefined || this.#job.context.writer.isOverRpc
     this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
     return this

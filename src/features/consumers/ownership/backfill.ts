@@ -83,11 +83,7 @@ export async function backfill(
     }
     after = Math.max(after, upTo)
   }
-  await state.waiting.withKeys(
-    [...passed.keys()],
-    () => true,
-    () => {},
-  )
+  await state.waiting.withKeys([...passed.keys()])
   for (const [name, found] of passed) {
     const record = state.waiting.get(name)?.record
     const { before = record?.position ?? checkpoint + 1, positions: earlier = [] } =

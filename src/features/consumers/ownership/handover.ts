@@ -22,7 +22,7 @@ export interface Period {
 }
 
 export interface Handover {
-  /** It belongs to the consumer only if that has the same. */
+  /** The note counts only if the consumer's record has the same `since`. */
   readonly since: string
   /** Events whose handlers have succeeded in a process that had lost the consumer by then. */
   readonly finished: readonly Checkpoint[]

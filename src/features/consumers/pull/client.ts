@@ -57,7 +57,7 @@ export async function createConsumer(
   await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))
 }
 
-/** Makes `close()` wait for a call, before it stops the pullConsumers. */
+/** Makes `close()` wait for a call, before it stops the pull consumers. */
 function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T> {
   const wait = async () => void (await within(CLOSING_MS, call, undefined))
   return call.finally(shutdown.add('consumers', wait))

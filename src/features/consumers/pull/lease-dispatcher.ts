@@ -10,12 +10,14 @@ import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
 import type { Key, Positioned } from '../state/key.js'
 import type { LeasingRecord, PullRecord, RunState } from '../state/records.js'
 import { type EntryResult, type Grant, type Receive, releasesOf, type Settle } from './calls.js'
-import { EXPIRED, Leases } from './leases.js'
+import { Leases } from './leases.js'
 import { type AttachedWorker, Workers } from './workers.js'
 
 const MAX_RECEIVERS = 1024
 /** For this long after a crash, leases are saved before their events go out. */
 const CAUTIOUS_MS = 1500
+/** How long one receiver may wait for due events to be loaded from disk. Settlements wait meanwhile. */
+const LOADING_MS = 200
 
 interface Receiver {
   readonly limit: number
@@ -177,7 +179,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
   /** A handler may run in the writer's process, and crash it. Only a saved lease lets that count as an attempt. */
   #mayCrash(keys: readonly Key[]): boolean {
     this.#cautiousUntil ??= now() + CAUTIOUS_MS
-    return now() < this.#cautiousUntil || keys.some(({ record }) => record?.error === EXPIRED)
+    return now() < this.#cautiousUntil || keys.some(({ record }) => record?.isExpiry === true)
   }
 
   /** A worker that backs off is probed with a single event, a new one if there is any. */
@@ -187,28 +189,30 @@ export class LeaseDispatcher implements DeliveryStrategy {
     const mayBeHidden = native.deletionEpoch > 0 || native.hasExpired
     const keys: Key[] = []
     const postponed: Key[] = []
-    for (let hasLoaded = false; keys.length < (isProbe ? 1 : limit) && !this.#isStopped; ) {
+    for (
+      const until = now() + LOADING_MS;
+      keys.length < (isProbe ? 1 : limit) && !this.#isStopped;
+    ) {
       const key = retries.take(isProbe)
       if (key === undefined) {
-        const loading = hasLoaded ? undefined : this.#consumer.loadDue()
+        const loading = now() < until ? this.#consumer.loadDue() : undefined
         if (loading === undefined) break
         await loading
-      } else if (worker !== undefined && !this.#admit(key)) {
+      } else if (worker !== undefined && !this.#mayLease(key)) {
         postponed.push(key)
       } else {
         this.#hasTaken = true
         if ((key.events.length > 0 && !mayBeHidden) || (await this.#load(key))) keys.push(key)
       }
-      hasLoaded = key === undefined
     }
     for (const key of postponed) state.schedule.release(key)
     return keys
   }
 
   /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
-  #admit(key: Key): boolean {
+  #mayLease(key: Key): boolean {
     const isSuspect = ({ state, record }: Key): boolean =>
-      state === 'running' && record?.error === EXPIRED && record.counted + 1 >= this.#attempts
+      state === 'running' && record?.isExpiry === true && record.counted + 1 >= this.#attempts
     if (!isSuspect(key)) return true
     if (this.#suspect !== undefined && this.#suspect !== key && isSuspect(this.#suspect))
       return false

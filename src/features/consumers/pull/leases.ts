@@ -15,7 +15,7 @@ import type { AttachedWorker, Workers } from './workers.js'
 const SWEEP_MS = 20
 /** A timer that is this late shows that the thread was blocked, so renewals may be waiting. They get a moment. */
 const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
-export const EXPIRED = 'The lease expired before the event was settled.'
+const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
 
 interface ActiveLease {
@@ -85,7 +85,7 @@ export class Leases {
           ? [{ position: key.nextPosition }]
           : (await state.readAgain(key, false)).events
       if (next?.position !== position || key.state === 'gone') continue
-      state.schedule.seize(key, { position })
+      state.schedule.startOutOfTurn(key, { position })
       this.#begin(key, id, this.#workers.see({ id: worker }), true)
     }
     this.#toInherit = []
@@ -98,7 +98,7 @@ export class Leases {
   grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
     this.#begin(key, ++this.#lastId, worker, !reportsStart)
     key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
-    return [key.nextPosition, key.attempts + 1, this.#lastId, key.record?.error === EXPIRED]
+    return [key.nextPosition, key.attempts + 1, this.#lastId, key.record?.isExpiry === true]
   }
 
   #begin(key: Key, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
@@ -154,12 +154,7 @@ export class Leases {
     const [event] = await readEvents(context.session, [position], false)
     if (event === undefined) return undefined
     const name = keyOf(record.order, event)
-    if (waiting.hasEvicted)
-      await waiting.withKeys(
-        [name],
-        (stored) => stored.position === position,
-        () => {},
-      )
+    if (waiting.hasEvicted) await waiting.withKeys([name], (stored) => stored.position === position)
     return schedule.get(name)
   }
 
@@ -176,7 +171,7 @@ export class Leases {
         entry.anyLease ||
         this.#expiredIds(key).includes(leaseId)
       if (!counts) return 'ignored'
-      if (lease === undefined) state.schedule.seize(key, { position })
+      if (lease === undefined) state.schedule.startOutOfTurn(key, { position })
       else this.#remove(lease)
       if (holdsLease && lease.worker) this.#workers.succeeded(lease.worker)
       retries.succeeded(key)
@@ -192,12 +187,14 @@ export class Leases {
     this.#end(lease, [])
     if (action === 'release') state.schedule.release(key)
     else if (action === 'defer') retries.defer(key, entry)
-    else
-      return this.#fail(
-        key,
-        this.#causeOf(action, lease, hasSuccess),
-        shortened(String(entry.error ?? UNEXPLAINED)),
-      )
+    else {
+      const message = shortened(String(entry.error ?? UNEXPLAINED))
+      return retries.failed(key, {
+        cause: this.#causeOf(action, lease, hasSuccess),
+        message,
+        error: message,
+      })
+    }
     return 'ok'
   }
 
@@ -227,10 +224,6 @@ export class Leases {
     })
   }
 
-  #fail(key: Key, cause: Cause, message: string): EntryResult {
-    return this.#consumer.retries.failed(key, { cause, message, error: message })
-  }
-
   #sweep(): void {
     const now = this.#consumer.alarms.now()
     let next = Infinity
@@ -238,7 +231,13 @@ export class Leases {
       if (lease.expiresAt > now) next = Math.min(next, lease.expiresAt)
       else {
         this.#end(lease, [lease.id])
-        this.#fail(lease.key, lease.isStarted ? 'event' : 'undelivered', EXPIRED)
+        const cause = lease.isStarted ? 'event' : 'undelivered'
+        this.#consumer.retries.failed(lease.key, {
+          cause,
+          message: EXPIRED,
+          error: EXPIRED,
+          isExpiry: true,
+        })
       }
     }
     this.#sweepBy(Math.max(next, now + SWEEP_MS))

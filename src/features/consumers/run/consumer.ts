@@ -136,7 +136,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     if (this.timers)
       await within(SCHEDULING_MS, this.#readTo(context.session.native.newest()), undefined)
     return state.lock.run(() =>
-      progressOf(state.timers, context.time.now() + (this.timers?.clockOffset ?? 0), {
+      progressOf(state.timers, context.time.now() + state.clockOffset, {
         position: this.position,
         waiting: waiting.summary('memory'),
         missed: {
@@ -258,7 +258,9 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   /** Loads the next retries and timers that are due from disk. Returns undefined if there are none. Never rejects. */
   loadDue(): Promise<void> | undefined {
     if (this.#loading !== undefined || this.#ending !== undefined) return this.#loading
-    const [{ waiting, context }, timers, now] = [this.state, this.timers, this.alarms.now()]
+    const { waiting, context } = this.state
+    const { timers } = this
+    const now = this.alarms.now()
     const loads = [
       ...(waiting.nextLoadAt <= now ? [waiting.loadDue(now)] : []),
       ...(timers !== undefined && timers.nextLoadAt <= now ? [timers.loadDue()] : []),

@@ -12,8 +12,8 @@ import type { Alarms } from './alarms.js'
 
 /** After this long, a running handler stops holding back other keys. */
 export const SLOW_MS = 1000
-/** The longest time between two retries during an outage, if some are due. */
-const PROBE_MS = 100
+/** During an outage, retries are apart by this share of its duration, up to a limit. So a short one delays them very little. */
+const THROTTLE = { share: 1 / 1000, maxMs: 100 } as const
 /** After successes, an outage is announced once this many keys have failed in a row, or nothing has succeeded for this long. */
 const ANNOUNCE_AFTER = { keys: 20, ms: 1000 } as const
 /** A failed event is held to be at fault once there has been one success for every three waiting keys. */
@@ -42,6 +42,7 @@ export interface FailedAttempt {
   readonly cause: Cause
   readonly message: string
   readonly error: unknown
+  readonly isExpiry?: true
   /** The number of attempts that this stands for. Default: 1. */
   readonly attempts?: number
 }
@@ -105,7 +106,8 @@ export class Retries {
     key.startedAt ??= now
     this.#prefersWaiting = key.record === undefined
     if (this.isPaused && key.record !== undefined && isRetry(key.record))
-      this.#nextProbeAt = now + Math.min(this.#options.retryDelayMs?.[0] ?? 0, PROBE_MS)
+      this.#nextProbeAt =
+        now + Math.ceil(Math.min((now - this.#failingSince + 1) * THROTTLE.share, THROTTLE.maxMs))
     return key
   }
 
@@ -136,17 +138,24 @@ export class Retries {
 
   /** Delivers the event again at a time that the handler chose. This is no attempt. */
   defer(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
-    const now = this.#noteTimeLost(key)
-    const dueAt = Math.ceil(retryAt ?? now + retryAfterMs)
-    const record = key.record ?? pendingAt(key.nextPosition)
-    this.#state.schedule.postpone(key, {
-      ...record,
-      dueAt: Math.max(dueAt, now + 1),
-      isDeferred: true,
-    })
+    const { schedule, timers, clockOffset, record } = this.#state
+    const isTimer = record.due !== undefined && key.attempts === 0
+    const now = this.#noteTimeLost(key) + (isTimer ? clockOffset : 0)
+    const dueAt = Math.max(Math.ceil(retryAt ?? now + retryAfterMs), now + 1)
+    if (isTimer) {
+      // It has no attempts to remember, so it is simply scheduled again.
+      timers.push([dueAt, key.nextPosition])
+      schedule.done(key)
+    } else {
+      schedule.postpone(key, {
+        ...(key.record ?? pendingAt(key.nextPosition)),
+        dueAt,
+        isDeferred: true,
+      })
+    }
   }
 
-  failed(key: Key, { cause, message, error, attempts = 1 }: FailedAttempt): Outcome {
+  failed(key: Key, { cause, message, error, isExpiry, attempts = 1 }: FailedAttempt): Outcome {
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
     const now = this.#noteTimeLost(key)
@@ -165,6 +174,7 @@ export class Retries {
       counted: before.counted + (counts ? attempts : 0),
       failedAt: now,
       error: message,
+      isExpiry,
       errorEpoch: key.readEpoch ?? this.#epoch,
       successes,
       isAlone: mayBeOutage && successes === waiting.successes && !before.hadSecondChance,

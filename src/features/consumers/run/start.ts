@@ -71,7 +71,7 @@ export function newOwner(): Owner {
   return { holding: crypto.randomUUID(), host: hostname(), pid, startedAt: timeOrigin }
 }
 
-/** The entity whose events count how often a consumer's appends were to be made anew. */
+/** The entity whose events count a consumer's resets with `again`. */
 export function resetsOf(consumer: string): string {
   return RESERVED_PREFIX + consumer
 }
@@ -88,7 +88,7 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
   const record: ConsumerRecord = {
     ...stored,
     ...{ after, since, order, filters, due, pull },
-    // The record of an earlier release does not say it.
+    // Earlier releases did not store this.
     hasCaughtUp: stored
       ? stored.hasCaughtUp !== false
       : positionOf(after) >= session.native.newest(),
@@ -105,7 +105,7 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined) await adopt(state, stored)
   if (due || stored?.due)
-    state.extra.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
+    state.pendingWrites.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
   const generation = (await readVersion(session, resetsOf(name))) + 1
   const handover = await readHandover(context.state, name, since)
@@ -124,9 +124,9 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
   return { origin, state, crashes, finished, earlier: stored?.leasing }
 }
 
-/** Refuses options that do not fit the events that are waiting, and removes pages that an earlier release has left unused. */
+/** Refuses options that do not fit the events that are waiting, and removes pages that a crash or an earlier release has left unused. */
 async function adopt(
-  { context, name, record, waiting, timers, extra }: ConsumerState,
+  { context, name, record, waiting, timers, pendingWrites }: ConsumerState,
   stored: ConsumerRecord,
 ): Promise<void> {
   if (stringifyJson(stored.due) !== stringifyJson(record.due) && timers.size + waiting.size > 0) {
@@ -143,11 +143,10 @@ async function adopt(
   }
   if (stored.waiting !== undefined) return
   const prefix = pageName(name, '')
-  for await (const page of context.state.find(
-    'waiting',
-    prefix + (stored.timers ? 'retries/' : ''),
-  ))
-    for (const entry of page) extra.pages.set(entry.name.slice(prefix.length), undefined)
+  for await (const page of context.state.find('waiting', prefix)) {
+    for (const own of page.map((entry) => entry.name.slice(prefix.length)))
+      if (!timers.hasPage(own)) pendingWrites.pages.set(own, undefined)
+  }
 }
 
 /** Throws if the log does not have the starting checkpoint. */
@@ -158,7 +157,7 @@ export async function checkStart({ session }: StoreContext, start: FollowStart):
   follower.close()
 }
 
-/** Returns the starting checkpoint from the state log. */
+/** Returns the checkpoint with which a new or reset consumer starts. */
 export async function checkpointOf(
   { session }: StoreContext,
   start: FollowStart,

@@ -18,9 +18,12 @@ export function scheduleTimer(
   { context, name, record, timers, waiting }: ConsumerState,
   event: RecordedEvent,
 ): Error | undefined {
-  const [{ position }, dueAt] = [event, dueTimeOf(record.due as CheckedDue, event)]
+  const { position } = event
+  const dueAt = dueTimeOf(record.due as CheckedDue, event)
   if (typeof dueAt === 'number') return void timers.push([dueAt, position])
-  const [key, now, error] = [String(position), context.time.now(), new Error(dueAt)]
+  const key = String(position)
+  const now = context.time.now()
+  const error = new Error(dueAt)
   if (waiting.get(key) !== undefined) return undefined
   waiting.add(key, {
     ...pendingAt(position),
@@ -40,8 +43,6 @@ export class Timers {
   readonly #limit: number
   /** The due timers whose events are being read. */
   #loading: DueEntry[] = []
-  /** The writer's clock minus this process's. */
-  clockOffset = 0
 
   constructor(
     state: ConsumerState,
@@ -58,7 +59,7 @@ export class Timers {
     const { session, info, writer, time } = this.#state.context
     if (!session.isRemote && !info.isNode) return time.now()
     const now = await writer.call(READ_CLOCK, undefined)
-    this.clockOffset = now - time.now()
+    this.#state.clockOffset = now - time.now()
     return now
   }
 
@@ -71,7 +72,7 @@ export class Timers {
   get nextLoadAt(): number {
     const { schedule, timers } = this.#state
     const hasRoom = schedule.keys.size <= this.#limit / 2
-    return hasRoom && !this.isBehind ? timers.nextDueAt - this.clockOffset : Infinity
+    return hasRoom && !this.isBehind ? timers.nextDueAt - this.#state.clockOffset : Infinity
   }
 
   /** Whether all timers that are due by a time have been delivered, and are finished or waiting. */
@@ -86,7 +87,8 @@ export class Timers {
   async loadDue(): Promise<void> {
     const state = this.#state
     const { schedule, timers, waiting, lock } = state
-    const [now, entries] = [await this.writerTime(), this.#loading]
+    const now = await this.writerTime()
+    const entries = this.#loading
     await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.keys.size))
     const positions = entries.map(([, position]) => position)
     const epoch = state.context.session.native.deletionEpoch

@@ -19,6 +19,7 @@ import {
   keyRecordName,
   listKeys,
   listRecords,
+  readSummarizedKeys,
 } from './records.js'
 
 /** Replaces the message of an error, which may quote any event of the entity. */
@@ -51,7 +52,9 @@ export async function withoutDeleted(
 export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
   const { state, owners } = context
   for await (const [name, consumer] of listRecords(state)) {
-    await owners.ask(name, 'saved')
+    const isRunning = (await owners.ask(name, 'saved')) !== undefined
+    if (!isRunning && !(await readSummarizedKeys(state, name, consumer)))
+      await dropSummary(context, name, 0)
     for await (const page of listKeys(state, name, consumer.since)) {
       const changes = await Promise.all(
         page.map(([key, record]) => changeOf(context, name, consumer, key, record)),

@@ -42,6 +42,8 @@ export interface KeyRecord {
   readonly counted: number
   readonly failedAt?: number | undefined
   readonly error: string
+  /** Set if the failure was that a lease expired. The event may have crashed its worker. */
+  readonly isExpiry?: true | undefined
   /** The deletion epoch at which the failed event was read. */
   readonly errorEpoch?: number | undefined
   /** How many events the consumer had handled successfully when this one first failed. */
@@ -82,7 +84,7 @@ export class Key {
   /** Set while the key is waiting, which lets the checkpoint pass its events. The fields below apply only then. */
   record: KeyRecord | undefined
   /** The checkpoint has passed no event of this key after this position. */
-  seen = -1
+  lastPassed = -1
   /** Its events up to this position are finished or in `events`. */
   readTo = -1
 

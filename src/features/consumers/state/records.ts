@@ -51,6 +51,7 @@ export interface WaitingSummary {
     | {
         readonly cached: readonly string[]
         readonly evicted: { readonly parked: number }
+        readonly longestRetryMs: number | undefined
         readonly retries: SavedQueue
       }
     | undefined
@@ -166,6 +167,26 @@ export async function readKeys(
     const record = bytes && decodeKey(bytes, since)
     return record ? [[keys[index] as string, record] as const] : []
   })
+}
+
+/**
+ * Returns the cached keys that a consumer's summary names, or undefined if the summary does not match their records. That happens
+ * when an earlier release retries or compacts, because it changes keys without knowing of the summary.
+ */
+export async function readSummarizedKeys(
+  state: StateLog,
+  consumer: string,
+  { since, waiting }: Pick<ConsumerRecord, 'since' | 'waiting'>,
+): Promise<KeyPage | undefined> {
+  const { index, newest, parked = 0 } = waiting ?? {}
+  const cached = await readKeys(state, consumer, since, index?.cached ?? [])
+  const [failed] = await readKeys(state, consumer, since, newest ? [newest.key] : [])
+  if (failed?.[1].error !== newest?.error) return undefined
+  const cachedParked = cached.filter(([, { parkedAt }]) => parkedAt !== undefined).length
+  const matches =
+    !index ||
+    (cached.length === index.cached.length && cachedParked + index.evicted.parked === parked)
+  return matches ? cached : undefined
 }
 
 /** Lists the waiting keys of a consumer. Rejects if one is lost, because the consumer would skip its events. */

@@ -25,15 +25,13 @@ const MAX_COMMIT_BYTES = 6 << 20
 
 export async function writeChanges(
   write: SaveCall,
-  stored: ConsumerRecord | undefined,
+  readStored: () => Promise<ConsumerRecord | undefined>,
   changes: { record: ConsumerRecord; keys: Changes; pages: Changes; restsOn: number },
 ): Promise<void> {
   const { restsOn } = changes
-  const [keys, pages, record] = [
-    [...changes.keys],
-    [...changes.pages],
-    encodeConsumer(changes.record),
-  ]
+  const keys = [...changes.keys]
+  const pages = [...changes.pages]
+  const record = encodeConsumer(changes.record)
   const { timers, waiting } = changes.record
   const needsCurrentWriter =
     timers !== undefined || waiting?.index !== undefined || pages.length > 0
@@ -41,6 +39,7 @@ export async function writeChanges(
     return write({ keys, pages, record, restsOn }, needsCurrentWriter)
 
   // This takes several commits, and between them the summary would not match the keys. Without one, the next run reads all keys.
+  const stored = await readStored()
   if (stored?.waiting !== undefined)
     await write({ record: encodeConsumer({ ...stored, waiting: undefined }), restsOn })
   const [added, removed] = [pages.filter(([, page]) => page), pages.filter(([, page]) => !page)]

@@ -106,7 +106,7 @@ export class Schedule {
     if (this.#doneAhead.has(event.position)) return
     let key = this.#keys.get(name)
     if (key === undefined) {
-      if (this.#waiting.absorb(name, event.position)) return
+      if (this.#waiting.noteEventIfWaiting(name, event.position)) return
       key = new Key(name)
       this.#keys.set(name, key)
       this.#ready.push(key)
@@ -174,7 +174,7 @@ export class Schedule {
   }
 
   /** Runs a key out of turn, even if it is parked or not due. `next` is its next event. */
-  seize(key: Key, next: Positioned): void {
+  startOutOfTurn(key: Key, next: Positioned): void {
     this.#start(key)
     if (key.isParked) this.#waiting.put(key, pendingAt(next.position, key.record))
     if (key.events.length === 0) this.load(key, [next], next.position)
@@ -265,7 +265,7 @@ export class Schedule {
   #setAside(key: Key, record: KeyRecord, kept: 0 | 1): void {
     if (key.record === undefined) {
       for (const held of key.events) held.isOpen = false
-      key.seen = key.events.at(-1)?.event.position ?? record.position
+      key.lastPassed = key.events.at(-1)?.event.position ?? record.position
       this.#keys.delete(key.name)
     }
     key.events.length = kept

@@ -14,7 +14,7 @@ import { DueQueue, type SavedQueue } from '../../../log/state/due-queue.js'
 import type { RecordedEvent } from '../../../types/index.js'
 import { ERASED, withoutDeleted } from './erasure.js'
 import { deliverable, eventsOfKey, type Key, type KeyRecord } from './key.js'
-import { type ConsumerRecord, encodeKey, pageName } from './records.js'
+import { type ConsumerRecord, encodeKey, pageName, readRecord } from './records.js'
 import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
 import { WaitingKeys } from './waiting-keys.js'
@@ -56,10 +56,12 @@ export class ConsumerState {
   readonly lock = new Mutex()
   record: ConsumerRecord
   hooks: RunHooks | undefined
+  /** The writer's clock, by which timers are due, minus this process's. */
+  clockOffset = 0
   /** The missed events of earlier runs, and those that expired while this run had them waiting. */
   missed: number
   /** Changes that go with the next save, beside those of keys and queues. */
-  readonly extra = { keys: new Map() as Changes, pages: new Map() as Changes }
+  readonly pendingWrites = { keys: new Map() as Changes, pages: new Map() as Changes }
   readonly #retries: DueQueue
   readonly #write: SaveCall
   readonly #saving = new Mutex()
@@ -89,10 +91,9 @@ export class ConsumerState {
     this.schedule = new Schedule(this.waiting, limits, record.order === 'log', record.ahead)
   }
 
-  /** Loads the waiting keys that belong in memory. A retry that is saved with a longer delay than `longestRetryMs` comes sooner. */
-  async restore(longestRetryMs = Infinity): Promise<void> {
-    if (this.#stored !== undefined)
-      await this.waiting.restore(this.context.time.now() + longestRetryMs)
+  /** Loads the waiting keys that belong in memory. */
+  async restore(longestRetryMs?: number): Promise<void> {
+    if (this.#stored !== undefined) await this.waiting.restore(longestRetryMs)
   }
 
   async #readPage(page: string): Promise<Uint8Array> {
@@ -123,7 +124,7 @@ export class ConsumerState {
     decrypt?: false,
   ): Promise<{ events: readonly RecordedEvent[]; readTo: number }> {
     const { session } = this.context
-    const [{ seen }, backfill] = [key, key.record?.backfill]
+    const [{ lastPassed }, backfill] = [key, key.record?.backfill]
     const isOpen = ({ position }: RecordedEvent): boolean =>
       !backfill || position >= backfill.before || backfill.positions.includes(position)
     // Expired events are counted as the key passes them, which is simple if it gets one event at a time.
@@ -132,11 +133,11 @@ export class ConsumerState {
     for (let after = Math.max(key.readTo, key.nextPosition - 1); ; ) {
       const query = eventsOfKey(session, this.record, key.name, { after, limit, decrypt })
       // Later events reach the key through the window.
-      const found = (await query.toArray()).filter((event) => event.position <= seen)
-      const readTo = found.length < limit ? seen : (found.at(-1) as RecordedEvent).position
+      const found = (await query.toArray()).filter((event) => event.position <= lastPassed)
+      const readTo = found.length < limit ? lastPassed : (found.at(-1) as RecordedEvent).position
       const events = deliverable(this.name, this.record.filters, found).filter(isOpen)
       await this.#passExpired(key, (events[0]?.position ?? readTo + 1) - 1)
-      if (events.length > 0 || readTo === seen) return { events, readTo }
+      if (events.length > 0 || readTo === lastPassed) return { events, readTo }
       after = readTo
     }
   }
@@ -162,10 +163,11 @@ export class ConsumerState {
 
   /** Saves everything that has changed by now. By default, it skips a checkpoint that has only passed a few other events. */
   async save(when?: 'always' | 'ifMoved'): Promise<void> {
+    const savedIndex = this.#savesIndex
     try {
       await this.#save(when)
     } catch (error) {
-      if (!isUnknownCall(error) || this.record.due !== undefined || !this.#savesIndex) throw error
+      if (!isUnknownCall(error) || this.record.due !== undefined || !savedIndex) throw error
       this.#savesIndex = false
       await this.#save(when)
     }
@@ -213,10 +215,10 @@ export class ConsumerState {
       ...queue,
       entries: [...queue.entries, ...(hooks?.openTimers() ?? [])],
     }
-    const pages = new Map([...this.extra.pages, ...this.timers.unsavedPages])
+    const pages = new Map([...this.pendingWrites.pages, ...this.timers.unsavedPages])
     const visible = await Promise.all(names.map((name) => this.#visibleRecordOf(name)))
 
-    const keys: Changes = new Map(this.extra.keys)
+    const keys: Changes = new Map(this.pendingWrites.keys)
     for (const [index, name] of names.entries()) {
       const left = visible[index]
       // Even the removal of a record stores its name, which a compaction may just have erased.
@@ -243,17 +245,17 @@ export class ConsumerState {
   async #visibleRecordOf(name: string): Promise<KeyRecord | undefined> {
     const key = this.waiting.get(name)
     if (key?.record === undefined) return undefined
-    const { record, seen } = key
+    const { record, lastPassed } = key
     const left = await withoutDeleted(this.context, this.record, name, record)
     const hasMoved = left?.position !== record.position
     if (hasMoved && key.events.length === 0)
-      await this.#passExpired(key, Math.min((left?.position ?? Infinity) - 1, seen))
+      await this.#passExpired(key, Math.min((left?.position ?? Infinity) - 1, lastPassed))
     if (left === record || key.record !== record) return left
     if (left?.error === ERASED) this.waiting.put(key, left)
     else if (left !== undefined && key.state === 'idle')
-      this.waiting.resume(key, Math.min(left.position, seen + 1))
+      this.waiting.resume(key, Math.min(left.position, lastPassed + 1))
     // An event that arrived meanwhile needs a record.
-    else if (key.seen > seen) this.waiting.changed.add(name)
+    else if (key.lastPassed > lastPassed) this.waiting.changed.add(name)
     return left
   }
 
@@ -270,13 +272,18 @@ export class ConsumerState {
     const hasMoved = checkpoint > positionOf(planned.record.after)
     const after = hasMoved ? await checkpointAt(session, checkpoint) : planned.record.after
     const record = { ...planned.record, after }
-    await writeChanges(this.#write, this.#stored, { record, keys, pages, restsOn })
+    await writeChanges(this.#write, () => readRecord(this.context.state, this.name), {
+      record,
+      keys,
+      pages,
+      restsOn,
+    })
     this.#stored = record
     this.record = { ...record, holder: this.record.holder }
     this.timers.saved(pages)
     this.#retries.saved(pages)
-    this.extra.keys.clear()
-    this.extra.pages.clear()
+    this.pendingWrites.keys.clear()
+    this.pendingWrites.pages.clear()
   }
 }
 

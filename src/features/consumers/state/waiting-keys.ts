@@ -3,7 +3,7 @@
 // Each has a record in the state log, and memory is a cache of these. Usually all of them fit. When there are more, the parked ones
 // and those that are due last are evicted. An evicted key is found by its name when an event of it arrives, and by its due time
 // through a `DueQueue`. That queue holds positions, not names, so the event at the position says which key is meant. If that event
-// has been deleted, a scan of all records finds the key.
+// is deleted or belongs to another key, a scan of all records finds the key.
 import type { Mutex } from '../../../base/loop/mutex.js'
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
@@ -16,12 +16,12 @@ import {
   listKeys,
   type NewestFailure,
   readKeys,
+  readSummarizedKeys,
   type WaitingSummary,
 } from './records.js'
 
-/** How many keys of each kind stay in memory: parked ones, retries, and others that are idle. */
-const MAX_CACHED = 512
-const LOADED_AT_ONCE = 256
+/** How many keys of each kind stay in memory: parked ones, retries, and others that are idle. Tests make it small. */
+export const CACHE = { keys: 512 }
 
 export interface WaitingKeysDependencies {
   readonly context: StoreContext
@@ -40,7 +40,7 @@ export class WaitingKeys {
   successes: number
   /** The names whose records have changed since the last save began. */
   readonly changed = new Set<string>()
-  /** What the state log holds for the keys in memory. Undefined means that a write or a removal is not confirmed. */
+  /** What the state log holds for the keys in memory. Undefined means that it may hold a record which is outdated. */
   readonly stored = new Map<string, KeyRecord | undefined>()
   readonly unfinishedInMemory = new Map<string, Key>()
   readonly #parked = new Map<string, Key>()
@@ -50,8 +50,13 @@ export class WaitingKeys {
   readonly #evicted = { unfinished: 0, parked: 0, hasAlone: false, mustScan: false }
   #newestEvicted: NewestFailure | undefined
   #hasAlone = false
-  /** A scan that `loadsAll` began with an empty queue, so no unfinished key that it finds has an entry. */
-  #scan: { readonly pages: AsyncIterator<KeyPage>; readonly loadsAll: boolean } | undefined
+  /** False while the evicted keys are being counted. */
+  #isIndexed = true
+  /** The entries that have left the queue, and whose keys are being read. */
+  #loading: DueEntry[] = []
+  #scan: AsyncIterator<KeyPage> | undefined
+  /** The longest delay that any retry in the queue can have. */
+  #longestRetryMs = Infinity
 
   constructor(dependencies: WaitingKeysDependencies, checkpoint: number) {
     this.#dependencies = dependencies
@@ -59,23 +64,40 @@ export class WaitingKeys {
     this.successes = dependencies.record.waiting?.successes ?? 0
   }
 
-  /** Loads what the last run had in memory. Without an index it reads all records, and no retry is due after `latestRetry`. */
-  async restore(latestRetry: number): Promise<void> {
+  /**
+   * Loads the keys that the last run had in memory, or all keys if its index cannot be used. Retries that were saved with a delay
+   * of more than `longestRetryMs` come sooner.
+   */
+  async restore(longestRetryMs?: number): Promise<void> {
     const { context, name, record } = this.#dependencies
     const { index, newest } = record.waiting ?? {}
-    if (index !== undefined) {
-      Object.assign(this.#evicted, index.evicted)
-      if (!index.cached.includes(newest?.key as string)) this.#newestEvicted = newest
-      for (const [key, found] of await this.#read(index.cached)) this.#cache(key, found)
-      return
-    }
-    for await (const page of listKeys(context.state, name, record.since)) {
-      for (const [key, found] of page) {
-        const isLate = !found.isDeferred && found.dueAt > latestRetry
-        this.#cache(key, found, isLate ? { ...found, dueAt: latestRetry } : found)
+    const before = index?.longestRetryMs ?? Infinity
+    this.#longestRetryMs = longestRetryMs ?? before
+    const cached =
+      index &&
+      this.#longestRetryMs >= before &&
+      (await readSummarizedKeys(context.state, name, record))
+    if (!cached) return this.reindex()
+    Object.assign(this.#evicted, index.evicted)
+    if (!index.cached.includes(newest?.key as string)) this.#newestEvicted = newest
+    for (const [key, found] of cached) this.#cache(key, found)
+  }
+
+  /** Rebuilds the counts and the queue of the evicted keys from their records. */
+  reindex(): Promise<void> {
+    const { context, name, record, retries, lock } = this.#dependencies
+    return lock.run(async () => {
+      Object.assign(this.#evicted, { unfinished: 0, parked: 0, hasAlone: false, mustScan: false })
+      this.#scan = this.#newestEvicted = undefined
+      retries.clear()
+      // If this fails, the counts are wrong, and must not be saved.
+      this.#isIndexed = false
+      for await (const page of listKeys(context.state, name, record.since)) {
+        for (const [key, found] of page) if (!this.#isInMemory(key)) this.#cache(key, found)
+        this.evict()
       }
-      this.evict()
-    }
+      this.#isIndexed = true
+    })
   }
 
   get unfinished(): number {
@@ -91,7 +113,7 @@ export class WaitingKeys {
   }
 
   get hasEvicted(): boolean {
-    return this.#evicted.unfinished + this.#evicted.parked > 0
+    return this.#evicted.unfinished + this.#evicted.parked > 0 || !this.#isIndexed
   }
 
   /** Returns a key if it is in memory. */
@@ -102,14 +124,18 @@ export class WaitingKeys {
   hasUnfinishedUpTo(position: number): boolean {
     for (const { record } of this.unfinishedInMemory.values())
       if ((record as KeyRecord).position <= position) return true
-    return this.#dependencies.retries.minPosition <= position || this.#isScanning
+    if (this.#isScanning || !this.#isIndexed) return true
+    return (
+      this.#dependencies.retries.minPosition <= position ||
+      this.#loading.some(([, one]) => one <= position)
+    )
   }
 
   /** If a key waits in memory, notes that it has another event, and returns true. */
-  absorb(name: string, position: number): boolean {
+  noteEventIfWaiting(name: string, position: number): boolean {
     const key = this.unfinishedInMemory.size + this.#parked.size > 0 ? this.get(name) : undefined
     if (key === undefined) return false
-    key.seen = Math.max(key.seen, position)
+    key.lastPassed = Math.max(key.lastPassed, position)
     // A key whose events were all deleted has no record, and now it needs one.
     if (this.stored.get(name) === undefined) this.changed.add(name)
     return true
@@ -139,7 +165,7 @@ export class WaitingKeys {
   #newKey(name: string, { position }: KeyRecord): Key {
     const key = new Key(name)
     const isOneEvent = this.#dependencies.record.order === 'none'
-    key.seen = isOneEvent ? Number(name) : Math.max(this.logReadTo, position)
+    key.lastPassed = isOneEvent ? Number(name) : Math.max(this.logReadTo, position)
     key.readTo = position - 1
     return key
   }
@@ -147,7 +173,7 @@ export class WaitingKeys {
   /** Lets a key continue at a position with all its attempts, or drops it if it has caught up. */
   resume(key: Key, position = key.nextPosition): void {
     const next = key.events[0]?.event.position ?? Math.max(position, key.readTo + 1)
-    if (next <= key.seen) this.put(key, pendingAt(next, key.record))
+    if (next <= key.lastPassed) this.put(key, pendingAt(next, key.record))
     else {
       this.changed.add(key.name)
       this.#drop(key)
@@ -192,63 +218,50 @@ export class WaitingKeys {
   }
 
   get #isScanning(): boolean {
-    const { mustScan, unfinished } = this.#evicted
-    if (!this.hasEvicted) return false
-    return (
-      mustScan ||
-      this.#scan !== undefined ||
-      (unfinished > 0 && this.#dependencies.retries.size === 0)
-    )
+    return this.#evicted.mustScan || this.#scan !== undefined
   }
 
   /** Brings the next evicted keys that are due into memory. */
-  loadDue(now: number): Promise<void> {
+  async loadDue(now: number): Promise<void> {
     const { lock, retries } = this.#dependencies
-    return lock.run(async () => {
-      const entries: DueEntry[] = []
+    await lock.run(async () => {
+      const entries = this.#loading
       let found = 0
       try {
-        await retries.takeDue(now, entries, LOADED_AT_ONCE)
+        await retries.takeDue(now, entries, Math.ceil(CACHE.keys / 2))
         const positions = entries.map(([, position]) => position)
         for (const [name, record] of await this.#readEvicted(await this.#keysAt(positions))) {
           if (record.parkedAt !== undefined || !positions.includes(record.position)) continue
-          this.#load(name, record)
+          // A shorter `retryDelayMs` may have moved the entry forward.
+          this.#load(name, record, isRetry(record) && record.dueAt > now ? now : record.dueAt)
           found++
         }
       } finally {
-        this.#evicted.mustScan ||= found < entries.length
+        this.#loading = []
+        this.#evicted.mustScan ||= found < entries.length && this.hasEvicted
       }
       if (this.#isScanning) await this.#scanNextPage(now)
     })
+    // Every unfinished key has an entry, unless somebody has changed the records behind this run's back.
+    if (this.#evicted.unfinished > 0 && retries.size === 0 && !this.#isScanning)
+      await this.reindex()
   }
 
-  /** Loads the keys that the queue cannot lead to: those whose event is hidden, and those that get a second chance. */
+  /** Loads the keys that the queue cannot lead to: those without an event of their own at their position, and those that get a second chance. */
   async #scanNextPage(now: number): Promise<void> {
-    const { context, name, record, retries } = this.#dependencies
+    const { context, name, record } = this.#dependencies
     if (this.#scan === undefined) {
-      this.#scan = {
-        pages: listKeys(context.state, name, record.since),
-        loadsAll: retries.size === 0,
-      }
+      this.#scan = listKeys(context.state, name, record.since)
       this.#evicted.mustScan = false
     }
-    const { pages, loadsAll } = this.#scan
-    const next = await pages.next()
-    if (next.done) {
-      this.#scan = undefined
-      // A compaction may have removed keys while this consumer did not answer.
-      if (loadsAll && retries.size === 0) this.#evicted.unfinished = 0
-      return
-    }
-    const page = next.value.filter(([key]) => !this.#isInMemory(key))
-    const due = page.filter(
-      ([, one]) => one.parkedAt === undefined && (loadsAll || one.dueAt <= now),
-    )
-    const owners = loadsAll ? [] : await this.#keysAt(due.map(([, { position }]) => position))
-    // Those that are due go first, so that they are not evicted again.
+    const next = await this.#scan.next()
+    if (next.done) this.#scan = undefined
+    const page = next.done ? [] : next.value.filter(([key]) => !this.#isInMemory(key))
+    const due = page.filter(([, { parkedAt, dueAt }]) => parkedAt === undefined && dueAt <= now)
+    const owners = await this.#keysAt(due.map(([, { position }]) => position))
+    // They go first, so that they are not evicted again.
     for (const [index, [key, found]] of due.entries())
-      if (owners[index] !== key)
-        this.#load(key, found, found.dueAt > now ? found : { ...found, dueAt: 0 })
+      if (owners[index] !== key) this.#load(key, found, 0)
     for (const [key, found] of page) {
       if (found.parkedAt !== undefined && found.isAlone && found.successes !== this.successes)
         this.#giveSecondChance(this.#load(key, found))
@@ -273,17 +286,17 @@ export class WaitingKeys {
     )
   }
 
-  /** Calls `use` with a waiting key, if there is one and `isWanted` accepts its record. An evicted key is loaded for that. */
+  /** Loads the keys whose records `isWanted` accepts, and calls `use` with each before it can be evicted again. */
   withKeys(
     names: readonly string[],
-    isWanted: (record: KeyRecord) => boolean,
-    use: (key: Key) => void,
+    isWanted: (record: KeyRecord) => boolean = () => true,
+    use?: (key: Key) => void,
   ): Promise<void> {
     return this.#dependencies.lock.run(async () => {
       for (const [name, record] of await this.#readEvicted(names))
         if (isWanted(record)) this.#load(name, record)
       for (const key of names.map((name) => this.get(name)))
-        if (key?.record !== undefined && isWanted(key.record)) use(key)
+        if (key?.record !== undefined && isWanted(key.record)) use?.(key)
     })
   }
 
@@ -306,18 +319,25 @@ export class WaitingKeys {
     return readKeys(context.state, name, record.since, keys)
   }
 
-  #load(name: string, stored: KeyRecord, record = stored): Key {
+  #load(name: string, stored: KeyRecord, dueAt?: number): Key {
     const kind = stored.parkedAt === undefined ? 'unfinished' : 'parked'
     this.#evicted[kind] = Math.max(this.#evicted[kind] - 1, 0)
     if (this.#evicted.unfinished === 0) this.#dependencies.retries.clear()
     if (this.#newestEvicted?.key === name) this.#newestEvicted = undefined
-    return this.#cache(name, stored, record)
+    if (!this.hasEvicted) {
+      this.#scan = undefined
+      this.#evicted.mustScan = this.#evicted.hasAlone = false
+    }
+    return this.#cache(name, stored, dueAt)
   }
 
-  #cache(name: string, stored: KeyRecord, record = stored): Key {
-    const key = this.#newKey(name, record)
+  #cache(name: string, stored: KeyRecord, dueAt = stored.dueAt): Key {
+    const latest = stored.isDeferred
+      ? Infinity
+      : this.#dependencies.context.time.now() + this.#longestRetryMs
+    const key = this.#newKey(name, stored)
     this.stored.set(name, stored)
-    this.#place(key, record)
+    this.#place(key, { ...stored, dueAt: Math.min(dueAt, latest) })
     return key
   }
 
@@ -325,11 +345,11 @@ export class WaitingKeys {
   evict(): void {
     const isSaved = ({ name, state }: Key): boolean =>
       state === 'idle' && !this.changed.has(name) && this.stored.get(name) !== undefined
-    if (this.#parked.size > MAX_CACHED)
-      for (const key of [...this.#parked.values()].filter(isSaved).slice(0, -MAX_CACHED))
+    if (this.#parked.size > CACHE.keys)
+      for (const key of [...this.#parked.values()].filter(isSaved).slice(0, -CACHE.keys))
         this.#evict(key)
     for (const due of Object.values(this.#due))
-      for (const key of due.removeAfter(MAX_CACHED, isSaved)) this.#evict(key)
+      for (const key of due.removeAfter(CACHE.keys, isSaved)) this.#evict(key)
   }
 
   #evict(key: Key): void {
@@ -358,6 +378,7 @@ export class WaitingKeys {
       if (record.parkedAt !== undefined) parked++
       else [unfinished, first] = [unfinished + 1, Math.min(first, record.position)]
     }
+    const longestRetryMs = this.#longestRetryMs === Infinity ? undefined : this.#longestRetryMs
     const evicted = { ...this.#evicted, mustScan: this.#isScanning }
     return {
       unfinished,
@@ -365,7 +386,10 @@ export class WaitingKeys {
       first: first === Infinity ? undefined : first,
       newest,
       successes: this.successes,
-      index: this.hasEvicted ? { cached, evicted, retries: retries.snapshot() } : undefined,
+      index:
+        this.hasEvicted && this.#isIndexed
+          ? { cached, evicted, longestRetryMs, retries: retries.snapshot() }
+          : undefined,
     }
   }
 }
