@@ -25,7 +25,7 @@ export class Customers {
 
   async #run(): Promise<void> {
     while (!this.#isStopped) {
-      // Of ten orders, one finds no apple.
+      // Of ten orders, one finds no apple, until unpaid orders give theirs back.
       if (this.orders.length % 10 === 0)
         await this.#post('/items/apple/deliveries', { quantity: 9 })
       const id = await this.#post('/orders', { customer: 'ada', item: 'apple', quantity: 1 })
@@ -81,7 +81,7 @@ async function faultIn(path: string, orders: readonly string[], mails: ReadonlyS
   for (const id of orders) {
     const events = await store.stream(`order:${id}`).toArray()
     const facts = events.map(({ fact }) => fact).join()
-    if (!/^placed,(confirmed(,shipped)?|rejected)$/.test(facts))
+    if (!/^placed,(confirmed(,cancelled|,paid(,shipped)?)?|rejected)$/.test(facts))
       return `${path} has [${facts}] for order ${id}`
     const sent = events.filter((event) => mails.has(event.id)).length
     if (sent !== 1) return `order ${id} has got ${sent} mails`

@@ -4,6 +4,7 @@
 export type ItemEvent =
   | { fact: 'delivered'; payload: { quantity: number } }
   | { fact: 'reserved'; payload: { order: string; quantity: number } }
+  | { fact: 'released'; payload: { order: string; quantity: number } }
 
 /** Events of an order. */
 export type OrderEvent =
@@ -13,6 +14,8 @@ export type OrderEvent =
     }
   | { fact: 'confirmed' }
   | { fact: 'rejected'; payload: { reason: string } }
+  | { fact: 'paid' }
+  | { fact: 'cancelled' }
   | { fact: 'shipped' }
 
 export type ShopEvent = ItemEvent | OrderEvent

@@ -25,6 +25,6 @@ try:
     while True:
         for lease in call("receive", {"limit": 1, "waitMs": 20_000}):
             send(lease["event"])
-            call("settle", {"done": [lease["event"]["position"]]})
+            call("settle", {"done": [lease["lease"]]})
 except (OSError, KeyboardInterrupt) as reason:
     print(f"The worker in Python has stopped: {reason!r}")

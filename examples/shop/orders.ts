@@ -1,14 +1,15 @@
 // Orders: what customers and the people in the warehouse can do with them.
 import type { Fold, Store } from 'tetralog'
-import type { ShopEvent } from './events.js'
+import type { OrderEvent, ShopEvent } from './events.js'
 
-export type OrderStatus = 'unknown' | 'placed' | 'confirmed' | 'rejected' | 'shipped'
+export type OrderStatus = 'unknown' | OrderEvent['fact']
 
-const status: Fold<OrderStatus, ShopEvent> = {
+export const status: Fold<OrderStatus, ShopEvent> = {
   name: 'status',
   decrypt: false,
   initial: () => 'unknown',
-  apply: (before, { fact }) => (fact === 'delivered' || fact === 'reserved' ? before : fact),
+  apply: (before, { fact }) =>
+    fact === 'delivered' || fact === 'reserved' || fact === 'released' ? before : fact,
 }
 
 /** The error for a command that a rule of the shop forbids. */
@@ -33,13 +34,26 @@ export async function place(store: Store<ShopEvent>, id: string, payload: NewOrd
   await store.append({ entity: `order:${id}`, fact: 'placed', payload, id, encrypt })
 }
 
-/** Ships an order, if it was confirmed. */
+/** Records the payment of an order that is confirmed, and not yet cancelled. */
+export async function pay(store: Store<ShopEvent>, id: string, command: string): Promise<void> {
+  await store.execute(
+    status,
+    `order:${id}`,
+    (now) => {
+      if (now !== 'confirmed') throw new Refused(`An order that is ${now} cannot be paid.`)
+      return { fact: 'paid' }
+    },
+    { id: command },
+  )
+}
+
+/** Ships an order, if it is paid. */
 export async function ship(store: Store<ShopEvent>, id: string, command: string): Promise<void> {
   await store.execute(
     status,
     `order:${id}`,
     (now) => {
-      if (now !== 'confirmed') throw new Refused(`An order that is ${now} cannot be shipped.`)
+      if (now !== 'paid') throw new Refused(`An order that is ${now} cannot be shipped.`)
       return { fact: 'shipped' }
     },
     { id: command },

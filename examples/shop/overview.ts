@@ -13,9 +13,9 @@ export const overview: Fold<Overview, ShopEvent> = {
   initial: () => ({ orders: new Map(), items: new Map() }),
   apply: ({ orders, items }, event) => {
     const name = event.entity.slice(event.entity.indexOf(':') + 1)
-    if (event.fact === 'delivered' || event.fact === 'reserved') {
+    if (event.fact === 'delivered' || event.fact === 'reserved' || event.fact === 'released') {
       const { quantity } = event.payload
-      const change = event.fact === 'delivered' ? quantity : -quantity
+      const change = event.fact === 'reserved' ? -quantity : quantity
       items.set(name, (items.get(name) ?? 0) + change)
     } else if (event.fact === 'placed') {
       orders.set(name, { ...event.payload, status: 'placed' })

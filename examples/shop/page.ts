@@ -44,10 +44,13 @@ export const page = `<!doctype html>
     return tr
   }
 
-  function shipment(id, order) {
-    if (order.status !== 'confirmed') return ''
-    const button = Object.assign(document.createElement('button'), { textContent: 'Ship' })
-    button.onclick = () => post('/orders/' + id + '/shipment')
+  const steps = { confirmed: ['Pay', 'payment'], paid: ['Ship', 'shipment'] }
+
+  function nextStep(id, { status }) {
+    if (!(status in steps)) return ''
+    const [textContent, action] = steps[status]
+    const button = Object.assign(document.createElement('button'), { textContent })
+    button.onclick = () => post('/orders/' + id + '/' + action)
     return button
   }
 
@@ -65,7 +68,7 @@ export const page = `<!doctype html>
     at('items').replaceChildren(...Object.entries(items).map(([name, left]) => row(name, left)))
     at('orders').replaceChildren(
       ...Object.entries(orders).map(([id, order]) =>
-        row(order.customer, address(order), order.quantity + ' × ' + order.item, order.status, shipment(id, order)),
+        row(order.customer, address(order), order.quantity + ' × ' + order.item, order.status, nextStep(id, order)),
       ),
     )
   }

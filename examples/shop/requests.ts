@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { type Projection, type Store, TetralogError, uuidFrom } from 'tetralog'
 import type { ShopEvent } from './events.js'
-import { type NewOrder, place, Refused, ship } from './orders.js'
+import { type NewOrder, pay, place, Refused, ship } from './orders.js'
 import type { Overview } from './overview.js'
 import { page } from './page.js'
 import { deliver } from './stock.js'
@@ -54,6 +54,9 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
       await place(store, id, order)
       return send(response, 202, { id })
     }
+    case 'POST orders payment':
+      await pay(store, name, commandOf(request))
+      return send(response, 200, { id: name })
     case 'POST orders shipment':
       await ship(store, name, commandOf(request))
       return send(response, 200, { id: name })

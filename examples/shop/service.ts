@@ -1,4 +1,4 @@
-// The shop as a service: a store, a read model, a consumer, and a server that people and programs talk to.
+// The shop as a service: a store, a read model, consumers, and a server that people and programs talk to.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -7,6 +7,10 @@ import type { ShopEvent } from './events.js'
 import { overview } from './overview.js'
 import { answer } from './requests.js'
 import { answerOrders } from './stock.js'
+import { cancelUnpaid } from './unpaid.js'
+
+/** Short enough to watch an order being cancelled. A real shop would wait for days. */
+const PAY_WITHIN_MS = Number(process.env.SHOP_PAY_WITHIN_MS ?? 60_000)
 
 export interface Shop {
   readonly port: number
@@ -18,6 +22,8 @@ export async function openShop(store: Store<ShopEvent>, port: number): Promise<S
   const view = store.project(overview)
   // Each process answers a share of the orders.
   await answerOrders(store)
+  // One process runs the timers, and the others stand by.
+  await cancelUnpaid(store, PAY_WITHIN_MS)
 
   const stopping = new AbortController()
   const shop = { store, view, stopping: stopping.signal }

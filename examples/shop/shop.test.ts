@@ -19,8 +19,14 @@ let folder: string
 /** `workers` has the ids of all processes that have taken requests, also of those that have ended. */
 let shop: { process: ChildProcess; url: string; workers: number[]; mailsByPython: number }
 
-async function open(): Promise<typeof shop> {
-  const env = { ...process.env, PORT: '0', SHOP_STORE: join(folder, 'store') }
+/** By default no order is cancelled while a test runs. */
+async function open(name = 'store', payWithinMs = 10 * LONG_MS): Promise<typeof shop> {
+  const env = {
+    ...process.env,
+    PORT: '0',
+    SHOP_STORE: join(folder, name),
+    SHOP_PAY_WITHIN_MS: `${payWithinMs}`,
+  }
   const child = spawn(process.execPath, [program], { env, stdio: ['ignore', 'pipe', 'inherit'] })
   const own = { process: child, url: '', workers: [] as number[], mailsByPython: 0 }
   createInterface(child.stdout).on('line', (line) => {
@@ -103,13 +109,28 @@ test('orders are confirmed while the stock lasts, and a repeated request changes
   const [confirmed, rejected] = ids
     .slice(2)
     .sort((a) => (orders[a]?.status === 'confirmed' ? -1 : 1))
-  const shipment = randomUUID()
+  const [payment, shipment] = [randomUUID(), randomUUID()]
   for (let i = 0; i < 2; i++) {
+    expect((await post(`/orders/${confirmed}/payment`, {}, payment)).status).toBe(200)
     expect((await post(`/orders/${confirmed}/shipment`, {}, shipment)).status).toBe(200)
   }
   expect((await post(`/orders/${confirmed}/shipment`)).status).toBe(409)
+  expect((await post(`/orders/${rejected}/payment`)).status).toBe(409)
   expect((await post(`/orders/${rejected}/shipment`)).status).toBe(409)
   expect((await post('/orders', { customer: 'ada' })).status).toBe(400)
+})
+
+test('an unpaid order is cancelled and gives its items back, although the shop is killed', async () => {
+  await kill()
+  shop = await open('impatient', 1000)
+  await post('/items/apple/deliveries', { quantity: 5 })
+  const { id } = (await post('/orders', apples(3))).body
+  await answered(1)
+  await kill()
+  shop = await open('impatient', 1000)
+  const cancelled = { orders: { [id]: { status: 'cancelled' } }, items: { apple: 5 } }
+  await vi.waitFor(async () => expect(await answered(1)).toMatchObject(cancelled), LONG_MS)
+  expect((await post(`/orders/${id}/payment`)).status).toBe(409)
 })
 
 test('an address is in no file, and every worker forgets it when its customer is erased', async () => {

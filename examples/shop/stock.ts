@@ -10,6 +10,7 @@ const free: Fold<number, ShopEvent> = {
   apply: (count, event) => {
     if (event.fact === 'delivered') return count + event.payload.quantity
     if (event.fact === 'reserved') return count - event.payload.quantity
+    if (event.fact === 'released') return count + event.payload.quantity
     return count
   },
 }
