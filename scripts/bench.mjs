@@ -21,6 +21,7 @@ const SUITES = {
   link: suite('shared directories, and clients of a server', 'link'),
   cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),
   workers: suite('workers that share a consumer, beside graphile-worker', 'workers'),
+  timers: suite('durable timers, beside the delayed jobs of graphile-worker', 'timers'),
   kurrent: suite("the server's processor time beside that of KurrentDB's client", 'kurrent'),
   emmett: suite("the adapter beside Emmett's own stores", 'emmett'),
   growth: suite('stores of growing sizes, and long runs', 'growth'),

@@ -18,18 +18,21 @@ function leaveOut(name: string, program: string): undefined {
   console.log(`${name} is left out. It needs Linux, with ${program} installed.`)
 }
 
+export function requireOneDisk(folder: string): void {
+  if (statSync(folder).dev === statSync(tmpdir()).dev) return
+  throw new Error(
+    `The other servers write to ${tmpdir()}, and Tetralog to ${folder}, so their syncs would differ. ` +
+      'Set TMPDIR or --folder so that both are on one file system.',
+  )
+}
+
 /** A smoke run installs nothing, and tries one small pool. */
 export async function startRivals(
   folder: string,
   isSmoke: boolean,
   cleanup: Cleanup,
 ): Promise<Rivals> {
-  if (!isSmoke && statSync(folder).dev !== statSync(tmpdir()).dev) {
-    throw new Error(
-      `PostgreSQL and Redis write to ${tmpdir()}, and Tetralog to ${folder}, so their syncs would differ. ` +
-        'Set TMPDIR or --folder so that both are on one file system.',
-    )
-  }
+  if (!isSmoke) requireOneDisk(folder)
   const sqlite = optionalPackage<DatabaseClass>('better-sqlite3', !isSmoke)
   const ioredis = redisVersion()
     ? optionalPackage<RedisClass>('ioredis', !isSmoke)

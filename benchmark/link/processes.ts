@@ -14,6 +14,10 @@ abstract class Other implements AsyncDisposable {
     this.#ended = once(child, 'exit')
   }
 
+  get pid(): number | undefined {
+    return this.#child.pid
+  }
+
   protected async unlessEnded<T>(answer: Promise<T[]>): Promise<T> {
     const given = await Promise.race([answer, this.#ended.then(() => undefined)])
     if (given === undefined) throw new Error('A process of the benchmark has ended too early.')
@@ -60,8 +64,8 @@ export class Member<All extends Record<string, Order> = Orders> extends Other {
 export class Server extends Other {
   readonly url: Promise<string>
 
-  constructor(path: string) {
-    const words = ['serve', path, '--create', '--host', '127.0.0.1', '--port', '0']
+  constructor(path: string, ...flags: string[]) {
+    const words = ['serve', path, '--create', '--host', '127.0.0.1', '--port', '0', ...flags]
     const child = spawn(process.execPath, [inProject('dist/src/cli/main.js'), ...words], {
       stdio: ['ignore', 'pipe', 'inherit'],
     })

@@ -44,7 +44,7 @@ function rateOf({ median, unit }: StoredResult, other?: StoredResult): string {
   return wins ? `**${text}**` : text
 }
 
-function verdict(ours: number, theirs: number): string {
+export function verdict(ours: number, theirs: number): string {
   if (isTie(ours, theirs)) return 'about as fast'
   return `${factorOf(ours, theirs)} times ${ours > theirs ? 'faster' : 'slower'}`
 }

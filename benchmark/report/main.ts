@@ -20,6 +20,7 @@ import {
   holdsTable,
   suiteTable,
 } from './tables.js'
+import { timersTable } from './timers.js'
 
 function read<T>(name: string): T | undefined {
   const path = join(resultsFolder, `${name}.json`)
@@ -29,6 +30,7 @@ function read<T>(name: string): T | undefined {
 /** Makes the contents of the files, by path. Where data is missing, a sentence says so. */
 function makeReport(): Map<string, string> {
   const commands = read<Measured>('commands')
+  const timers = read<Measured>('timers')
   const comparison = read<Comparison>('compare')
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
@@ -43,6 +45,7 @@ function makeReport(): Map<string, string> {
     link: suite('link'),
     cluster: suite('cluster'),
     workers: suite('workers'),
+    timers: timers && timersTable(timers),
     kurrent: suite('kurrent'),
     emmett: suite('emmett'),
     keep: suite('keep'),

@@ -1,0 +1,35 @@
+// The table of the suite `timers`, with a column for each way to run Tetralog.
+import type { StoredResult } from '../compare/results.js'
+import { formatWhole } from '../format.js'
+import { best } from '../measurement.js'
+import type { Measured } from '../program.js'
+import { ways } from '../timers/names.js'
+import { verdict } from './commands.js'
+import { byMeasurement, describeRun, type Row, table } from './tables.js'
+
+/** A rate stands beside the peer's best. A lateness stands beside each of its poll intervals. */
+export function timersTable(suite: Measured): string {
+  const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
+    const of = (way: string) => results.find(({ contender }) => contender === way)
+    const ours = [measurement, ...ways.map((way) => figure(of(way)))]
+    const [connected, peer] = [of('connected'), best(results, 'peer')]
+    if (connected?.unit === 'events/s' && peer !== undefined)
+      return [[...ours, figure(peer), peer.contender, verdict(connected.median, peer.median)]]
+    const others = results.filter(({ kind }) => kind !== 'tetralog')
+    if (others.length === 0) return [[...ours, figure(undefined), '', '']]
+    return others.map((other, nth) => [
+      ...(nth === 0 ? ours : ours.map(() => '')),
+      ...[figure(other), other.contender, ''],
+    ])
+  })
+  const names = ['', ...ways, 'beside', 'which is', 'connected, Tetralog is']
+  return [describeRun(suite), table(names, rows)].join('\n\n')
+}
+
+function figure(result: StoredResult | undefined): string {
+  if (result === undefined) return 'not measured'
+  const { median, unit } = result
+  if (unit === 'KiB') return `${formatWhole(median / 1024)} MiB`
+  if (unit === 'ms') return median < 1 ? 'under 1 ms' : `${formatWhole(median)} ms`
+  return `${formatWhole(median)}/s`
+}
