@@ -96,7 +96,7 @@ describe.each(KINDS)('%s', (_, kind) => {
 })
 
 test('RetryLater refuses what is no time, and its delay outlasts a restart', async () => {
-  for (const when of [-1, Number.NaN, '1s', new Date(Number.NaN), Date.now(), undefined])
+  for (const when of [Number.NaN, '1s', new Date(Number.NaN), Date.now(), undefined])
     await rejectedArgument(async () => new RetryLater(when as never), 'when')
   const store = await memoryStore()
   await store.append(many('a', 2))
@@ -129,7 +129,7 @@ testOfWriter(
     })
     await eventually(() => expect(calls).toBe(1500))
     await time.advance(10_000)
-    expect(calls - 1500).toBeLessThanOrEqual(3400)
+    expect(calls - 1500).toBeLessThanOrEqual(2 * 1500 + 3400)
     successesLeft = 1400
     await time.advance(120_000)
     expect(await store.consumers.get('c')).toMatchObject({
@@ -181,6 +181,71 @@ testOfWriter(
     expect(good).toBe(10)
   },
 )
+
+testOfWriter(
+  'an outage in a quiet log is noticed at the third key, and all events are handled after it',
+  async () => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    let [isDown, handled] = [true, 0]
+    const handler = () => (isDown ? Promise.reject('down') : handled++)
+    const consumer = await store.consume('c', {}, handler, { ...QUIET, attempts: 3 })
+    for (const event of many('a', 6)) {
+      const { position } = await store.append(event)
+      await eventually(() => expect(consumer.position).toBe(position))
+      await time.advance(60_000)
+    }
+    expect(await store.consumers.get('c')).toMatchObject({ parked: 2, paused: true })
+    isDown = false
+    await time.advance(31_000)
+    expect(handled).toBe(6)
+  },
+)
+
+test('restarts during an outage use up no attempts', async () => {
+  const store = await memoryStore()
+  await store.append(many('a', 5))
+  for (let run = 0; run < 12; run++) {
+    let calls = 0
+    const options = { ...QUIET, attempts: 2, retryDelayMs: [1, 1] } as const
+    await using _ = await store.consume('c', {}, () => Promise.reject(++calls), options)
+    await eventually(() => expect(calls).toBeGreaterThan(5))
+  }
+  expect((await store.consumers.get('c'))?.parked).toBe(0)
+})
+
+testOfWriter(
+  'a caller of receive() at which everything fails uses up no attempts beside a healthy one',
+  async () => {
+    const time = manualTime()
+    await using store = await Store.memory({ time })
+    const { consumers } = store
+    await store.append(many('a', 20))
+    await consumers.create('c', {}, { attempts: 3, retryDelayMs: [1, 1] })
+    const leasesOf = async (worker: string, limit: number) =>
+      (await consumers.receive('c', { worker, limit })).map(({ lease }) => lease)
+    for (let done = 0; done < 20; done++) {
+      const held = await leasesOf('healthy', 1)
+      expect(held).toHaveLength(1)
+      await consumers.settle('c', { retry: await leasesOf('broken', 10) })
+      await consumers.settle('c', { done: held })
+      await time.advance(100)
+    }
+    expect(await consumers.get('c')).toMatchObject({ parked: 0, lag: 0 })
+  },
+)
+
+test('a compaction forgets an event that was deleted before its failure was saved', async () => {
+  const store = await memoryStore()
+  await store.append(many('a', 1))
+  const handler = async () => {
+    await store.delete('a:0')
+    throw new PermanentError('secret')
+  }
+  await (await store.consume('c', {}, handler, QUIET)).upTo()
+  await store.compact()
+  expect(await store.consumers.get('c')).toMatchObject({ parked: 0, error: undefined })
+})
 
 describe('more waiting keys than stay in memory', () => {
   const KEYS = 1500

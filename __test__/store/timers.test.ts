@@ -68,6 +68,24 @@ testOfWriter.each(KINDS)('a manual time drives the timers of %s', async (_, kind
   ])
 })
 
+testOfWriter.each(KINDS)(
+  'one long step runs each timer of %s at its time, and those that they set',
+  async (_, kind) => {
+    const time = manualTime(new Date(0))
+    await using store = await Store.memory({ time })
+    const days: number[] = []
+    await store.consume(
+      'c',
+      SET,
+      (_, { append }) => days.push(+time.now / DAY) && append({ entity: 'a', ...SET }),
+      { due: { afterMs: DAY }, ...kind },
+    )
+    await store.append({ entity: 'a', ...SET })
+    await time.advance(5.5 * DAY)
+    expect([days, +time.now]).toEqual([[1, 2, 3, 4, 5], 5.5 * DAY])
+  },
+)
+
 test('thousands of timers outlast restarts, and each is delivered once', async () => {
   const [folder, random, now] = [temporaryFolder(), randomOf(3), Date.now()]
   const fired: number[] = []

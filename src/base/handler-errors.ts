@@ -54,14 +54,14 @@ Object.defineProperties(PermanentError.prototype, {
  * ```
  */
 export class RetryLater extends Error {
-  /** The time of the next delivery, or the milliseconds until then. */
+  /** The time of the next delivery, or the milliseconds until then. A time that has passed means at once. */
   readonly when: Date | number
 
-  /** @throws {TetralogError} ERR_INVALID_ARGUMENT if `when` is neither a valid date nor a delay from 0 to 10 years. */
+  /** @throws {TetralogError} ERR_INVALID_ARGUMENT if `when` is neither a valid date nor a delay of up to 10 years. */
   constructor(when: Date | number, options?: { readonly cause?: unknown }) {
     const text = isDateValue(when) && !Number.isNaN(+when) ? `at ${when.toISOString()}` : undefined
     // A larger number is almost certainly a timestamp, which would postpone the event by decades.
-    const isDelay = typeof when === 'number' && when >= 0 && when <= 3650 * 86_400_000
+    const isDelay = typeof when === 'number' && Number.isFinite(when) && when <= 3650 * 86_400_000
     if (text === undefined && !isDelay) {
       const problem = `must be a valid Date, or a delay in milliseconds of up to 10 years, not ${describe(when)}`
       throw invalidArgument('when', problem)

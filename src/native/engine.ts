@@ -50,6 +50,8 @@ export interface Engine
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Returns the newest position as it is at this call, where `newest` may be older. */
   askNewest?(): Promise<number>
+  /** True for the server of an earlier release, which cannot read a list of positions. */
+  readonly lacksPositionReads?: boolean
   /** Set over RPC, where the server signs. */
   readonly server?: {
     signHead(): Promise<string>

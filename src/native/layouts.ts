@@ -176,6 +176,8 @@ export const SPEC_KIND = {
   latest: 5,
   /** Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes. */
   restricted: 6,
+  /** A number of positions follows, and each as an f64, in ascending order. */
+  positions: 7,
 } as const
 
 /** Flags of a read. */

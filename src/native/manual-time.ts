@@ -38,6 +38,8 @@ export class MovedTime implements Time {
   /** Number of things that the stores are doing. */
   #working = 0
   #arriving: Promise<void> | undefined
+  /** The number of consumers with timers. Their handlers append events whose times set further timers. */
+  #steppers = 0
 
   constructor(startMs: number) {
     this.#set = startMs
@@ -49,9 +51,13 @@ export class MovedTime implements Time {
     return this.#now
   }
 
+  get target(): number {
+    return this.#set
+  }
+
   /** The time as programs see it: that which was set, or in a callback the one at which it was due. */
   get shown(): number {
-    return this.#isCalling ? this.#now : this.#set
+    return this.#isCalling || this.#steppers > 0 ? this.#now : this.#set
   }
 
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer {
@@ -67,6 +73,11 @@ export class MovedTime implements Time {
     work.then(end, end)
   }
 
+  stepThrough(): () => void {
+    this.#steppers++
+    return () => void this.#steppers--
+  }
+
   begin(): void {
     this.#working++
   }
@@ -77,12 +88,14 @@ export class MovedTime implements Time {
 
   /**
    * Calls back what falls due in a step, in order, each when the stores have done what came before. As long as they have
-   * nothing to wait for, that happens before this returns. The promise resolves when all is done.
+   * nothing to wait for, and no timers, that happens before this returns. The promise resolves when all is done.
    */
   advance(ms: number): Promise<void> {
     this.#set += ms
-    while (this.#working === 0 && this.#callNext());
-    this.native.set(this.#set)
+    if (this.#steppers === 0) {
+      while (this.#working === 0 && this.#callNext());
+      this.native.set(this.#set)
+    }
     this.#arriving ??= this.#arrive()
     return this.#arriving
   }
@@ -109,6 +122,8 @@ export class MovedTime implements Time {
     const next = this.#next()
     const isDueEarlier = next !== undefined && next.kind === undefined
     this.#now = isDueEarlier ? Math.max(next.dueAt, this.#now) : this.#set
+    if (this.#arriving !== undefined)
+      this.native.set(Math.floor(this.#steppers > 0 ? this.#now : this.#set))
     if (next === undefined) return false
     this.#alarms.delete(next)
     this.#isCalling = true
@@ -166,7 +181,7 @@ export function manualTime(...args: [Date?]): ManualTime {
         return new Date(moved.shown)
       },
       advance(ms: number) {
-        return moved.advance(integer(ms, 'ms', 0, MAX_MS - moved.shown))
+        return moved.advance(integer(ms, 'ms', 0, MAX_MS - moved.target))
       },
     }),
   )

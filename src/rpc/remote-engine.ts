@@ -58,6 +58,9 @@ export function remoteEngine(rpc: RpcClient): Engine {
     get hasExpired() {
       return rpc.status.hasExpired
     },
+    get lacksPositionReads() {
+      return rpc.peer.version < 4
+    },
     get hasLost() {
       return rpc.status.hasLost === true
     },

@@ -102,6 +102,8 @@ export interface ReceiveOptions {
   readonly limit?: number | undefined
   /** Milliseconds to wait for the first event, up to 300,000. Default: 0. */
   readonly waitMs?: number | undefined
+  /** Names the caller, so that one at which everything fails can be told from the others. Default: one name for each `Store`. */
+  readonly worker?: string | undefined
   readonly signal?: AbortSignal | undefined
 }
 

@@ -182,6 +182,8 @@ layouts! {
         LATEST = 5,
         /// Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes.
         RESTRICTED = 6,
+        /// A number of positions follows, and each as an f64, in ascending order.
+        POSITIONS = 7,
     }
     /// Flags of a read.
     spec_flag: u8 {

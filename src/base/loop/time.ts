@@ -18,6 +18,8 @@ export interface Time {
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer
   /** Notes work that goes on, for which a step of a test has to wait before it calls back again. */
   during(work: Promise<unknown>): void
+  /** Makes a test's clock stop at each due time for everybody, instead of jumping ahead. Returns the function that ends this. */
+  stepThrough?(): () => void
 }
 
 // Node.js takes longer delays for one millisecond.

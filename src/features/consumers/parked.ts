@@ -97,17 +97,18 @@ export async function skipParked(
   return isSkipped
 }
 
-/** Saves a key again, because its events were deleted or redacted. A parked key continues if its event is gone. */
-export async function passDeleted(state: ConsumerState, name: string): Promise<void> {
+/** Saves a key again, because its events were deleted or redacted. If they are all gone, it continues even if it is parked. */
+export async function passDeleted(state: ConsumerState, given: string | undefined): Promise<void> {
   const { waiting, context } = state
-  await waiting.withKeys(
-    [name],
-    () => true,
-    () => waiting.changed.add(name),
-  )
-  const key = waiting.get(name)
-  const record = key?.record
-  const left = record && (await withoutDeleted(context, state.record, name, record))
-  if (key?.state === 'idle' && key.record === record && left === undefined) waiting.resume(key)
+  const pass = async (name: string): Promise<void> => {
+    const key = waiting.get(name)
+    const record = key?.record
+    const left = record && (await withoutDeleted(context, state.record, name, record))
+    if (key?.state === 'idle' && key.record === record && left === undefined) waiting.resume(key)
+  }
+  // Without a name, it is about the keys that the writer cannot know of.
+  const names = given === undefined ? waiting.unsaved : [given]
+  await waiting.withKeys(names, undefined, ({ name }) => waiting.changed.add(name))
+  await Promise.all(names.map(pass))
   await state.save()
 }

@@ -5,9 +5,9 @@ import { eventRequest } from './event-request.js'
 import { PlainReading } from './reading.js'
 import type { Session } from './session.js'
 import { readEvent } from './single-events.js'
-import { allSpec } from './spec.js'
+import { allSpec, positionsSpec } from './spec.js'
 
-/** From a server, a few unwanted events cost less than another call. */
+/** From an older server, a few unwanted events cost less than another call. */
 const MAX_STEP = 4
 
 /** Returns undefined for a hidden event. With `decrypt: false` it needs no vault. */
@@ -16,21 +16,28 @@ export async function readEvents(
   positions: readonly number[],
   decrypt?: false,
 ): Promise<(RecordedEvent | undefined)[]> {
+  if (positions.length === 0) return []
   if (!session.isRemote && (decrypt !== false || session.keys === undefined))
     return Promise.all(positions.map((position) => readEvent(session, position)))
+  const sorted = [...new Set(positions)].sort((a, b) => a - b)
+  const specs = session.native.lacksPositionReads
+    ? rangesOf(sorted).map((range) => () => allSpec(range, undefined))
+    : [() => positionsSpec(sorted)]
+  const reads = specs.map((spec) =>
+    new PlainReading(eventRequest(session, { decrypt }, spec)).toArray(),
+  )
+  const found = new Map((await Promise.all(reads)).flat().map((event) => [event.position, event]))
+  return positions.map((position) => found.get(position))
+}
+
+function rangesOf(sorted: readonly number[]): { from: number; asOf: number }[] {
   const ranges: { from: number; asOf: number }[] = []
-  for (const position of positions.toSorted((a, b) => a - b)) {
+  for (const position of sorted) {
     const last = ranges.at(-1)
     if (last !== undefined && position - last.asOf <= MAX_STEP) last.asOf = position
     else ranges.push({ from: position, asOf: position })
   }
-  const reads = ranges.map((range) =>
-    new PlainReading(
-      eventRequest(session, { decrypt }, (limit) => allSpec(range, limit)),
-    ).toArray(),
-  )
-  const found = new Map((await Promise.all(reads)).flat().map((event) => [event.position, event]))
-  return positions.map((position) => found.get(position))
+  return ranges
 }
 
 /** Returns the checkpoint of the event at a position. A hidden event has none, so then it returns the position. */

@@ -61,6 +61,7 @@ export const isStream = (spec: Uint8Array): boolean =>
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'checkpoint' | undefined {
   if (isFollowing(spec)) return 'checkpoint'
   if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'
+  if (spec[SPEC.kind] === SPEC_KIND.positions) return 'position'
   const isByClock = ((spec[SPEC.flags] as number) & SPEC_FLAG.byClock) !== 0
   return (spec[SPEC.kind] as number) <= SPEC_KIND.query && !isByClock ? 'position' : undefined
 }
@@ -98,6 +99,14 @@ export function latestSpec(entities: readonly string[]): Uint8Array {
   writeHeader(SPEC_KIND.latest, {}, undefined)
   packer.u32(entities.length)
   packer.lengthAndText(entities.join('\0'), 'entity')
+  return packer.written()
+}
+
+/** The positions must be in ascending order. */
+export function positionsSpec(positions: readonly number[]): Uint8Array {
+  writeHeader(SPEC_KIND.positions, {}, undefined)
+  packer.u32(positions.length)
+  packer.raw(new Uint8Array(new Float64Array(positions).buffer))
   return packer.written()
 }
 

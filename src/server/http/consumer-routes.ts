@@ -167,6 +167,10 @@ export const CONSUMER_ROUTES: readonly Route[] = [
           { ...COUNT, maximum: 300_000 },
           'The time to wait for the first event. Default: 0.',
         ),
+        'worker?': optional(
+          { ...TEXT, minLength: 1, maxLength: 256 },
+          'Names the worker, so that it backs off if everything fails at it.',
+        ),
       }),
       false,
     ),

@@ -40,7 +40,7 @@ async function refuse(call: Call, error: unknown): Promise<never> {
 export async function receiveEvents(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
   const name = parameters.get('name') as string
-  const options = await readObject(exchange, ['limit', 'waitMs'], { allowsNull: true })
+  const options = await readObject(exchange, ['limit', 'waitMs', 'worker'], { allowsNull: true })
   const textOf = ({ event, attempt, lease }: Lease): string =>
     `{"event":${writeLine(event)},"attempt":${attempt},"lease":"${lease}"}`
   const send = async (leases: Lease[]): Promise<void> => {

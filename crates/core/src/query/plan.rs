@@ -28,6 +28,8 @@ pub(super) enum ReadPlan {
     Stream(Stream),
     /// The newest events of some entities.
     Latest(Latest),
+    /// The events at some positions, the next one last.
+    Positions(Vec<u64>),
     /// Events that match filters, one part after the other.
     Search(Search),
     /// Events in the order of their clocks.
@@ -44,6 +46,9 @@ impl ReadPlan {
             Subject::Latest(entities) => {
                 Self::Latest(Latest::new(entities.clone(), spec.within.clone()))
             }
+            Subject::Positions(listed) => Self::Positions(
+                listed.iter().rev().copied().filter(|one| positions.contains(one)).collect(),
+            ),
             Subject::Stream(entity) => {
                 let versions = match spec.checkpoint {
                     Some(checkpoint) => versions_beside(checkpoint, entity, backwards, view)?,
@@ -58,7 +63,7 @@ impl ReadPlan {
                 Self::Search(Search::new(filters.clone(), positions, backwards, view))
             }
             Subject::All | Subject::Query(_) => {
-                Self::Everything(Everything { positions, backwards, visible: 0..0, part: None })
+                Self::Everything(Everything::new(positions, backwards))
             }
         })
     }
@@ -84,6 +89,16 @@ impl ReadPlan {
             Self::Everything(everything) => everything.next(view),
             Self::Stream(stream) => stream.next(view),
             Self::Latest(latest) => latest.next(view),
+            Self::Positions(left) => {
+                while let Some(&position) = left.last() {
+                    let hit = Everything::new(position..position + 1, false).next(view)?;
+                    left.pop();
+                    if hit.is_some() {
+                        return Ok(hit);
+                    }
+                }
+                Ok(None)
+            }
             Self::Search(search) => search.next(view, interrupt),
             Self::Clock(order) => order.next(view, interrupt),
         }
@@ -121,7 +136,7 @@ impl ReadPlan {
                 let hidden = view.tombstones().hidden.count(start..end.max(start));
                 Ok(Some(end.saturating_sub(start) - hidden))
             }
-            Self::Latest(_) => Ok(None),
+            Self::Latest(_) | Self::Positions(_) => Ok(None),
             Self::Stream(stream) => stream.count(view).map(Some),
             Self::Search(search) => search.count(view, interrupt),
             Self::Clock(order) => order.count(view, interrupt),
@@ -174,6 +189,7 @@ impl ReadPlan {
             }
             Self::Everything(_) => "the log in order, event by event".into(),
             Self::Latest(_) => "the newest event of each entity".into(),
+            Self::Positions(_) => "the event at each position".into(),
             Self::Stream(_) => "postings of one entity".into(),
             Self::Search(search) => search.describe(view),
             Self::Clock(order) => {
@@ -196,6 +212,10 @@ pub(super) struct Everything {
 }
 
 impl Everything {
+    fn new(positions: Range<u64>, backwards: bool) -> Self {
+        Self { positions, backwards, visible: 0..0, part: None }
+    }
+
     fn next(&mut self, view: &View) -> Result<Option<Hit>> {
         let Some(position) = self.next_position(view) else {
             return Ok(None);

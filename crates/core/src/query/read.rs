@@ -255,6 +255,7 @@ impl Read {
             Subject::Stream(_) => true,
             Subject::All | Subject::Query(_) if is_short_range => true,
             Subject::Latest(entities) => entities.iter().nth(FEW_ENTITIES).is_none(),
+            Subject::Positions(listed) => listed.len() as u64 <= SMALL_ANSWER,
             Subject::All => most.min(self.shared.watermark()) <= SMALL_ANSWER,
             Subject::Query(filters) => {
                 let strings = filters.iter().map(Filter::exact_strings).sum::<Option<usize>>();

@@ -38,6 +38,8 @@ pub enum Subject {
     /// The newest event of each entity that has one. A long read may return an entity again, if events
     /// are hidden or an index is replaced meanwhile; the later one counts.
     Latest(Entities),
+    /// The events at some positions, which are in ascending order. They are read forwards.
+    Positions(Arc<[u64]>),
 }
 
 /// The order of a query's events.
@@ -154,6 +156,9 @@ impl ReadSpec {
             Subject::Deletions => {
                 return Err(Error::Forbidden { what: "the list of deletions".to_owned() });
             }
+            Subject::Positions(_) => {
+                return Err(Error::Forbidden { what: "a list of positions".to_owned() });
+            }
             // Followers send queries. Without filters, the missed events of all tenants would be counted.
             _ if self.follows => return Err(Error::invalid(Argument::Read, "is malformed")),
             Subject::Stream(entity) if !within.has_entity(entity) => {
@@ -215,7 +220,8 @@ impl ReadSpec {
             None
         };
         let subject = Self::subject(kind, &mut reader)?.ok_or_else(malformed)?;
-        if reader.remaining() > 0 {
+        let only_forwards = spec_flag::BACKWARDS | spec_flag::BY_CLOCK | spec_flag::FOLLOWS;
+        if reader.remaining() > 0 || kind == spec_kind::POSITIONS && flags & only_forwards != 0 {
             return Err(malformed());
         }
         if from.is_some() && (after.is_some() || checkpoint.is_some()) {
@@ -302,6 +308,15 @@ impl ReadSpec {
                     ));
                 }
                 Some(Subject::Latest(entities))
+            }
+            spec_kind::POSITIONS => {
+                let Some(count) = reader.u32() else { return Ok(None) };
+                if count as usize > FILTER_MAX_ITEMS {
+                    return Err(too_many(Argument::Read, count));
+                }
+                let next = |_| position(f64_at(reader.take(8)?, 0));
+                let listed: Option<Arc<[u64]>> = (0..count).map(next).collect();
+                listed.filter(|listed| listed.is_sorted_by(|a, b| a < b)).map(Subject::Positions)
             }
             spec_kind::DELETIONS => Some(Subject::Deletions),
             _ => None,

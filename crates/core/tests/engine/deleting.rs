@@ -407,6 +407,28 @@ fn a_deletion_is_found_by_its_id_so_that_nobody_has_to_repeat_it() {
 }
 
 #[test]
+fn a_list_of_positions_leaves_out_hidden_and_missing_events_in_every_batch() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    let payload = vec![7; 20_000];
+    let facts = ["kept", "old", "late"];
+    let events: Vec<_> = (0..900).map(|nth| event("e", facts[nth % 3], &payload)).collect();
+    append(&store, &events).unwrap();
+    delete(&store, Subject::Query(vec![fact("old")])).unwrap();
+    let read =
+        store.read(ReadSpec::new(Subject::Positions((0..1000).step_by(2).collect()))).unwrap();
+    let (mut found, mut first_end) = (vec![], None);
+    while let Some(batch) = read.next().unwrap() {
+        found.extend(positions(&Batch::new(batch).events(&store.source()).unwrap()));
+        if first_end.is_none() {
+            first_end = found.last().copied();
+            delete(&store, Subject::Query(vec![fact("late")])).unwrap();
+        }
+    }
+    let is_visible = |at: &u64| at.is_multiple_of(3) || at % 3 == 2 && Some(*at) <= first_end;
+    assert_eq!(found, (0..900).step_by(2).filter(is_visible).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_list_of_newest_events_goes_on_where_it_was_when_something_is_deleted() {
     let store = Store::memory(StoreOptions::default()).unwrap();
     let names: Vec<String> = (0..400).map(|nth| format!("e{nth}")).collect();

@@ -26,7 +26,7 @@ export interface RunningConsumerCalls {
   saved(): Promise<number | undefined>
   retry(key: string | undefined, only?: ParkedSelection): Promise<number>
   skip(key: string, only?: ParkedSelection): Promise<boolean>
-  passDeleted(key: string): Promise<void>
+  passDeleted(key?: string): Promise<void>
   upTo(position: number): Promise<void>
 }
 

@@ -47,6 +47,8 @@ export interface Receive {
   readonly limit: number
   readonly waitMs: number
   readonly worker?: WorkerIdentity | undefined
+  /** Names a caller of `receive()`. */
+  readonly caller?: string | undefined
 }
 
 /** With `mustReport`, a worker renews the lease before it starts the handler. */

@@ -63,6 +63,14 @@ function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T>
   return call.finally(shutdown.add('consumers', wait))
 }
 
+const callers = new WeakMap<StoreContext, string>()
+
+/** Unless a program names its workers, each open store counts as one. */
+function callerOf(context: StoreContext): string {
+  if (!callers.has(context)) callers.set(context, crypto.randomUUID())
+  return callers.get(context) as string
+}
+
 /** The leases are renewed until their events are read, and while `deliver` passes them on. */
 export async function receiveEvents(
   context: StoreContext,
@@ -70,8 +78,10 @@ export async function receiveEvents(
   options: unknown = {},
   deliver?: (leases: Lease[]) => Promise<void>,
 ): Promise<Lease[]> {
-  const given = readFields(options, 'options', ['limit', 'waitMs', 'signal'])
-  const [receive, signal] = [checkReceive({ ...given, name }), optionalSignal(given.signal)]
+  const given = readFields(options, 'options', ['limit', 'waitMs', 'worker', 'signal'])
+  const { limit, waitMs, worker: caller = callerOf(context) } = given
+  const receive = checkReceive({ name, limit, waitMs, caller })
+  const signal = optionalSignal(given.signal)
   const alive = new KeepAlive()
   alive.set(receive.waitMs > 0)
   try {

@@ -30,7 +30,7 @@ interface Receiver {
 
 export class LeaseDispatcher implements DeliveryStrategy {
   readonly #consumer: LogConsumer
-  readonly #attempts: number
+  readonly #pull: PullRecord
   readonly #workers: Workers
   readonly #leases: Leases
   readonly #receivers = new Set<Receiver>()
@@ -47,7 +47,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
 
   constructor(consumer: LogConsumer, pull: PullRecord, earlier: LeasingRecord | undefined) {
     this.#consumer = consumer
-    this.#attempts = pull.attempts
+    this.#pull = pull
     this.#workers = new Workers(() => consumer.alarms.now(), earlier)
     this.#leases = new Leases(consumer, this.#workers, pull.leaseMs, earlier)
     this.#runBy = consumer.alarms.earliest(() => this.run())
@@ -85,7 +85,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     request: Receive,
     signal: AbortSignal | undefined,
   ): Promise<readonly Grant[] | undefined> {
-    const { name, limit, waitMs, worker: identity } = request
+    const { name, limit, waitMs, worker: identity, caller } = request
     return new Promise((resolve) => {
       if (this.#isStopped || signal?.aborted) return resolve(undefined)
       if (this.#receivers.size >= MAX_RECEIVERS) {
@@ -99,7 +99,13 @@ export class LeaseDispatcher implements DeliveryStrategy {
         this.run()
       }
       const timer = waitMs > 0 ? setTimeout(endWait, waitMs).unref() : undefined
-      const worker = identity && this.#workers.see(identity)
+      // Without backoff, every attempt counts, wherever it fails.
+      const isJudged = caller !== undefined && this.#pull.retryDelayMs !== undefined
+      const worker = identity
+        ? this.#workers.see(identity)
+        : isJudged
+          ? this.#workers.seeCaller(caller)
+          : undefined
       const receiver: Receiver = {
         limit,
         worker,
@@ -167,7 +173,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
       if (keys.length === 0) break
       const grants = keys.map((key) => this.#leases.grant(key, worker, reportsStart))
       // A save that fails is repeated with the next change.
-      if (worker !== undefined && this.#mayCrash(keys))
+      if (worker?.isDistributed && this.#mayCrash(keys))
         await this.#consumer.state.save().catch(() => {})
       if (this.#receivers.has(receiver)) receiver.answer(grants)
       else await this.#leases.settle(releasesOf(grants))
@@ -198,7 +204,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
         const loading = now() < until ? this.#consumer.loadDue() : undefined
         if (loading === undefined) break
         await loading
-      } else if (worker !== undefined && !this.#mayLease(key)) {
+      } else if (worker?.isDistributed && !this.#mayLease(key)) {
         postponed.push(key)
       } else {
         this.#hasTaken = true
@@ -212,7 +218,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
   /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
   #mayLease(key: Key): boolean {
     const isSuspect = ({ state, record }: Key): boolean =>
-      state === 'running' && record?.isExpiry === true && record.counted + 1 >= this.#attempts
+      state === 'running' && record?.isExpiry === true && record.counted + 1 >= this.#pull.attempts
     if (!isSuspect(key)) return true
     if (this.#suspect !== undefined && this.#suspect !== key && isSuspect(this.#suspect))
       return false

@@ -70,7 +70,7 @@ export class Leases {
   record(isClosed: boolean): LeasingRecord {
     const leases = [...this.#toInherit]
     for (const [position, { id, key, worker }] of this.#active)
-      if (worker !== undefined) leases.push([position, id, key.record?.counted ?? 0, worker.id])
+      if (worker?.isDistributed) leases.push([position, id, key.record?.counted ?? 0, worker.id])
     return { leases, workers: this.#workers.infos, upTo: isClosed ? this.#grantedUpTo : undefined }
   }
 
@@ -181,7 +181,7 @@ export class Leases {
     if (action === 'renew') {
       lease.expiresAt = alarms.now() + this.#leaseMs
       // Only a worker says when its handler starts. For `receive()`, that is when the call returns.
-      lease.isStarted = lease.worker === undefined || !entry.isWaiting
+      lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
       return 'ok'
     }
     this.#end(lease, [])

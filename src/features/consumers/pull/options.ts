@@ -119,7 +119,16 @@ export function checkReceive(given: { readonly [K in keyof Receive]?: unknown })
     limit: integer(given.limit ?? 10, 'options.limit', 1, MAX_EVENTS),
     waitMs: integer(given.waitMs ?? 0, 'options.waitMs', 0, MAX_WAIT_MS),
     worker: checkWorker(given.worker as Receive['worker']),
+    caller: given.caller === undefined ? undefined : callerName(given.caller),
   }
+}
+
+function callerName(value: unknown): string {
+  if (typeof value === 'string' && value.length > 0 && value.length <= 256) return value
+  throw invalidArgument(
+    'options.worker',
+    `must be a name of 1 to 256 characters, not ${describe(value)}`,
+  )
 }
 
 const positionOf = (value: unknown, argument: string): number =>

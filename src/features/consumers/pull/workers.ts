@@ -14,6 +14,8 @@ const FAILURES_IN_A_ROW = 2
 
 export class AttachedWorker {
   readonly id: string
+  /** False for a caller of `receive()`. Its health is judged too, but it has no say in the definition, and its leases are not saved. */
+  isDistributed = true
   host = ''
   pid = 0
   seenAt = -Infinity
@@ -61,6 +63,10 @@ export class Workers {
     return worker
   }
 
+  seeCaller(name: string): AttachedWorker {
+    return Object.assign(this.see({ id: `caller ${name}` }), { isDistributed: false })
+  }
+
   remove(id: string): void {
     this.#byId.delete(id)
   }
@@ -73,10 +79,9 @@ export class Workers {
   }
 
   get infos(): (readonly [id: string, info: WorkerInfo])[] {
-    return this.attached.map(({ id, host, pid, isFailing }) => [
-      id,
-      { host, pid, failing: isFailing },
-    ])
+    return this.attached
+      .filter(({ isDistributed }) => isDistributed)
+      .map(({ id, host, pid, isFailing }) => [id, { host, pid, failing: isFailing }])
   }
 
   succeeded(worker: AttachedWorker): void {

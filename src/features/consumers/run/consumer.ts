@@ -62,6 +62,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   readonly stopped: Promise<void>
   readonly timers: Timers | undefined
   readonly #reader: LogReader
+  readonly #stopStepping: (() => void) | undefined
   readonly #autosave: Autosave
   readonly #wakeBy: (time: number) => void
   #waiters: Waiter[] = []
@@ -91,14 +92,17 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.alarms = new Alarms(context.time)
     this.retries = new Retries(state, options, this.alarms, this.onChange)
     this.timers = record.due && new Timers(state, (positions) => this.delivery.read(positions))
+    this.#stopStepping = record.due && context.time.stepThrough?.()
     this.#autosave = new Autosave(this)
     this.#wakeBy = this.alarms.earliest(this.onChange)
     this.#reader = new LogReader(this)
     this.delivery = createDelivery(this)
+    const { outage } = this.retries
     state.hooks = {
       fields: (checkpoint) => ({
         ...this.delivery.runState(this.#ending !== undefined),
         missed: this.#reader.follower.missed.upTo(checkpoint),
+        outage: { isOn: outage.isOn, firstSuccesses: outage.firstSuccesses },
         hasCaughtUp: this.#reader.hasCaughtUp,
       }),
       openTimers: () => this.timers?.open ?? [],
@@ -205,7 +209,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return skipParked(this.state, key, only).finally(this.onChange)
   }
 
-  passDeleted(key: string): Promise<void> {
+  passDeleted(key?: string): Promise<void> {
     return passDeleted(this.state, key).finally(this.onChange)
   }
 
@@ -286,6 +290,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     const { name, context } = state
     this.#reader.follower.close()
     this.alarms.cancel()
+    this.#stopStepping?.()
     await this.delivery.stop(limitMs, consumerClosed(name))
     // The next owner need not wait for this one to come back.
     state.record = { ...state.record, holder: undefined }

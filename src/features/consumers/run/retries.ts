@@ -6,18 +6,17 @@
 
 import { publishChange } from '../../../base/telemetry.js'
 import type { ConsumerChange } from '../../../types/index.js'
-import { isRetry, type Key, type KeyRecord, pendingAt } from '../state/key.js'
+import { isThrottled, type Key, type KeyRecord, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
 import type { Alarms } from './alarms.js'
+import { Outage } from './outage.js'
 
 /** After this long, a running handler stops holding back other keys. */
 export const SLOW_MS = 1000
 /** During an outage, retries are apart by this share of its duration, up to a limit. So a short one delays them very little. */
 const THROTTLE = { share: 1 / 1000, maxMs: 100 } as const
-/** After successes, an outage is announced once this many keys have failed in a row, or nothing has succeeded for this long. */
-const ANNOUNCE_AFTER = { keys: 20, ms: 1000 } as const
-/** A failed event is held to be at fault once there has been one success for every three waiting keys. */
-const FAILURES_PER_SUCCESS = 3
+/** The longest delay after a failure that is not the event's fault, unless the first delay is longer. */
+const BLAMELESS_MS = 1000
 
 export interface RetryOptions {
   readonly attempts: number
@@ -57,19 +56,12 @@ export interface Deferral {
 export type Outcome = 'retry' | 'pause' | 'park' | 'stop'
 
 export class Retries {
-  /** Whether an outage has been announced. */
-  isPaused = false
+  readonly outage: Outage
   readonly #state: ConsumerState
   readonly #options: RetryOptions
   readonly #alarms: Alarms
   readonly #onChange: () => void
-  /** The keys that have failed since the last success, and are not known to be at fault. Two of them make an outage. */
-  readonly #suspects = new Set<string>()
-  /** The time of the first of these failures. */
-  #failingSince = 0
-  #hasSucceeded = false
-  /** The count of successes when a failed event last recovered. That shows that failures can pass, so earlier successes prove nothing. */
-  #recoveredAt = 0
+  #isAnnounced = false
   /** During an outage, the time before which no further retry starts. */
   #nextProbeAt = 0
   #prefersWaiting = true
@@ -84,7 +76,12 @@ export class Retries {
     this.#options = options
     this.#alarms = alarms
     this.#onChange = onChange
+    this.outage = new Outage(state.record.outage)
     this.noteEpoch()
+  }
+
+  get isPaused(): boolean {
+    return this.#isAnnounced && this.outage.isOn && this.#state.waiting.unfinished > 0
   }
 
   /** Call this while the window is empty. */
@@ -105,9 +102,10 @@ export class Retries {
     if (key === undefined) return undefined
     key.startedAt ??= now
     this.#prefersWaiting = key.record === undefined
-    if (this.isPaused && key.record !== undefined && isRetry(key.record))
+    if (this.isPaused && key.record !== undefined && isThrottled(key.record))
       this.#nextProbeAt =
-        now + Math.ceil(Math.min((now - this.#failingSince + 1) * THROTTLE.share, THROTTLE.maxMs))
+        now +
+        Math.ceil(Math.min((now - this.outage.startedAt + 1) * THROTTLE.share, THROTTLE.maxMs))
     return key
   }
 
@@ -127,12 +125,10 @@ export class Retries {
   succeeded(key: Key): void {
     const { schedule, waiting } = this.#state
     waiting.noteSuccess()
-    if (key.attempts > 0) this.#recoveredAt = waiting.successes
+    this.outage.succeeded(key.attempts === 0)
     schedule.done(key)
-    this.#hasSucceeded = true
-    if (this.#suspects.size > 0) this.#suspects.clear()
-    if (this.isPaused) this.#publish('resume', { position: schedule.checkpoint })
-    this.isPaused = false
+    if (this.#isAnnounced) this.#publish('resume', { position: schedule.checkpoint })
+    this.#isAnnounced = false
     this.#nextProbeAt = 0
   }
 
@@ -158,12 +154,17 @@ export class Retries {
   failed(key: Key, { cause, message, error, isExpiry, attempts = 1 }: FailedAttempt): Outcome {
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
+    const { outage } = this
     const now = this.#noteTimeLost(key)
     const before = key.record ?? pendingAt(key.nextPosition)
-    const { position, successes = waiting.successes } = before
+    const {
+      position,
+      successes = waiting.successes,
+      firstSuccesses = outage.firstSuccesses,
+    } = before
     const mayBeOutage = cause === 'unknown' && retryDelayMs !== undefined
-    if (mayBeOutage) this.#suspect(key, successes, now)
-    const isExcused = this.#suspects.size > 1 && (cause === 'unknown' || cause === 'event')
+    if (mayBeOutage) outage.failed(key.name, firstSuccesses, waiting.unfinished, now)
+    const isExcused = outage.isOn && (cause === 'unknown' || cause === 'event')
     const isBlameless = cause === 'worker' || cause === 'undelivered'
     // A first attempt counts even in an outage, so that bad events in a row get no more attempts than a single one.
     const counts = !isBlameless && (!isExcused || before.attempts === 0)
@@ -177,15 +178,26 @@ export class Retries {
       isExpiry,
       errorEpoch: key.readEpoch ?? this.#epoch,
       successes,
+      firstSuccesses,
       isAlone: mayBeOutage && successes === waiting.successes && !before.hadSecondChance,
       hadSecondChance: before.hadSecondChance,
       backfill: before.backfill,
     }
     const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts
     if (cause !== 'permanent' && !isExhausted) {
-      const dueAt = now + (retryDelayMs ? backoff(record.attempts, retryDelayMs) : 0)
+      const [first, most] = retryDelayMs ?? [0, 0]
+      const dueAt =
+        now +
+        backoff(
+          record.attempts,
+          first,
+          isBlameless ? Math.min(Math.max(first, BLAMELESS_MS), most) : most,
+        )
       schedule.postpone(key, { ...record, dueAt }, retryDelayMs === undefined)
-      return this.#announce(now, { position, error }) ? 'pause' : 'retry'
+      if (this.#isAnnounced || !outage.isCertain(now)) return 'retry'
+      this.#isAnnounced = true
+      this.#publish('pause', { position, error })
+      return 'pause'
     }
     if (onExhausted === 'stop') {
       // The next consumer of this name makes all attempts again.
@@ -193,7 +205,7 @@ export class Retries {
       return 'stop'
     }
     schedule.postpone(key, { ...record, parkedAt: now })
-    this.#suspects.delete(key.name)
+    outage.parked(key.name, mayBeOutage && this.#options.attempts > 1)
     this.#publish('park', { position, key: key.name, error })
     return 'park'
   }
@@ -203,24 +215,6 @@ export class Retries {
     const now = this.#alarms.now()
     this.#prefersNewUntil = now + Math.min(now - (startedAt ?? now), SLOW_MS)
     return now
-  }
-
-  #suspect(key: Key, successesAtFirstFailure: number, now: number): void {
-    const { successes, unfinished } = this.#state.waiting
-    const since = successes - Math.max(successesAtFirstFailure, this.#recoveredAt)
-    if (since > 0 && since * FAILURES_PER_SUCCESS >= unfinished) return
-    if (this.#suspects.size === 0) this.#failingSince = now
-    if (this.#suspects.size < ANNOUNCE_AFTER.keys) this.#suspects.add(key.name)
-  }
-
-  /** Announces an outage, unless that has happened, or the failures may just be a few in a row among successes. */
-  #announce(now: number, failure: Pick<ConsumerChange, 'position' | 'error'>): boolean {
-    const keys = this.#suspects.size
-    const isCertain = keys >= ANNOUNCE_AFTER.keys || now - this.#failingSince >= ANNOUNCE_AFTER.ms
-    if (this.isPaused || keys < 2 || (this.#hasSucceeded && !isCertain)) return false
-    this.isPaused = true
-    this.#publish('pause', failure)
-    return true
   }
 
   #publish(
@@ -233,7 +227,7 @@ export class Retries {
 }
 
 /** Returns the delay after a number of failures. It doubles, and has jitter so that not all retries come at once. */
-function backoff(failures: number, [first, most]: readonly [number, number]): number {
-  const longest = Math.min(first * 2 ** Math.max(failures - 1, 0), most)
+function backoff(failures: number, first: number, most: number): number {
+  const longest = Math.min(first * 2 ** Math.min(Math.max(failures - 1, 0), 64), most)
   return Math.ceil(longest * (0.5 + Math.random() / 2))
 }

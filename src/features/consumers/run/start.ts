@@ -92,6 +92,7 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
     hasCaughtUp: stored
       ? stored.hasCaughtUp !== false
       : positionOf(after) >= session.native.newest(),
+    outage: stored?.outage ?? { isOn: false, firstSuccesses: 0 },
     holder: writer.isOverRpc ? holder : undefined,
     leasing: pull && { ...stored?.leasing, leases: stored?.leasing?.leases ?? [], upTo: undefined },
   }

@@ -53,8 +53,8 @@ export async function passDeletedEvents(context: ConsumerContext): Promise<void>
   const { state, owners } = context
   for await (const [name, consumer] of listRecords(state)) {
     const isRunning = (await owners.ask(name, 'saved')) !== undefined
-    if (!isRunning && !(await readSummarizedKeys(state, name, consumer)))
-      await dropSummary(context, name, 0)
+    if (isRunning) await owners.ask(name, 'passDeleted')
+    else if (!(await readSummarizedKeys(state, name, consumer))) await dropSummary(context, name, 0)
     for await (const page of listKeys(state, name, consumer.since)) {
       const changes = await Promise.all(
         page.map(([key, record]) => changeOf(context, name, consumer, key, record)),

@@ -48,14 +48,17 @@ export interface KeyRecord {
   readonly errorEpoch?: number | undefined
   /** How many events the consumer had handled successfully when this one first failed. */
   readonly successes?: number | undefined
+  /** The same for events that succeeded at their first attempt. */
+  readonly firstSuccesses?: number | undefined
   /** Whether nothing else succeeded while it failed. If it is parked, the next success gives it a second chance. */
   readonly isAlone?: boolean | undefined
   readonly hadSecondChance?: boolean | undefined
   readonly backfill?: Backfill | undefined
 }
 
-/** Whether a key waits because its last attempt failed. */
-export const isRetry = ({ attempts, isDeferred }: KeyRecord): boolean => attempts > 0 && !isDeferred
+/** Whether an outage delays the next attempt. The first two retries are exempt, because most failures pass by then. */
+export const isThrottled = ({ attempts, isDeferred }: KeyRecord): boolean =>
+  attempts > 2 && !isDeferred
 
 /** Returns the record of a key that continues at a position, with all its attempts left. */
 export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {

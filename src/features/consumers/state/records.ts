@@ -11,6 +11,7 @@ import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint, WorkerInfo } from '../../../types/index.js'
 import type { RunMarker } from '../handler/crashes.js'
 import type { Selection } from '../options.js'
+import type { OutageRecord } from '../run/outage.js'
 import { type KeyRecord, pendingAt } from './key.js'
 
 export interface ConsumerRecord extends Selection, RunState {
@@ -31,6 +32,7 @@ export interface ConsumerRecord extends Selection, RunState {
   /** Missing if an earlier release wrote the record, or a save was interrupted. */
   readonly waiting?: WaitingSummary | undefined
   readonly timers?: SavedQueue | undefined
+  readonly outage?: OutageRecord | undefined
 }
 
 export interface NewestFailure {

@@ -9,7 +9,7 @@ import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { DueEntry, DueQueue } from '../../../log/state/due-queue.js'
 import { DueKeys } from './due-keys.js'
-import { isRetry, Key, type KeyRecord, keyOf, pendingAt } from './key.js'
+import { isThrottled, Key, type KeyRecord, keyOf, pendingAt } from './key.js'
 import {
   type ConsumerRecord,
   type KeyPage,
@@ -44,7 +44,7 @@ export class WaitingKeys {
   readonly stored = new Map<string, KeyRecord | undefined>()
   readonly unfinishedInMemory = new Map<string, Key>()
   readonly #parked = new Map<string, Key>()
-  /** The idle keys by due time. Retries are apart from the rest, because an outage throttles only them. */
+  /** The idle keys by due time. Those that an outage throttles are apart, so that they delay no others. */
   readonly #due = { retries: new DueKeys(), others: new DueKeys() }
   readonly #dependencies: WaitingKeysDependencies
   readonly #evicted = { unfinished: 0, parked: 0, hasAlone: false, mustScan: false }
@@ -152,7 +152,7 @@ export class WaitingKeys {
     ;(key.isParked ? this.unfinishedInMemory : this.#parked).delete(key.name)
     ;(key.isParked ? this.#parked : this.unfinishedInMemory).set(key.name, key)
     if (key.isParked) this.#hasAlone ||= record.isAlone === true
-    else if (key.state === 'idle') this.#due[isRetry(record) ? 'retries' : 'others'].add(key)
+    else if (key.state === 'idle') this.#due[isThrottled(record) ? 'retries' : 'others'].add(key)
   }
 
   /** Adds a key that has no events in the window, or replaces one that does not run. */
@@ -233,7 +233,7 @@ export class WaitingKeys {
         for (const [name, record] of await this.#readEvicted(await this.#keysAt(positions))) {
           if (record.parkedAt !== undefined || !positions.includes(record.position)) continue
           // A shorter `retryDelayMs` may have moved the entry forward.
-          this.#load(name, record, isRetry(record) && record.dueAt > now ? now : record.dueAt)
+          this.#load(name, record, !record.isDeferred && record.dueAt > now ? now : record.dueAt)
           found++
         }
       } finally {
@@ -298,6 +298,13 @@ export class WaitingKeys {
       for (const key of names.map((name) => this.get(name)))
         if (key?.record !== undefined && isWanted(key.record)) use?.(key)
     })
+  }
+
+  /** The keys in memory that have no record, because their events were hidden when they were saved. */
+  get unsaved(): string[] {
+    return [...this.unfinishedInMemory.keys(), ...this.#parked.keys()].filter(
+      (name) => !this.stored.get(name),
+    )
   }
 
   get parkedInMemory(): string[] {
