@@ -136,7 +136,7 @@ export class Retries {
   defer(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
     const { schedule, timers, clockOffset, record } = this.#state
     const isTimer = record.due !== undefined && key.attempts === 0
-    const now = this.#noteTimeLost(key) + (isTimer ? clockOffset : 0)
+    const now = this.#preferNew(key) + (isTimer ? clockOffset : 0)
     const dueAt = Math.max(Math.ceil(retryAt ?? now + retryAfterMs), now + 1)
     if (isTimer) {
       // It has no attempts to remember, so it is simply scheduled again.
@@ -155,7 +155,7 @@ export class Retries {
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
     const { outage } = this
-    const now = this.#noteTimeLost(key)
+    const now = this.#preferNew(key)
     const before = key.record ?? pendingAt(key.nextPosition)
     const {
       position,
@@ -210,9 +210,10 @@ export class Retries {
     return 'park'
   }
 
-  /** Returns the present time. */
-  #noteTimeLost({ startedAt }: Key): number {
+  /** Lets a new event go next, because that says more about an outage than a retry does. Returns the present time. */
+  #preferNew({ startedAt }: Key): number {
     const now = this.#alarms.now()
+    this.#prefersWaiting = false
     this.#prefersNewUntil = now + Math.min(now - (startedAt ?? now), SLOW_MS)
     return now
   }
