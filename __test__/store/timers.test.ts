@@ -268,13 +268,23 @@ test('another due needs a reset, which schedules all timers again', async () => 
   for (const options of [sooner, {}, { order: 'none' } as const]) {
     expect(
       (await rejectedArgument(() => consuming(store, options), 'options.due')).message,
-    ).toContain('reset()')
+    ).toContain('with from: 0,')
     await rejectedArgument(() => store.consumers.create('c', SET, options), 'options.due')
   }
   await store.consumers.reset('c', { from: 'start' })
   const next = await consuming(store, sooner)
   await next.consumer.upTo()
   expect(next.fired).toHaveLength(100)
+})
+
+test('a standby with another due warns that it cannot take over', async () => {
+  allowWarnings('TETRALOG_CONSUMER_TWICE')
+  const folder = temporaryFolder()
+  const start = async (afterMs: number) =>
+    consuming(await openStore(folder, { shared: true }), { due: { afterMs } })
+  await start(14 * DAY)
+  expect(await warningsOf('TETRALOG_DUE_DIFFERS', () => start(14 * DAY))).toEqual([])
+  expect(await warningsOf('TETRALOG_DUE_DIFFERS', () => start(10 * DAY))).toHaveLength(1)
 })
 
 test('a wrong due is refused', async () => {

@@ -20,11 +20,11 @@ const has = (value: unknown, brand: symbol): boolean =>
  * const store = await Store.memory()
  * await store.append({ entity: 'invoice:1', fact: 'issued' })
  * const charge = () => {
- *   throw new PermanentError('The card was declined.')
+ *   throw new PermanentError('No such customer.')
  * }
  * const payments = await store.consume('payments', { fact: 'issued' }, charge, { onParked() {} })
  * await payments.upTo()
- * console.log((await store.consumers.parked('payments').first())?.error) // The card was declined.
+ * console.log((await store.consumers.parked('payments').first())?.error) // No such customer.
  * await store.close()
  * ```
  */

@@ -1,6 +1,7 @@
 // The option `due`: validates it, finds the due time of an event, and warns of retention rules that expire events before it.
 
 import { describe, isRecord } from '../../base/describe.js'
+import { stringifyJson } from '../../base/platform.js'
 import { integer, readFields } from '../../base/validate/options.js'
 import { NS_PER_MS, readTime } from '../../base/validate/time.js'
 import { warn } from '../../base/warnings.js'
@@ -35,6 +36,9 @@ export function checkDue(value: unknown): CheckedDue | undefined {
     afterMs: integer(afterMs, 'options.due.afterMs', -CENTURY_MS, CENTURY_MS),
   }
 }
+
+export const isSameDue = (one: CheckedDue | undefined, other: CheckedDue | undefined): boolean =>
+  stringifyJson(one) === stringifyJson(other)
 
 export const shownDue = ({ at, afterMs }: CheckedDue): Required<Due> => ({
   at: shownPath(at),

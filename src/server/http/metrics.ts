@@ -100,6 +100,11 @@ export class Metrics {
         ofConsumers((one) => one.lag),
       ),
       gauge(
+        'consumer_unfinished',
+        'Keys that are running or wait for a retry.',
+        ofConsumers((one) => one.unfinished),
+      ),
+      gauge(
         'consumer_parked',
         'Keys that a consumer has parked.',
         ofConsumers((one) => one.parked),

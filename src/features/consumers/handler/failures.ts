@@ -51,7 +51,7 @@ export class FailureReports {
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The handler of the consumer '${this.#name}' has failed with the event at position ${event.position}: ${textOf(error)}\n` +
-        'This warning appears once. The option onRetry is called for each failure, and store.consumers.get() says what is unfinished.',
+        'This warning appears once. The options onRetry and onParked are called for each failure, and store.consumers.get() says what is unfinished.',
       isNativeError(error) ? (error.stack ?? '') : '',
     )
   }

@@ -5,6 +5,7 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import { LogQuery } from '../../../log/read/query.js'
 import { checkpointBefore } from '../../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../../types/index.js'
+import { isSameDue } from '../due.js'
 import type { Job } from '../run/start.js'
 import { scheduleTimer } from '../run/timers.js'
 import { deliverable, keyOf, pendingAt } from '../state/key.js'
@@ -33,10 +34,18 @@ export async function beginStandby(job: Job, position: number | undefined): Prom
   const { since, holder: owner } = record
   const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
   if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
+  if (!isSameDue(record.due, job.options.due)) warnOfOtherDue(name)
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = idOf(filters)
   if (waits === idOf(record.filters)) return { since, after }
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
+}
+
+function warnOfOtherDue(consumer: string): void {
+  warn(
+    'TETRALOG_DUE_DIFFERS',
+    `The consumer '${consumer}' runs elsewhere with another due. This standby will stop with an error when it takes over, if events are scheduled or waiting then. Stop the consumer everywhere, and reset it.`,
+  )
 }
 
 function warnOfOwnProcess(consumer: string): void {

@@ -147,6 +147,8 @@ export class Retries {
         ...(key.record ?? pendingAt(key.nextPosition)),
         dueAt,
         isDeferred: true,
+        error: '',
+        failedAt: undefined,
       })
     }
   }

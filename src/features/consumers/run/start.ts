@@ -2,7 +2,7 @@
 
 import { hostname } from 'node:os'
 import { invalidArgument } from '../../../base/errors.js'
-import { pid, stringifyJson, timeOrigin } from '../../../base/platform.js'
+import { pid, timeOrigin } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
@@ -12,6 +12,7 @@ import { readHead, readVersion } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint, Delivery, RecordedEvent } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
+import { isSameDue } from '../due.js'
 import { Crashes } from '../handler/crashes.js'
 import type { Origin } from '../handler/delivery.js'
 import type { CheckedConsumerOptions } from '../options.js'
@@ -130,10 +131,12 @@ async function adopt(
   { context, name, record, waiting, timers, pendingWrites }: ConsumerState,
   stored: ConsumerRecord,
 ): Promise<void> {
-  if (stringifyJson(stored.due) !== stringifyJson(record.due) && timers.size + waiting.size > 0) {
+  if (!isSameDue(stored.due, record.due) && timers.size + waiting.size > 0) {
+    const { first = positionOf(stored.after) + 1 } = waiting.summary('memory')
+    const from = Math.min(timers.minPosition, first)
     throw invalidArgument(
       'options.due',
-      `differs from that of '${name}', whose events are already scheduled or waiting: use another name, or call consumers.reset() first`,
+      `differs from that of '${name}', which has events that are scheduled, waiting or parked. To schedule them again, call consumers.reset() first, with from: ${from}, the oldest one that is not parked. Over HTTP, delete the consumer and create it with that from`,
     )
   }
   if (stored.order !== record.order && waiting.size > 0) {
