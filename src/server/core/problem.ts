@@ -77,7 +77,7 @@ export function tooMany(what: string, limit: number): HttpError {
 }
 
 /** Words in the store's messages that mean nothing in JSON. */
-const IN_JAVASCRIPT = /, or give undefined|(?<=a )plain (?=object)|(?<=together with )options\./g
+const IN_JAVASCRIPT = /, or give undefined|(?<=together with )options\./g
 
 export function httpErrorOf(error: unknown, method: string): HttpError {
   if (error instanceof HttpError) return error
@@ -91,7 +91,10 @@ export function httpErrorOf(error: unknown, method: string): HttpError {
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }
   // Callers over HTTP have no object of options, but parameters and members of the same names.
   const plain = (text: string): string =>
-    text.replace(/^(?:options|filter|index)\./, '').replace(IN_JAVASCRIPT, '')
+    text
+      .replace(/^(?:options|filter|index)\./, '')
+      .replace(IN_JAVASCRIPT, '')
+      .replaceAll('a plain object', 'an object')
   const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
   return new HttpError(status, code, plain(error.message), {
     ...fields,
