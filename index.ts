@@ -8,6 +8,8 @@ export { verifyLinks } from './src/log/read/links.js'
 export { manualTime } from './src/native/manual-time.js'
 export { Store } from './src/store.js'
 export type {
+  AcceptedVault,
+  AcceptVaultOptions,
   AppendCondition,
   AppendOptions,
   AppendTrace,
@@ -48,6 +50,7 @@ export type {
   EntityOptions,
   Envelope,
   Erased,
+  EraseOptions,
   EventJson,
   EventsOf,
   EventType,
@@ -101,6 +104,8 @@ export type {
   Parked,
   Pattern,
   PayloadIssue,
+  Personal,
+  PersonalFact,
   Progress,
   Projection,
   ProjectOptions,

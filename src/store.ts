@@ -14,6 +14,7 @@ import { compactStore } from './features/deletion/compact.js'
 import { deleteEvents, redactEvents, undeleteEvents } from './features/deletion/delete.js'
 import { deletionReading } from './features/deletion/deletions.js'
 import { retentionOf } from './features/deletion/retention.js'
+import { acceptVault } from './features/encryption/accept-vault.js'
 import { erase, rewrap } from './features/encryption/erase.js'
 import { executeOn } from './features/folds/execute.js'
 import { load } from './features/folds/load.js'
@@ -54,7 +55,7 @@ import { subscribe } from './log/subscribe/subscription.js'
 import { connectOptions } from './open/connect-options.js'
 import { connectTo } from './open/connected.js'
 import { openMemory } from './open/embedded.js'
-import { openEncrypting } from './open/encryption.js'
+import { openEncrypting, vaultOf } from './open/encryption.js'
 import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { openWithKeys, protect } from './open/protect.js'
@@ -62,6 +63,8 @@ import { repair } from './open/repair.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
 import type {
+  AcceptedVault,
+  AcceptVaultOptions,
   AnyEvents,
   AppendOptions,
   Backup,
@@ -78,9 +81,11 @@ import type {
   DeleteOptions,
   Deletion,
   Delivery,
+  EncryptionOptions,
   EntityInfo,
   EntityOrMatch,
   Erased,
+  EraseOptions,
   EventsOf,
   EventType,
   Execute,
@@ -617,7 +622,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     const filters = filter === undefined ? EVERYTHING : checkFilters(filter, 'filter')
     const window = queryWindow(options)
     session.refuseIfClosed()
-    return new LogQuery<E>(session, filters, window)
+    return new LogQuery<E>(session, filters, window, session.personal)
   }
 
   /** Secondary indexes, which make filters on payload, metadata and id fast. */
@@ -1081,7 +1086,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * complete. A stream is ended.
    *
    * @param target A path, a `file:` URL or a stream.
-   * @param options Which events, and the format.
+   * @param options Which events, and the format. With `subject`, the events of one person, decrypted.
    *
    * @example
    * ```ts
@@ -1191,7 +1196,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * Erases subjects by destroying their data keys (crypto-shredding). Their encrypted payloads become unreadable for good, also
    * in backups, exports and journals. The events stay, with `erased: true`. If it fails, call it again.
    *
-   * @param subjects One subject or an array, as in the `encrypt` of events.
+   * @param subjects One subject or an array.
+   * @param options `append` records the erasure as events, so that read models elsewhere can follow it.
    *
    * @example
    * ```ts
@@ -1207,8 +1213,24 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @throws {TetralogError} ERR_KEY without the option `encryption`; ERR_INVALID_ARGUMENT; what appending to the vault,
    * deleting there and compacting it throw.
    */
-  async erase(subjects: OneOrMore<string>): Promise<Erased> {
-    return await erase(Store.#of(this, 'erase'), subjects)
+  async erase(subjects: OneOrMore<string>, options?: EraseOptions<Own<Events>>): Promise<Erased> {
+    return await erase(Store.#of(this, 'erase'), subjects, options)
+  }
+
+  /**
+   * Binds the store to a vault that it refuses, because the right one is lost or was restored from an older backup. Call it once,
+   * on a store that was opened without `encryption`. It reads all events, and names the subjects whose keys this vault lacks.
+   *
+   * @param encryption The vault and its master keys, as for `Store.open()`.
+   * @param options `dryRun` only names the subjects.
+   * @throws {TetralogError} ERR_KEY if the master keys do not open the vault; ERR_READ_ONLY, ERR_FORBIDDEN, ERR_INVALID_ARGUMENT.
+   */
+  async acceptVault(
+    encryption: Pick<EncryptionOptions, 'keys' | 'vault'>,
+    options?: AcceptVaultOptions,
+  ): Promise<AcceptedVault> {
+    const open = Store.#of(this, 'acceptVault')
+    return await acceptVault(open, await vaultOf(encryption, open.path, Store.#find), options)
   }
 
   /**

@@ -64,3 +64,11 @@ function describeObject(value: object): string {
       return `${/^[AEIO]/.test(kind) ? 'an' : 'a'} ${kind}`
   }
 }
+
+/** Returns the stack of an error without its message, which may quote a payload. */
+export function framesOf(error: unknown): string {
+  const { stack = '', message = '' } = error instanceof Error ? error : {}
+  const start = stack.indexOf(message)
+  const rest = start < 0 ? '' : stack.slice(start + message.length)
+  return rest.match(/\n {4}at .*/g)?.join('') ?? ''
+}

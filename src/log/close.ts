@@ -33,6 +33,7 @@ async function closeContext(open: StoreContext): Promise<void> {
   // A schema may read the store while it checks an append.
   const checked = queue.schemas?.settled()
   if (checked !== undefined) await checked
+  if (queue.needsSession) await queue.handedOver()
   // Properties of a closed store show its last state.
   info.refresh()
   const handedOver = queue.handedOver()

@@ -4,6 +4,7 @@ import type { Integrity } from '../base/integrity.js'
 import type { Locks } from '../base/loop/locks.js'
 import type { Mutex } from '../base/loop/mutex.js'
 import type { Time } from '../base/loop/time.js'
+import type { Permission } from '../base/permissions.js'
 import type { NativeOptions, NativeStore } from '../native/binding.js'
 import type { Connection } from '../types/index.js'
 import type { AppendQueue } from './append/append-queue.js'
@@ -54,6 +55,8 @@ export interface StoreContext {
   readonly ownConsumers: Map<string, 'handler' | 'worker'>
   /** False if it was opened to be read, or with a token that is limited or may only read. */
   readonly maySaveState: boolean
+  /** Returns the permission of its present token, if it reaches its writer over RPC. */
+  readonly permission?: () => Permission
   /** Whether its token may only read. */
   readonly hasReadToken?: boolean
   /** Whether its token is limited to some events. */

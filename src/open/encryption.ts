@@ -5,10 +5,17 @@ import { invalidArgument } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { checkSecret, keyRing, readSecret } from '../base/secrets.js'
 import { readFields } from '../base/validate/options.js'
+import { suggest } from '../base/validate/suggestion.js'
+import { VaultGate } from '../features/encryption/gate.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
-import { Vault } from '../features/encryption/vault.js'
+import { Search } from '../features/encryption/search.js'
+import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
+import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { closeStore } from '../log/close.js'
+import { memberPath } from '../log/codec/json.js'
 import type { StoreContext } from '../log/context.js'
+import { checkDeclarations, type Declarations, PersonalData } from '../log/read/personal.js'
+import { readHead } from '../log/read/single-events.js'
 
 const ARGUMENT = 'options.encryption'
 
@@ -17,6 +24,7 @@ type ContextOf = (value: unknown) => StoreContext | undefined
 
 interface Given {
   readonly encryption?: unknown
+  readonly schemas?: PayloadSchemas | undefined
   readonly signal?: AbortSignal | undefined
 }
 
@@ -29,20 +37,33 @@ export function openEncrypting<O extends Given>(
 ): Promise<StoreContext> {
   if (options.encryption === undefined) return open(options)
   const { encryption, ...others } = options
-  const keys = keysOf(encryption, path, contextOf)
-  return Promise.resolve(unlessAborted(keys, options.signal)).then(async (cache) =>
-    attach(await open(others as O), cache),
-  )
+  const opening = async (): Promise<StoreContext> => {
+    const { personal } = isRecord(encryption) ? (encryption as { personal?: unknown }) : {}
+    const declared =
+      personal === undefined ? new Map() : checkDeclarations(personal, `${ARGUMENT}.personal`)
+    const verified = verifiedFacts(declared, options.schemas)
+    const vault = await unlessAborted(vaultOf(encryption, path, contextOf), options.signal)
+    const store = await open(others as O)
+    try {
+      await unlessAborted(attach(store, vault, declared, verified), options.signal)
+      return store
+    } catch (error) {
+      await closeStore(store).catch(() => {})
+      throw error
+    }
+  }
+  return opening()
 }
 
-async function keysOf(
+/** Reads the master keys, and checks them against the vault. `path` is the store's. */
+export async function vaultOf(
   options: unknown,
   path: string | undefined,
   contextOf: ContextOf,
-): Promise<KeyCache> {
+): Promise<Vault> {
   // Anything else may be the keys themselves, which a message must not quote.
   if (!isRecord(options)) throw invalidArgument(ARGUMENT, 'must be an object like { keys, vault }')
-  const given = readFields(options, ARGUMENT, ['keys', 'vault'])
+  const given = readFields(options, ARGUMENT, ['keys', 'vault', 'personal'])
   const secret = checkSecret(given.keys, `${ARGUMENT}.keys`)
   const store = contextOf(given.vault)
   if (store === undefined) {
@@ -50,17 +71,51 @@ async function keysOf(
     throw invalidArgument(`${ARGUMENT}.vault`, problem)
   }
   const text = await readSecret(secret, `${ARGUMENT}.keys`, [path, store.path])
-  return await KeyCache.open(new Vault(store, keyRing(text, `${ARGUMENT}.keys`)))
+  return await Vault.open(store, keyRing(text, `${ARGUMENT}.keys`))
 }
 
-async function attach(open: StoreContext, keys: KeyCache): Promise<StoreContext> {
-  if (open.info.id === keys.vault.store.info.id) {
-    await closeStore(open)
-    const problem = 'is the store itself, whose backups would keep erased keys: use another store'
-    throw invalidArgument(`${ARGUMENT}.vault`, problem)
+/** Refuses declared facts and fields that the schemas do not have. Returns the facts whose schemas list their fields. */
+function verifiedFacts(declared: Declarations, schemas: PayloadSchemas | undefined): Set<string> {
+  const verified = new Set<string>()
+  if (schemas === undefined) return verified
+  for (const [fact, { subject, except, searchable }] of declared) {
+    const argument = memberPath(`${ARGUMENT}.personal`, [fact])
+    if (!schemas.facts.includes(fact))
+      throw invalidArgument(argument, 'names a fact without a schema', suggest(fact, schemas.facts))
+    const fields = schemas.fieldsOf(fact)
+    if (fields === undefined) continue
+    const lists = {
+      subject: subject[0] === 'payload' ? subject.slice(1, 2) : [],
+      except,
+      searchable,
+    }
+    for (const [list, names] of Object.entries(lists)) {
+      const name = names.find((one) => !fields.includes(one))
+      if (name === undefined) continue
+      const problem = `names the field '${name}', which the schema of '${fact}' does not have`
+      throw invalidArgument(`${argument}.${list}`, problem, suggest(name, fields))
+    }
+    verified.add(fact)
   }
-  open.session.keys = keys
-  open.queue.encryptWith(keys)
-  keys.onErased(() => open.recentStates.clear())
-  return open
+  return verified
+}
+
+async function attach(
+  store: StoreContext,
+  vault: Vault,
+  declared: Declarations,
+  verified: ReadonlySet<string>,
+): Promise<void> {
+  refuseOwnVault(store, vault)
+  const { session, queue, recentStates } = store
+  const gate = new VaultGate(store, vault)
+  const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
+  const search = new Search(store, keys)
+  const personal = declared.size === 0 ? undefined : new PersonalData(declared, search)
+  session.keys = keys
+  session.personal = personal
+  queue.encryptWith({ keys, personal, isVerified: (fact) => verified.has(fact) })
+  keys.onErased(() => recentStates.clear())
+  await gate.verify()
+  if ([...declared.values()].some(({ searchable }) => searchable.length > 0)) await search.loadKey()
 }

@@ -4,7 +4,8 @@
 import { once } from 'node:events'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
-import { erasedAmong, ofVault } from '../features/encryption/vault.js'
+import { erasedAmong } from '../features/encryption/gate.js'
+import { ofVault } from '../features/encryption/vault.js'
 import type { StoreContext } from '../log/context.js'
 
 interface Question {

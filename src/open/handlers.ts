@@ -15,6 +15,8 @@ import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
 import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
+import { bindVault, readBinding, replaceBinding } from '../features/encryption/binding-record.js'
+import * as bindingCalls from '../features/encryption/calls.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
 import { saveModel, saveState } from '../features/folds/saving.js'
@@ -107,6 +109,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(CONSISTENCY, (open, [from, to]) =>
     withTree(open, (addon) => addon.proveConsistency(from, to)),
   ),
+
+  handle(bindingCalls.READ_BINDING, readBinding),
+  handle(bindingCalls.BIND_VAULT, bindVault),
+  handle(bindingCalls.ACCEPT_VAULT, replaceBinding),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

@@ -83,6 +83,7 @@ export function remoteContext(
     state: new StateLog(session, overRpc(writer)),
     maySaveState: rpc.peer.right !== 'read' && !rpc.peer.isLimited,
     isLimited: rpc.peer.isLimited,
+    permission: () => rpc.peer.right,
     hasReadToken: rpc.peer.right === 'read',
     onLimitsChanged(listener) {
       onLimitsChanged.add(listener)

@@ -9,6 +9,7 @@ import { warn } from '../base/warnings.js'
 import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
 import type { StoreContext } from '../log/context.js'
+import type { Declarations } from '../log/read/personal.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { Connection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
@@ -21,6 +22,8 @@ import { startThread } from './threads.js'
 export type Served = {
   readonly settings: ListenSettings
   readonly logLevel: LogLevel | undefined
+  /** The store's declared facts, for which the server refuses plaintext. */
+  readonly personal: Declarations | undefined
 } & (
   | {
       readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
@@ -58,7 +61,7 @@ export async function serve(
   logger?: Logger,
 ): Promise<Supervised> {
   const { session, shutdown } = open
-  const vault = session.keys instanceof KeyCache ? session.keys.vault.store : ownVault
+  const vault = session.keys instanceof KeyCache ? session.keys.gate.store : ownVault
   if (session.isRemote)
     throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
   if (session.closed || shutdown.isClosing) throw closed()
@@ -117,10 +120,11 @@ function startServer(
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)
   const logLevel = logger?.level
+  const personal = session.personal?.facts
   const served: Served =
     shared === undefined
-      ? { settings, logLevel, key: session.addon.key(), path, integrity, port }
-      : { settings, logLevel, shared: options as typeof shared, node }
+      ? { settings, logLevel, personal, key: session.addon.key(), path, integrity, port }
+      : { settings, logLevel, personal, shared: options as typeof shared, node }
   const worker = startThread(
     'server',
     served,

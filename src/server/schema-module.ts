@@ -1,11 +1,12 @@
 // Loads the module with a server's schemas.
 import process from 'node:process'
 import { pathToFileURL } from 'node:url'
-import { describe, messageOf } from '../base/describe.js'
+import { describe, framesOf, messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
 import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { checkDeclarations, type Declarations, PersonalData } from '../log/read/personal.js'
 
 const LOADING_MS = 30_000
 
@@ -15,15 +16,10 @@ const LOADING_MS = 30_000
  */
 export function surviveRejections(): void {
   process.on('unhandledRejection', (error) => {
-    // Its message may quote a payload.
-    const { stack = '', message = '' } = error instanceof Error ? error : {}
-    const frames = stack.includes(message)
-      ? stack.slice(stack.indexOf(message) + message.length)
-      : ''
     const advice = 'let asynchronous checks return false instead of throwing'
     warn(
       'TETRALOG_SERVER_FAILED',
-      `A promise was rejected, probably in a schema: ${advice}.${frames}`,
+      `A promise was rejected, probably in a schema: ${advice}.${framesOf(error)}`,
     )
   })
 }
@@ -31,6 +27,7 @@ export function surviveRejections(): void {
 interface Exports {
   readonly default?: object
   readonly encrypted?: unknown
+  readonly personal?: unknown
 }
 
 /** A module that was compiled to CommonJS has all its exports inside the default one, and the compiler's mark beside them. */
@@ -39,7 +36,15 @@ function exportsOf(module: Exports): Exports {
   return inner?.__esModule === true ? inner : module
 }
 
-export async function loadSchemas(path: string): Promise<PayloadSchemas> {
+/** Returns what a server checks payloads against: the module at a path, and the declarations of the store that it serves. */
+export async function loadSchemas(
+  path: string | undefined,
+  ofStore?: Declarations,
+): Promise<PayloadSchemas | undefined> {
+  if (path === undefined) {
+    const personal = ofStore && new PersonalData(ofStore)
+    return personal && new PayloadSchemas(undefined, { encrypted: new Set(), personal })
+  }
   const refused = (problem: string): Error =>
     invalidArgument('options.schemas', `names ${path}, ${problem.replace(/\.$/, '')}`)
   const loading: Promise<Exports> = import(pathToFileURL(path).href)
@@ -48,12 +53,17 @@ export async function loadSchemas(path: string): Promise<PayloadSchemas> {
     throw refused(`which cannot be loaded: ${messageOf(error)}${advice}`)
   })
   if (module === undefined) throw refused(`which has not loaded in ${LOADING_MS / 1000} seconds`)
-  const { default: byFact, encrypted = [] } = exportsOf(module)
+  const { default: byFact, encrypted = [], personal } = exportsOf(module)
   const example = "write 'export default { placed: schema }'"
   if (byFact === undefined) throw refused(`which has no default export: ${example}`)
   let schemas: PayloadSchemas
   try {
-    schemas = new PayloadSchemas(byFact, new Set(Array.isArray(encrypted) ? encrypted : []))
+    const declared = personal === undefined ? [] : checkDeclarations(personal, 'personal')
+    const facts = new Map([...declared, ...(ofStore ?? [])])
+    schemas = new PayloadSchemas(byFact, {
+      encrypted: new Set(Array.isArray(encrypted) ? encrypted : []),
+      personal: facts.size === 0 ? undefined : new PersonalData(facts),
+    })
   } catch (error) {
     throw refused(`whose export ${messageOf(error).replace('options.schemas', 'default')}`)
   }
@@ -63,5 +73,8 @@ export async function loadSchemas(path: string): Promise<PayloadSchemas> {
     throw refused(
       `whose export encrypted must list facts that have schemas, not ${describe(encrypted)}`,
     )
+  const unknown = Object.keys(personal ?? {}).find((fact) => !facts.includes(fact))
+  if (unknown !== undefined)
+    throw refused(`whose export personal declares '${unknown}', for which there is no schema`)
   return schemas
 }

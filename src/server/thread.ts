@@ -90,10 +90,11 @@ async function run(served: Served): Promise<ServerNews> {
   const logger =
     logLevel &&
     new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerNews))
-  const payloadSchemas =
-    settings.schemas === undefined ? undefined : await loadSchemas(settings.schemas)
-  if (payloadSchemas !== undefined) surviveRejections()
-  const store = storeOf(await open(served, payloadSchemas))
+  const payloadSchemas = await loadSchemas(settings.schemas, served.personal)
+  if (settings.schemas !== undefined) surviveRejections()
+  const context = await open(served, payloadSchemas)
+  context.session.personal = payloadSchemas?.personal
+  const store = storeOf(context)
   try {
     const { close, ...listening } = await listen(store, { ...settings, logger, payloadSchemas })
     parent.postMessage({ listening } satisfies ServerNews)

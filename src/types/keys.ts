@@ -1,4 +1,6 @@
 // Keys, protected stores, and the encryption of payloads.
+import type { Receipt } from './appends.js'
+import type { EventType, NewEvent, OneOrMore } from './events.js'
 import type { OpenProgress } from './store.js'
 
 /**
@@ -16,8 +18,9 @@ export type Secret =
  * - `unknown`: the key ring lacks the key, or the vault lacks the subject.
  * - `unprotected`: the option `integrity` was given for a store, or a part of one, that has no MACs.
  * - `erased`: the subject of an append was erased.
+ * - `vault`: the vault is not the one that the store is bound to, or is an older copy of it.
  */
-export type KeyReason = 'missing' | 'unknown' | 'unprotected' | 'erased'
+export type KeyReason = 'missing' | 'unknown' | 'unprotected' | 'erased' | 'vault'
 
 export interface IntegrityOptions {
   /** Keys from `generateKey()`, separated by white space. The first one writes, and all of them read. */
@@ -59,6 +62,20 @@ export interface EncryptionOptions {
   readonly keys: Secret
   /** Another store, which keeps a data key for each subject. Close it after this one. */
   readonly vault: VaultStore
+  /** The facts that hold personal data. Every event of such a fact is encrypted. */
+  readonly personal?: Personal | undefined
+}
+
+/** Declares, for each fact that holds personal data, how its events are encrypted. */
+export type Personal = { readonly [fact: string]: PersonalFact }
+
+export interface PersonalFact {
+  /** Where an event names the person whom it is about: `'entity'`, or a path like `'payload.customer'` or `'metadata.user'`. */
+  readonly subject: string | readonly string[]
+  /** Top-level fields of the payload that stay clear, and outlive an erasure. */
+  readonly except?: readonly string[] | undefined
+  /** Encrypted top-level fields that filters and conditions can match by their exact value. */
+  readonly searchable?: readonly string[] | undefined
 }
 
 /** How the payload of an event is encrypted. */
@@ -72,4 +89,23 @@ export interface Encrypt {
 export interface Erased {
   /** Number of subjects whose keys this call has destroyed. */
   readonly keys: number
+  /** The receipt of the option `append`. */
+  readonly receipt?: Receipt
+  /** Entities whose state is lost, because only a snapshot with this personal data had their expired events. Rarely present. */
+  readonly lostStates?: readonly string[]
+}
+
+export interface EraseOptions<E extends EventType = EventType> {
+  /** Events that record the erasure. They are appended once the subjects are erased, and only once if the call is repeated. */
+  readonly append?: OneOrMore<NewEvent<E>> | undefined
+}
+
+export interface AcceptVaultOptions {
+  /** Only reports the subjects without keys. Default: `false`. */
+  readonly dryRun?: boolean | undefined
+}
+
+export interface AcceptedVault {
+  /** The subjects with events that this vault cannot decrypt, and that it has not erased. */
+  readonly subjectsWithoutKeys: readonly string[]
 }

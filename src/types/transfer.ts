@@ -60,6 +60,8 @@ type GivenEvent<E extends EventType> = E extends EventType
 export interface ExportOptions<E extends EventType = EventType> extends TransferOptions {
   /** Exports only the events that match. Default: all. */
   readonly match?: Match<E> | undefined
+  /** Exports only the events of this person, decrypted. Needs the store's option `encryption`. */
+  readonly subject?: string
 }
 
 /** The result of an export or import. */

@@ -30,6 +30,7 @@ export async function consume(
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalid(session, filters)
+  session.personal?.refuseSearch(filters, 'filter', 'a consumer')
   if (shutdown.isClosing) throw closed()
   if (info.readOnly) throw readOnly()
   options.signal?.throwIfAborted()

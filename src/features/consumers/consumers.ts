@@ -20,6 +20,7 @@ import {
   RETRY_PARKED,
   SKIP_PARKED,
 } from './calls.js'
+import { withReadableError } from './encrypted-errors.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
@@ -35,10 +36,14 @@ export function consumersOf(context: StoreContext): Consumers {
     if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
     return name
   }
+  const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
+    withReadableError(session.keys, saved)
   const get = async (name: string): Promise<ConsumerInfo | undefined> => {
     const info = await writer().call(GET_CONSUMER, name)
     // The writer of an earlier release knows neither timers nor workers.
-    return info && { ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] }
+    return (
+      info && readable({ ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] })
+    )
   }
   return {
     create: async (name, match, options) => createConsumer(context, name, match, options),
@@ -54,7 +59,7 @@ export function consumersOf(context: StoreContext): Consumers {
             .catch((error: unknown) =>
               isUnknownCall(error) ? Promise.all(names.map(get)) : Promise.reject(error),
             )
-          yield infos.filter((info) => info !== undefined)
+          yield Promise.all(infos.filter((info) => info !== undefined).map(readable))
         }
       }),
     get: async (name) => get(consumerName(name)),
@@ -65,9 +70,10 @@ export function consumersOf(context: StoreContext): Consumers {
           await writer().call(FLUSH_CONSUMER, name)
         } catch (error) {
           if (!isUnknownCall(error)) throw error
-          return void (yield await writer().call(LIST_PARKED, name))
+          return void (yield Promise.all((await writer().call(LIST_PARKED, name)).map(readable)))
         }
-        yield* listParked(context, name, await knownRecord(state, name))
+        for await (const page of listParked(context, name, await knownRecord(state, name)))
+          yield Promise.all(page.map(readable))
       })
     },
     async retry(given, key) {

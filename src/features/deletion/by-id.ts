@@ -4,6 +4,7 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
 import { PlainReading } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -42,4 +43,23 @@ export async function withEntitiesOfIds(
     if (filter.entity !== undefined && open.length > 1) return filter
     return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
   })
+}
+
+/** Replaces searches of the blind index by the ids of what they find. The writer would take the events of erased subjects too. */
+export async function withoutSearches(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  window: Pick<Window, 'asOf' | 'signal'>,
+): Promise<readonly CheckedFilter[]> {
+  const { personal } = session
+  const searches = filters.filter((filter) => personal?.hasSearch([filter]))
+  if (searches.length === 0) return filters
+  const found = new LogQuery(session, searches, { ...window, decrypt: false }, personal)
+  const idsByEntity = new Map<string, string[]>()
+  for await (const { entity, id } of found)
+    if (idsByEntity.get(entity)?.push(id) === undefined) idsByEntity.set(entity, [id])
+  return [
+    ...filters.filter((filter) => !searches.includes(filter)),
+    ...Array.from(idsByEntity, ([exact, id]) => ({ entity: [{ exact }], id })),
+  ]
 }

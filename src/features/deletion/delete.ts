@@ -26,7 +26,7 @@ import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
-import { withEntitiesOfIds } from './by-id.js'
+import { withEntitiesOfIds, withoutSearches } from './by-id.js'
 import {
   DELETE,
   DELETE_DRY_RUN,
@@ -113,8 +113,9 @@ async function hide(
       'is the version of one entity: give its name in place of a filter',
     )
   }
-  const filters =
+  const given =
     entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
+  const filters = session.personal?.blind(given, 'match') ?? given
   refuseRoundedNumbers(filters, 'match')
   const packing = queue.pack(
     fields.append ?? [],
@@ -127,11 +128,10 @@ async function hide(
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
   const [real, dry] =
     parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
-  const resolve = (asOf: number | undefined) =>
-    withEntitiesOfIds(session, filters, {
-      ...(asOf !== undefined && { asOf }),
-      ...(signal && { signal }),
-    })
+  const resolve = async (asOf: number | undefined) => {
+    const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
+    return withEntitiesOfIds(session, await withoutSearches(session, filters, window), window)
+  }
   const remove = async (
     asOf: number | undefined,
     resolved?: readonly CheckedFilter[],

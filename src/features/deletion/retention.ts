@@ -48,6 +48,7 @@ export function retentionOf(context: StoreContext): Retention {
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalid(session, checked.match)
+    session.personal?.refuseSearch(checked.match, 'rule.match', 'a retention rule')
     if (boolean(dryRun, 'options.dryRun')) {
       await order.run(async () => {})
       return { events: await writer.call(RULE_DRY_RUN, checked) }

@@ -1,23 +1,67 @@
-// store.erase() and store.rewrap(). They change only the vault.
+// store.erase() and store.rewrap().
 
 import { describe } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
+import { fromData } from '../../base/error-data.js'
+import { CodedError, invalidArgument } from '../../base/errors.js'
+import { demand } from '../../base/permissions.js'
+import { stringifyJson } from '../../base/platform.js'
+import { readFields } from '../../base/validate/options.js'
+import { appendOnce } from '../../log/append/idempotency.js'
 import { checkSubject, encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
-import type { Erased } from '../../types/index.js'
+import type { Erased, NewEvent, Receipt } from '../../types/index.js'
 import { KeyCache } from './key-cache.js'
-import { ofVault } from './vault.js'
+import { statesLostWith } from './lost-states.js'
+import { inVault } from './vault.js'
 
-export async function erase(open: StoreContext, given: unknown): Promise<Erased> {
+const ERASE = 'erase()'
+const REWRAP = 'rewrap()'
+
+/**
+ * The subjects are marked as erased before anything else, so an event that records the erasure is always true. Every step may be
+ * repeated, so a second call completes one that was interrupted.
+ */
+export async function erase(
+  store: StoreContext,
+  given: unknown,
+  options: unknown,
+): Promise<Erased> {
   const subjects = [...new Set(checkSubjects(given))]
-  const keys = await inVault(open, 'erase()', async (cache) =>
-    subjects.length === 0 ? 0 : cache.vault.erase(subjects, (one) => cache.noteErased(one)),
-  )
-  return { keys }
+  // map() and forEach() pass an index.
+  const { append } = readFields(Number.isInteger(options) ? {} : (options ?? {}), 'options', [
+    'append',
+  ])
+  const cache = keysOf(store, ERASE)
+  const events = append === undefined ? [] : checkRecord(store, append, subjects)
+  // It may take long, so later calls do not wait, but `close()` does.
+  return await store.order.runBeside('\0vault', async () => {
+    if (subjects.length === 0) return { keys: 0 }
+    const vault = await cache.gate.forDestroying(ERASE)
+    const marking = vault.markErased(subjects, (subject) => cache.noteErased(subject))
+    const position = await inVault(marking, ERASE)
+    const recording = cache.gate.relyOn(position).then(() => record(store, events, subjects))
+    // Whatever happens to the store, the keys must go.
+    await recording.catch(() => {})
+    const keys = await inVault(vault.destroyKeys(subjects), ERASE)
+    const [receipt, lostStates] = await Promise.all([
+      recording,
+      statesLostWith(store, subjects),
+    ]).catch(throwAfterErasure)
+    return { keys, ...(receipt && { receipt }), ...(lostStates.length > 0 && { lostStates }) }
+  })
 }
 
-export function rewrap(open: StoreContext): Promise<void> {
-  return inVault(open, 'rewrap()', ({ vault }) => vault.rewrap())
+export async function rewrap(store: StoreContext): Promise<void> {
+  const { gate } = keysOf(store, REWRAP)
+  await store.order.runBeside('\0vault', async () =>
+    inVault((await gate.forDestroying(REWRAP)).rewrap(), REWRAP),
+  )
+}
+
+function keysOf({ session }: StoreContext, call: string): KeyCache {
+  session.refuseIfClosed()
+  if (session.keys instanceof KeyCache) return session.keys
+  throw encryptionMissing(call)
 }
 
 function checkSubjects(given: unknown): string[] {
@@ -27,18 +71,39 @@ function checkSubjects(given: unknown): string[] {
   throw invalidArgument('subjects', `must be a string or an array of them, not ${describe(given)}`)
 }
 
-/** Runs work after the calls before it. It may take long, so later calls do not wait, but `close()` does. */
-async function inVault<T>(
-  { session, order }: StoreContext,
-  call: string,
-  work: (cache: KeyCache) => Promise<T>,
-): Promise<T> {
-  const { keys } = session
-  session.refuseIfClosed()
-  if (!(keys instanceof KeyCache)) throw encryptionMissing(call)
-  return await order.runBeside('\0vault', () =>
-    work(keys).catch((error: unknown) => {
-      throw ofVault(error, call)
-    }),
+/** Refuses what could not be appended, before anybody is erased. */
+function checkRecord(store: StoreContext, given: unknown, subjects: readonly string[]): NewEvent[] {
+  demand(store.permission?.() ?? 'admin', 'append', 'erase() with the option append')
+  if (store.info.readOnly) {
+    const message = 'The store is read-only, so erase() cannot append: open it for writing.'
+    throw fromData({ code: 'ERR_READ_ONLY', message })
+  }
+  const events: NewEvent[] = Array.isArray(given) ? [...given] : [given]
+  const erased = store.queue.validate(events).find((subject) => subjects.includes(subject))
+  if (erased === undefined) return events
+  throw invalidArgument(
+    'options.append',
+    `would be encrypted for '${erased}', whose key this call destroys: use a fact without personal data`,
   )
+}
+
+/** Appends the events that record an erasure. Unless they have ids, the same subjects, entities and facts make them a duplicate. */
+async function record(
+  store: StoreContext,
+  events: readonly NewEvent[],
+  subjects: readonly string[],
+): Promise<Receipt | undefined> {
+  if (events.length === 0) return undefined
+  if (events[0]?.id !== undefined) return store.queue.append(events, undefined)
+  const names = events.map(({ entity, fact }) => [entity, fact])
+  const key = Buffer.from(stringifyJson(['erase', subjects.toSorted(), names]))
+  return appendOnce(store, key, events, undefined)
+}
+
+function throwAfterErasure(error: unknown): never {
+  if (!(error instanceof CodedError)) throw error
+  const { code, written: _, ...details } = error
+  const message = `The subjects are erased, but the store has not recorded that. ${error.message} Call erase() again when that is resolved.`
+  const fields = { code, message, written: 'unknown', retryable: error.retryable } as const
+  throw new CodedError(fields, details, { cause: error })
 }

@@ -4,18 +4,20 @@
 import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { DataKey, type DataKeys } from '../../log/codec/envelope.js'
-import { readHead } from '../../log/read/single-events.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType } from '../../types/index.js'
-import { allOf, ERASED, ofVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
+import type { VaultGate } from './gate.js'
+import { allOf, ERASED, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
 
 const CACHED_KEYS = 65_536
 /** The follower needs no news of the keys that are appended between two erasures. */
 const IDLE_EVENTS = 1 << 20
 const RETRY_MS = 500
 
+type ReadableVault = Pick<Vault, 'newest' | 'unwrap'>
+
 export class KeyCache implements DataKeys {
-  readonly vault: Vault
+  readonly gate: VaultGate
   /** Keys that are usable or erased, the oldest first. */
   readonly #cached = new Map<string, DataKey>()
   /** Every key that an event, a state or a call still has. */
@@ -27,20 +29,14 @@ export class KeyCache implements DataKeys {
   #follower: Follower<EventType> | undefined
   /** Where the next follower begins. After a failure that is the start, because the vault may have been restored. */
   #start: number
+  /** The position in the vault of the newest key that was read or made. */
+  #newestKey = -1
   #refuseOtherLog = (): void => {}
   #isClosed = false
 
-  static async open(vault: Vault): Promise<KeyCache> {
-    try {
-      await vault.checkRing()
-      return new KeyCache(vault, await readHead(vault.store.session))
-    } catch (error) {
-      throw ofVault(error)
-    }
-  }
-
-  private constructor(vault: Vault, start: number) {
-    this.vault = vault
+  /** `start` is a position of the vault before the first key is read. */
+  constructor(gate: VaultGate, start: number) {
+    this.gate = gate
     this.#start = start
   }
 
@@ -58,32 +54,31 @@ export class KeyCache implements DataKeys {
     return this.isFollowing ? this.#cached.get(subject) : undefined
   }
 
-  fetch(subjects: readonly string[]): Promise<DataKey[]> {
-    return this.#get(subjects, (missing) => this.#readAgain(missing))
+  async fetch(subjects: readonly string[]): Promise<DataKey[]> {
+    const { keys, missing, vault } = await this.#read(subjects)
+    if (missing.length > 0) await inVault(this.#readAgain(vault, missing))
+    return keys
   }
 
-  provide(subjects: readonly string[]): Promise<DataKey[]> {
-    return this.#get(subjects, async (missing) => {
-      // A process that has missed a rotation would wrap them with a master key that is about to be destroyed.
-      await this.vault.checkRing()
-      await allOf(missing.map((key) => this.#create(key)))
-    })
-  }
-
-  async #get(
-    subjects: readonly string[],
-    onMissing: (keys: DataKey[]) => Promise<unknown>,
-  ): Promise<DataKey[]> {
-    try {
-      this.#follow()
-      // They exist before they are read, so that an erasure cannot slip in between.
-      const keys = subjects.map((subject) => this.#keyOf(subject))
-      const missing = await this.#read(keys.filter((key) => this.cached(key.subject) !== key))
-      if (missing.length > 0) await onMissing(missing)
-      return keys
-    } catch (error) {
-      throw ofVault(error)
+  async provide(subjects: readonly string[]): Promise<DataKey[]> {
+    const { keys, missing, vault } = await this.#read(subjects)
+    if (missing.length > 0) {
+      const writable = await this.gate.forNewKeys()
+      await inVault(allOf(missing.map((key) => this.#create(vault, writable, key))))
     }
+    // Another store may have made the keys, so this one has to record them too.
+    if (keys.some(({ isUsable }) => isUsable)) await this.gate.relyOn(this.#newestKey)
+    return keys
+  }
+
+  /** Returns the keys of subjects, and those of which the vault has no event. */
+  async #read(subjects: readonly string[]) {
+    const vault = await this.gate.forReading()
+    if (!this.isFollowing) this.#follow()
+    // They exist before they are read, so that an erasure cannot slip in between.
+    const keys = subjects.map((subject) => this.#keyOf(subject))
+    const unknown = keys.filter((key) => this.cached(key.subject) !== key)
+    return { keys, vault, missing: await inVault(this.#readFrom(vault, unknown)) }
   }
 
   #keyOf(subject: string): DataKey {
@@ -109,14 +104,14 @@ export class KeyCache implements DataKeys {
   }
 
   /** Reads keys from the vault. Returns those of which it has no event. */
-  async #read(keys: readonly DataKey[]): Promise<DataKey[]> {
+  async #readFrom(vault: ReadableVault, keys: readonly DataKey[]): Promise<DataKey[]> {
     const follower = this.#follower
-    const events = await this.vault.newest(keys.map(({ subject }) => subject))
+    const events = await vault.newest(keys.map(({ subject }) => subject))
     return keys.filter((key, nth) => {
       const event = events[nth]
       if (event === undefined) return true
-      const bytes = this.vault.unwrap(event)
-      if (bytes !== undefined) key.set(bytes)
+      const bytes = vault.unwrap(event)
+      if (bytes !== undefined) this.#use(key, bytes, event.position)
       else if (event.fact === ERASED) this.noteErased(key.subject)
       else key.problem = UNKNOWN_MASTER_KEY
       this.#cache(key, follower)
@@ -124,19 +119,25 @@ export class KeyCache implements DataKeys {
     })
   }
 
+  #use(key: DataKey, bytes: Uint8Array, position: number): void {
+    key.set(bytes)
+    this.#newestKey = Math.max(this.#newestKey, position)
+  }
+
   /** A node may not have applied what another one has just written. */
-  async #readAgain(keys: readonly DataKey[]): Promise<void> {
-    await this.vault.store.session.catchUp?.()
-    await this.#read(keys)
+  async #readAgain(vault: ReadableVault, keys: readonly DataKey[]): Promise<void> {
+    await this.gate.store.session.catchUp?.()
+    await this.#readFrom(vault, keys)
   }
 
   /** A key that is still in use, and that a restored vault lacks, is put there again. */
-  async #create(key: DataKey): Promise<void> {
+  async #create(vault: ReadableVault, writable: Pick<Vault, 'put'>, key: DataKey): Promise<void> {
     if (key.isErased) return
     const follower = this.#follower
     const bytes = key.isUsable ? key.bytes : crypto.getRandomValues(new Uint8Array(KEY_BYTES))
-    if (!(await this.vault.put(key.subject, bytes, 'none'))) return this.#readAgain([key])
-    key.set(bytes)
+    const position = await writable.put(key.subject, bytes, 'none')
+    if (position === undefined) return this.#readAgain(vault, [key])
+    this.#use(key, bytes, position)
     this.#cache(key, follower)
   }
 
@@ -153,9 +154,8 @@ export class KeyCache implements DataKeys {
   }
 
   #follow(): void {
-    const { session } = this.vault.store
-    session.refuseIfClosed()
-    if (this.#follower === undefined && !this.#isClosed) {
+    const { session } = this.gate.store
+    if (this.#follower === undefined && !this.#isClosed && !session.closed) {
       this.#follower = new Follower(session, [{ fact: [ERASED] }], this.#start)
       this.#follower.unref()
       this.#refuseOtherLog = session.guardLog()
@@ -171,7 +171,7 @@ export class KeyCache implements DataKeys {
     }
     if (follower === this.#follower) this.#unfollow()
     // A projection that is idle needs no key, but has to be notified of erasures.
-    const isOpen = () => !this.#isClosed && !this.vault.store.session.closed
+    const isOpen = () => !this.#isClosed && !this.gate.store.session.closed
     if (isOpen()) await pause(RETRY_MS)
     if (isOpen()) this.#follow()
   }
@@ -181,6 +181,7 @@ export class KeyCache implements DataKeys {
     this.#follower = undefined
     this.#refuseOtherLog = () => {}
     this.#start = -1
+    this.#newestKey = -1
     this.#cached.clear()
   }
 

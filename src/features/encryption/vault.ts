@@ -1,18 +1,22 @@
 // The vault: another store, in which each subject is an entity. Its newest event is the wrapped data key, or says that the
-// subject is erased.
+// subject is erased. Features reach it only through `gate.ts`.
 
-import { CodedError, hasCode, keyError } from '../../base/errors.js'
+import { isDeepStrictEqual } from 'node:util'
+import { CodedError, hasCode, invalidArgument, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
+import { syncStore } from '../../log/close.js'
 import { opened, sealed } from '../../log/codec/cipher.js'
-import { vaultErrors } from '../../log/codec/envelope.js'
+import { DataKey, MASTER_KEYS, vaultErrors } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
+import { opensWith } from '../../log/read/event.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { readEachLatest } from '../../log/read/single-events.js'
-import type { ExpectedVersion, RecordedEvent } from '../../types/index.js'
+import type { ExpectedVersion, Receipt, RecordedEvent } from '../../types/index.js'
 import { compactStore } from '../deletion/compact.js'
 import { deleteEvents } from '../deletion/delete.js'
+import { NO_ROTATION, nextRotation, REWRAPPED, type Rotation, wrappingKey } from './master-keys.js'
 
 const KEY = 'key'
 export const ERASED = 'erased'
@@ -29,22 +33,33 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
-/** Returns those of some subjects that a vault has erased. That needs no master key. */
-export async function erasedAmong(
-  vault: StoreContext,
-  subjects: readonly string[],
-): Promise<string[]> {
-  const events = await readEachLatest(vault.session, subjects)
-  return subjects.filter((_, nth) => events[nth]?.fact === ERASED)
+/** The last rotation of the master key, as far as this process knows. */
+interface KnownRotation {
+  readonly rotation: Rotation
+  /** The version of its event, or -1. */
+  readonly version: number
+  wrappingKey?: Uint8Array
 }
 
 export class Vault {
   readonly store: StoreContext
   readonly #ring: KeyRing
+  #known: KnownRotation = { rotation: NO_ROTATION, version: -1 }
 
-  constructor(store: StoreContext, ring: KeyRing) {
+  /** Rejects if the ring does not fit the vault. */
+  static async open(store: StoreContext, ring: KeyRing): Promise<Vault> {
+    const vault = new Vault(store, ring)
+    await inVault(Promise.all([vault.checkRing(), vault.#readRotation()]))
+    return vault
+  }
+
+  private constructor(store: StoreContext, ring: KeyRing) {
     this.store = store
     this.#ring = ring
+  }
+
+  get mayWrite(): boolean {
+    return !this.store.info.readOnly && this.store.permission?.() !== 'read'
   }
 
   /** Rejects if the ring does not open the newest key, so that a wrong ring adds no keys that the right one cannot open. */
@@ -52,6 +67,12 @@ export class Vault {
     const newest = await new LogQuery(this.store.session, KEYS, { backwards: true }).first()
     if (newest === undefined || this.unwrap(newest) !== undefined) return
     throw keyError('unknown', `The vault cannot be used: ${UNKNOWN_MASTER_KEY}.`)
+  }
+
+  async #readRotation(): Promise<void> {
+    const [event] = await this.newest([MASTER_KEYS])
+    const rotation = event?.fact === REWRAPPED ? event.json<Rotation>() : NO_ROTATION
+    this.#known = { rotation, version: event?.version ?? -1 }
   }
 
   /** Returns the newest event of each subject. */
@@ -64,46 +85,104 @@ export class Vault {
   }
 
   /** Returns the data key of an event, if the ring opens it. */
-  unwrap(event: RecordedEvent): Uint8Array | undefined {
+  unwrap(event: RecordedEvent, ring: readonly Uint8Array[] = this.#ring): Uint8Array | undefined {
     if (event.fact !== KEY) return undefined
     const wrapped = event.bytes()
-    for (const master of this.#ring) {
+    for (const master of ring) {
       const key = opened(master, event.entity, wrapped)
       if (key?.length === KEY_BYTES) return key
     }
     return undefined
   }
 
-  /** Appends a data key, and syncs it. Returns false if the subject has another version than expected. */
-  async put(subject: string, key: Uint8Array, expect: ExpectedVersion): Promise<boolean> {
-    const payload = sealed(this.#ring[0], subject, key)
-    try {
-      await this.#append({ entity: subject, fact: KEY, payload, expect })
-      return true
-    } catch (error) {
-      if (hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) return false
-      throw error
+  /** Returns the subjects of those events for which the vault has neither the key nor an erasure. */
+  async subjectsWithoutKeys(events: readonly RecordedEvent[]): Promise<string[]> {
+    const bySubject = new Map<string, RecordedEvent[]>()
+    for (const event of events) {
+      const { subject } = event
+      if (subject !== undefined && bySubject.get(subject)?.push(event) === undefined)
+        bySubject.set(subject, [event])
+    }
+    const subjects = [...bySubject.keys()]
+    let newest = await this.newest(subjects)
+    if (newest.includes(undefined)) {
+      await newestPosition(this.store.session)
+      newest = await this.newest(subjects)
+    }
+    return subjects.filter((subject, nth) => {
+      const bytes = newest[nth] && this.unwrap(newest[nth])
+      // A data key under an unknown master key is not lost.
+      if (bytes === undefined) return newest[nth] === undefined
+      const key = new DataKey(subject)
+      key.set(bytes)
+      return bySubject.get(subject)?.some((event) => !opensWith(event, key))
+    })
+  }
+
+  /** Syncs the vault, and returns the position up to which that has made it durable. */
+  async sync(): Promise<number> {
+    const position = await newestPosition(this.store.session)
+    await syncStore(this.store)
+    return position
+  }
+
+  /** Appends a data key, and syncs it. Returns its position; undefined if the subject has another version than expected. */
+  async put(
+    subject: string,
+    key: Uint8Array,
+    version: ExpectedVersion,
+  ): Promise<number | undefined> {
+    for (;;) {
+      const known = this.#known
+      known.wrappingKey ??= wrappingKey(this.#ring, known.rotation)
+      const payload = sealed(known.wrappingKey, subject, key)
+      // The append fails if a rotation has begun meanwhile. A limited token cannot see rotations.
+      const expect = {
+        [subject]: version,
+        ...(!this.store.isLimited && { [MASTER_KEYS]: known.version }),
+      }
+      try {
+        return (await this.#append({ entity: subject, fact: KEY, payload }, expect)).position
+      } catch (error) {
+        if (!hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) throw error
+        if ((error as { entity?: string }).entity === subject) return undefined
+        if (known === this.#known) await this.#readNewRotation()
+      }
     }
   }
 
-  async #append(events: object): Promise<void> {
-    this.store.session.refuseIfClosed()
-    await this.store.queue.append(events, { durability: 'sync' })
+  async #readNewRotation(): Promise<void> {
+    await newestPosition(this.store.session)
+    await this.#readRotation()
   }
 
-  /**
-   * Destroys the keys of subjects, and returns the number of those that had one. The mark comes first: no key can be appended
-   * after it. Every step may be repeated, so a second call completes one that was interrupted.
-   */
-  async erase(subjects: readonly string[], onMarked: (subject: string) => void): Promise<number> {
-    let keys = 0
+  async #append(events: object, expect?: object | ExpectedVersion): Promise<Receipt> {
+    this.store.session.refuseIfClosed()
+    return await this.store.queue.append(events, { expect, durability: 'sync' })
+  }
+
+  /** Marks subjects as erased, after which no key can be appended for them. Returns the position of the newest mark. */
+  async markErased(
+    subjects: readonly string[],
+    onMarked: (subject: string) => void,
+  ): Promise<number> {
+    let position = -1
     for (const part of inParts(subjects)) {
       const newest = await this.newest(part)
       const unmarked = part.filter((_, nth) => newest[nth]?.fact !== ERASED)
-      await this.#append(unmarked.map((entity) => ({ entity, fact: ERASED })))
+      const receipt = await this.#append(unmarked.map((entity) => ({ entity, fact: ERASED })))
+      const positions = newest.map((event) => event?.position ?? -1)
+      position = Math.max(position, ...positions, unmarked.length > 0 ? receipt.lastPosition : -1)
       for (const subject of part) onMarked(subject)
-      keys += (await deleteEvents(this.store, { entity: part, fact: KEY }, undefined)).entities
     }
+    return position
+  }
+
+  /** Deletes and purges the keys of subjects that are marked. Returns the number of those that had one. */
+  async destroyKeys(subjects: readonly string[]): Promise<number> {
+    let keys = 0
+    for (const part of inParts(subjects))
+      keys += (await deleteEvents(this.store, { entity: part, fact: KEY }, undefined)).entities
     await compactStore(this.store, undefined)
     return keys
   }
@@ -111,6 +190,7 @@ export class Vault {
   /** Appends every key anew under the first master key. Only then are the older events deleted and purged. */
   async rewrap(): Promise<void> {
     const { session } = this.store
+    await this.#recordRotation()
     const head = await newestPosition(session)
     if (head < 0) return
     for await (const events of new LogQuery(session, KEYS, { asOf: head }).batches()) {
@@ -119,6 +199,23 @@ export class Vault {
     }
     await deleteEvents(this.store, { fact: KEY }, { upTo: head })
     await compactStore(this.store, undefined)
+  }
+
+  /** From this event on, no process wraps a data key with another master key of this ring than the first. */
+  async #recordRotation(): Promise<void> {
+    for (;;) {
+      await this.#readNewRotation()
+      const { rotation, version } = this.#known
+      const oldest = await new LogQuery(this.store.session, KEYS, {}).first()
+      const inUse = oldest && this.#ring.find((master) => this.unwrap(oldest, [master]))
+      const payload = nextRotation(this.#ring, rotation, inUse)
+      if (isDeepStrictEqual(payload, rotation)) return
+      await this.#append({ entity: MASTER_KEYS, fact: REWRAPPED, payload }, version).catch(
+        (error: unknown) => {
+          if (!hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) throw error
+        },
+      )
+    }
   }
 
   /** Resolves when a subject is erased, or has a key after a position. */
@@ -132,18 +229,30 @@ export class Vault {
         const message = `The subject '${subject}' cannot be rewrapped, and no key was deleted: ${UNKNOWN_MASTER_KEY}.`
         throw keyError('unknown', message, subject)
       }
-      if (await this.put(subject, key, newest.version)) return
+      if ((await this.put(subject, key, newest.version)) !== undefined) return
       await this.store.session.catchUp?.()
     }
   }
 }
 
+export function refuseOwnVault(store: StoreContext, vault: Vault): void {
+  if (store.info.id !== vault.store.info.id) return
+  const problem = 'is the store itself, whose backups would keep erased keys: use another store'
+  throw invalidArgument('options.encryption.vault', problem)
+}
+
 /** Waits for all work, also if some fails, and rejects with the first error. */
-export async function allOf(work: readonly Promise<void>[]): Promise<void> {
+export async function allOf(work: readonly Promise<unknown>[]): Promise<void> {
   for (const result of await Promise.allSettled(work)) {
     if (result.status === 'rejected') throw result.reason
   }
 }
+
+/** Settles like some work of the vault, and says in its error that it is the vault's. */
+export const inVault = <T>(work: Promise<T>, call?: string): Promise<T> =>
+  work.catch((error: unknown) => {
+    throw ofVault(error, call)
+  })
 
 /**
  * Says in an error that it is the vault's. Whatever the vault has written, an append to the store has not. `call` names a call

@@ -99,6 +99,7 @@ export interface FoldInput<E extends EventType> {
 abstract class Input<E extends EventType> {
   readonly facts: readonly string[] | undefined
   readonly hasPlaintext: boolean
+  declare readonly filters?: readonly CheckedFilter[]
   protected readonly open: StoreContext
   /** The fold's option. */
   readonly #decrypt: boolean | undefined
@@ -111,7 +112,8 @@ abstract class Input<E extends EventType> {
   }
 
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>> {
-    return new Cursor(eventRequest<E>(this.open.session, { signal, decrypt: this.#decrypt }, spec))
+    const window = { signal, decrypt: this.#decrypt }
+    return new Cursor(eventRequest<E>(this.open.session, window, spec, this.filters))
   }
 }
 
@@ -221,7 +223,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   readonly key: string
   readonly given: readonly CheckedFilter[]
   /** The filters of the events that the state is made of. */
-  readonly filters: readonly CheckedFilter[]
+  override readonly filters: readonly CheckedFilter[]
 
   /** A server passes the `key` of its client. */
   constructor(
@@ -306,6 +308,24 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
   return Object.freeze({ ...filter, fact: Object.freeze([...fact]) })
 }
 
+/** Returns the input for the filters of a program. The values of searchable fields get no further than this. */
+export function matchInputOf<E extends EventType>(
+  open: StoreContext,
+  given: readonly CheckedFilter[],
+  needs: Needs,
+): MatchInput<E> {
+  const input = new MatchInput<E>(open, given, needs)
+  const { personal } = open.session
+  if (personal === undefined) return input
+  const filters = personal.blind(input.filters, 'over')
+  if (needs.decrypt === false && personal.hasSearch(filters)) {
+    const problem =
+      'cannot be false over a search for an encrypted value, because an erasure changes what matches: leave it out'
+    throw invalidArgument('fold.decrypt', problem)
+  }
+  return filters === input.filters ? input : new MatchInput<E>(open, filters, needs)
+}
+
 export function inputOf<E extends EventType>(
   open: StoreContext,
   over: unknown,
@@ -315,7 +335,7 @@ export function inputOf<E extends EventType>(
   open.session.refuseIfClosed()
   if (typeof over === 'string') return new EntityInput(open, entityName(over, call), needs)
   if (typeof over === 'object' && over !== null) {
-    return new MatchInput(open, followedFilters(over, 'over'), needs)
+    return matchInputOf(open, followedFilters(over, 'over'), needs)
   }
   throw invalidArgument(
     'over',

@@ -27,7 +27,7 @@ import type {
 } from '../../types/index.js'
 import { hasErased, refreshKeys, type StateKeys, withKeysOf } from './encrypted-states.js'
 import { applyEvents, checkFold } from './fold.js'
-import { MatchInput, type StateAtOffset } from './input.js'
+import { type MatchInput, matchInputOf, type StateAtOffset } from './input.js'
 import { ModelState } from './model-state.js'
 import { CatchingUp, type OnProgress } from './progress.js'
 
@@ -59,7 +59,7 @@ export function project<S, E extends EventType>(
   const signal = optionalSignal(given.signal)
   const partial = boolean(given.partial ?? false, 'options.partial')
   open.session.refuseIfClosed()
-  const input = new MatchInput<E>(open, filters, checked)
+  const input = matchInputOf<E>(open, filters, checked)
   return new FoldProjection(open, checked, input, { signal, partial, onProgress })
 }
 

@@ -9,7 +9,7 @@ import { parseExact } from '../../log/codec/exact-numbers.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
-import { storedFields } from '../../log/read/event.js'
+import { type StoredFields, storedFields } from '../../log/read/event.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import {
@@ -90,7 +90,7 @@ const NAMES = { entity: 'subject', fact: 'type', scope: 'source', payload: 'data
 
 export function attributesOf(
   event: RecordedEvent,
-  { fields, metadataKind, metadata }: ReturnType<typeof storedFields>,
+  { fields, metadataKind, metadata }: StoredFields,
 ): Record<string, string> {
   const { id, entity, fact, scope, clock, tags, recordedAt, contentType } = fields
   const isSource = scope !== '' && REFERENCE.test(scope)
@@ -114,8 +114,10 @@ export function attributesOf(
   }
 }
 
-export function writeCloudEvent(event: RecordedEvent): string {
-  const stored = storedFields(event)
+export const writeCloudEvent = (event: RecordedEvent): string =>
+  cloudEventOf(event, storedFields(event))
+
+export function cloudEventOf(event: RecordedEvent, stored: StoredFields): string {
   const { kind, payload, fields } = stored
   const line = stringifyJson(attributesOf(event, stored)).slice(0, -1)
   return kind === PAYLOAD_KIND.none

@@ -1,13 +1,15 @@
 // Exports: events of a store, written to a file or stream.
 
 import { answering } from '../../base/loop/turn-budget.js'
+import { encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
-import type { Transferred } from '../../types/index.js'
+import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
 import type { exportOptions } from './options.js'
 import { ProgressReport } from './progress.js'
+import { decryptedFields, eventsOfSubject } from './subject-export.js'
 import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'
 
@@ -17,19 +19,28 @@ const CHUNK_CHARACTERS = 256 * 1024
 export async function exportEvents(
   store: StoreContext,
   target: string | NodeJS.WritableStream,
-  { format, filters, signal, onProgress }: ReturnType<typeof exportOptions>,
+  { format, filters, subject, signal, onProgress }: ReturnType<typeof exportOptions>,
   upTo?: number,
 ): Promise<Transferred> {
   signal?.throwIfAborted()
   const { session } = store
+  const { keys, personal } = session
+  if (subject !== undefined && keys === undefined)
+    throw encryptionMissing('options.subject', subject)
   const head = upTo ?? (await readHead(session))
-  const query = new LogQuery(session, filters, {
-    asOf: head,
-    decrypt: false,
-    ...(signal && { signal }),
-  })
+  const window = { asOf: head, decrypt: false, ...(signal && { signal }) }
+  const query = new LogQuery(
+    session,
+    personal?.blind(filters, 'options.match') ?? filters,
+    window,
+    personal,
+  )
   const progress = new ProgressReport(onProgress)
-  const { write } = FORMATS[format]
+  const { write: writeStored, writeChanged } = FORMATS[format]
+  const write =
+    subject === undefined
+      ? writeStored
+      : (event: RecordedEvent) => writeChanged(event, decryptedFields(event))
 
   async function* chunks(): AsyncGenerator<Buffer, void> {
     let lines = ''
@@ -41,7 +52,11 @@ export async function exportEvents(
       return chunk
     }
     for await (const events of query.batches()) {
-      for (const event of events) {
+      const wanted =
+        keys && subject !== undefined
+          ? await eventsOfSubject(events, subject, keys, personal)
+          : events
+      for (const event of wanted) {
         lines += `${write(event)}\n`
         progress.events++
         if (lines.length >= CHUNK_CHARACTERS) yield flush()
@@ -54,7 +69,8 @@ export async function exportEvents(
 
   // Only an archive is written up to a given position.
   const argument = upTo === undefined ? 'target' : 'options.archive'
-  await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, argument))
+  const place = { argument, isPrivate: subject !== undefined }
+  await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))
   progress.end()
   return { events: progress.events, skipped: 0 }
 }

@@ -10,6 +10,7 @@ import { JSON_ENVELOPE_TYPE, splitJson } from '../../log/codec/envelope.js'
 import { JsonText } from '../../log/codec/json.js'
 import { JSON_TYPE } from '../../log/codec/payload.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
+import type { StoredFields } from '../../log/read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isJson } from './json-scanner.js'
 import { inOneLine, Mistake } from './json-text.js'
@@ -17,6 +18,8 @@ import { inOneLine, Mistake } from './json-text.js'
 export interface Format {
   /** Writes an event as one line, without its end. */
   write(event: RecordedEvent): string
+  /** Does the same with other content than the stored one, so it leaves out chain hashes. */
+  writeChanged(event: RecordedEvent, content: StoredFields): string
   /** Returns the function that reads the events of one file, in their order. */
   reader(): (value: object, json: string) => Incoming
 }
@@ -28,6 +31,8 @@ export interface Incoming {
   readonly checkpoint?: string | undefined
   /** Whether it was redacted there. */
   readonly isRedacted?: boolean | undefined
+  /** Whether its id is a hash of its content. */
+  readonly isIdDerived?: boolean | undefined
   /** Its scope or fact, if an event with the same id and another one is another event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined

@@ -19,6 +19,7 @@ import { findMistake } from './json-scanner.js'
 import { Mistake } from './json-text.js'
 import { lineReader, writeLine } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
+import { asPersonal } from './personal-import.js'
 import { Misplaced, Piece } from './pieces.js'
 import { ProgressReport } from './progress.js'
 import { type GivenEvent, type Items, Source } from './source.js'
@@ -52,6 +53,7 @@ async function importUntil(
   const progress = new ProgressReport(onProgress)
   const importer = new Importer(store, await readHead(store.session))
   const read = eventReader(format)
+  const { personal } = store.session
   let source: Source | undefined
   try {
     // A pipe with a name has no size.
@@ -66,7 +68,12 @@ async function importUntil(
       if (done) break
       for (const event of value) {
         signal.throwIfAborted()
-        await importer.add(read(event), event)
+        const incoming = read(event)
+        const isDeclared = personal?.facts.has(incoming.event.fact)
+        await importer.add(
+          personal && isDeclared ? await asPersonal(incoming, personal) : incoming,
+          event,
+        )
         progress.events++
         if (answering.isSpentSampled()) await answering.nextTurn()
       }

@@ -8,7 +8,7 @@ import { suggest } from '../../base/validate/suggestion.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
-import { storedFields } from '../../log/read/event.js'
+import { type StoredFields, storedFields } from '../../log/read/event.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isCloudEvent } from './cloud-events.js'
@@ -59,12 +59,18 @@ const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
 
 /** Writes an event as its toJSON() would be, with payload and metadata as they are stored. */
 export function writeLine(event: RecordedEvent): string {
-  const { fields, kind, payload, metadataKind, metadata } = storedFields(event)
-  const { link, previousLink, ...first } = fields
+  const stored = storedFields(event)
+  const { link, previousLink } = stored.fields
+  return `${openLine(stored)},"link":"${link}","previousLink":"${previousLink}"}`
+}
+
+/** Writes a line without its chain hashes and its closing brace. */
+export function openLine({ fields, kind, payload, metadataKind, metadata }: StoredFields): string {
+  const { link: _, previousLink: __, ...first } = fields
   let line = stringifyJson(first).slice(0, -1)
   if (kind !== PAYLOAD_KIND.none) line += payloadMember(payload, kind)
   if (metadataKind !== METADATA_KIND.none) line += metadataMember(metadata, metadataKind)
-  return `${line},"link":"${link}","previousLink":"${previousLink}"}`
+  return line
 }
 
 function payloadMember(payload: Bytes, kind: number): string {
@@ -118,6 +124,7 @@ export function lineReader(): (value: object, json?: string) => Incoming {
     return {
       event: event as Incoming['event'],
       secondId: identity.secondId,
+      isIdDerived: !hasId(line),
       ...(checkpoint !== undefined &&
         ofExport(checkpoint, event as Incoming['event'], line.redacted)),
     }

@@ -14,6 +14,7 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { matchFilters } from '../../log/append/conditions.js'
+import { checkSubject } from '../../log/codec/envelope.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
 
@@ -68,9 +69,11 @@ export function importOptions(options: TransferOptions | undefined): CheckedTran
 
 export function exportOptions(
   options: ExportOptions | undefined,
-): CheckedTransfer & { readonly filters: readonly CheckedFilter[] } {
-  const fields = readFields(options ?? {}, 'options', [...KEYS, 'match'])
+): CheckedTransfer & { readonly filters: readonly CheckedFilter[]; readonly subject?: string } {
+  const fields = readFields(options ?? {}, 'options', [...KEYS, 'match', 'subject'])
   const { match } = fields
   const filters = match === undefined ? EVERYTHING : matchFilters(match, 'options.match')
-  return { ...checked(fields), filters }
+  // An undefined subject must not turn a request for one person's data into an export of everything.
+  const subject = 'subject' in (options ?? {}) && checkSubject(fields.subject, 'options.subject')
+  return { ...checked(fields), filters, ...(subject && { subject }) }
 }

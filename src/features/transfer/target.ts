@@ -12,12 +12,12 @@ import { fromSystem, invalidArgument } from '../../base/errors.js'
 const OTHER_FORMAT =
   /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd?|lz4|br|snappy|gzip)(?:\.gz)?$/i
 
-/** Writes all chunks. After an error or abort, a file is as it was. */
+/** Writes all chunks. After an error or abort, a file is as it was. Only its owner may read a new file that `isPrivate`. */
 export async function writeTo(
   target: string | NodeJS.WritableStream,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
-  argument = 'target',
+  { argument, isPrivate }: { readonly argument: string; readonly isPrivate: boolean },
 ): Promise<void> {
   // pipeline() would wait for ever.
   if (typeof target !== 'string' && target.writable === false) {
@@ -32,7 +32,7 @@ export async function writeTo(
   }
   try {
     if (typeof target === 'string')
-      await writeFile(target, /\.gz$/i.test(target) ? gzipped(chunks) : chunks, signal)
+      await writeFile(target, /\.gz$/i.test(target) ? gzipped(chunks) : chunks, signal, isPrivate)
     else await pipeline(chunks, target, { signal })
   } catch (error) {
     if (signal.aborted) throw signal.reason
@@ -51,6 +51,7 @@ async function writeFile(
   path: string,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
+  isPrivate: boolean,
 ): Promise<void> {
   // A symbolic link is kept, and leads to the new file.
   const target = await realpath(path).catch(() => path)
@@ -59,7 +60,7 @@ async function writeFile(
   if (there !== undefined && !there.isFile()) return writeAll(await open(target, 'w'), chunks)
   const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
   // Nobody reads more of the new file than of the old one, not even while it is written.
-  const file = await open(temporary, 'wx', there && 0o600)
+  const file = await open(temporary, 'wx', there || isPrivate ? 0o600 : undefined)
   try {
     await writeAll(file, chunks, async () => {
       if (there !== undefined) await giveRights(file, there)

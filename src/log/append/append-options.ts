@@ -11,7 +11,7 @@ import {
 } from '../../base/validate/options.js'
 import { APPEND, EXPECT } from '../../native/layouts.js'
 import type { Packer } from '../codec/packer.js'
-import { writeConditions } from './conditions.js'
+import { type ConditionHook, writeConditions } from './conditions.js'
 import { durabilityNumber } from './durability.js'
 import { expectationKind, kindOfExpectation, NO_EXPECTATION, refuseNoMap } from './expectation.js'
 
@@ -26,6 +26,7 @@ export function writeOptions(
   header: number,
   options: unknown,
   append: { signal?: AbortSignal | undefined },
+  onCondition?: ConditionHook,
 ): boolean {
   if (!isRecord(options)) {
     const isVersion = kindOfExpectation(options) !== NO_EXPECTATION
@@ -54,7 +55,7 @@ export function writeOptions(
       packer.view.setFloat64(header + APPEND.expectVersion, expect as number, true)
     }
   }
-  const conditions = writeConditions(packer, unless)
+  const conditions = writeConditions(packer, unless, onCondition)
   packer.view.setUint32(header + APPEND.conditionCount, conditions, true)
   return expect !== undefined
 }

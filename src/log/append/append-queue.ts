@@ -13,8 +13,8 @@ import { nextTick, queueMicrotask, setImmediate } from '../../base/platform.js'
 import { channels, traced, tracedSync } from '../../base/telemetry.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { AppendTrace, Receipt } from '../../types/index.js'
-import type { DataKeys } from '../codec/envelope.js'
 import type { WakeUps } from '../read/wake-ups.js'
+import type { Encryption } from './envelope-packer.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
 import { LargeAppend } from './large-append.js'
 import { isAtOrAfter, withdrawFrom } from './packed.js'
@@ -70,7 +70,7 @@ export class AppendQueue {
   readonly schemas: PayloadSchemas | undefined
   /** By the sequence number of their appends. The caller of `append()` removes its own. */
   readonly readBacks = new Map<number, ReadBack>()
-  #keys: DataKeys | undefined
+  #encryption: Encryption | undefined
   #submission: Submission
   /** The last append of #submission and its offset, while that lacks data keys. */
   #last: { readonly pending: PendingAppend; readonly before: number } | undefined
@@ -172,18 +172,24 @@ export class AppendQueue {
   }
 
   #newSubmission(): Submission {
-    return new Submission(this.#maxPayloadBytes, this.schemas, this.#keys)
+    return new Submission(this.#maxPayloadBytes, this.schemas, this.#encryption)
   }
 
   /** Lets events be encrypted. Called before the first append. */
-  encryptWith(keys: DataKeys): void {
-    this.#keys = keys
+  encryptWith(encryption: Encryption): void {
+    this.#encryption = encryption
+    if (this.schemas !== undefined) this.schemas.personal = encryption.personal
     this.#submission = this.#newSubmission()
   }
 
   /** Set while the first append that has paused waits for data keys. */
   get #sealing(): Promise<void> | undefined {
     return this.#paused[0]?.large.sealing
+  }
+
+  /** Whether appends may still have to read the store, or to record its vault there. */
+  get needsSession(): boolean {
+    return this.#encryption !== undefined && (this.#last !== undefined || this.#paused.length > 0)
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
@@ -346,6 +352,23 @@ export class AppendQueue {
     }
     const { envelopes } = submission
     return envelopes?.hasUnsealed ? envelopes.sealAll().then(finish) : finish()
+  }
+
+  /** Throws if events would be refused before they reach the engine. Returns the subjects for which they would be encrypted. */
+  validate(events: unknown): string[] {
+    const subjects: string[] = []
+    const cached = (subject: string): undefined => void subjects.push(subject)
+    const encryption = this.#encryption && {
+      ...this.#encryption,
+      keys: { cached, provide: async () => [] },
+    }
+    new Submission(this.#maxPayloadBytes, this.schemas, encryption).append(
+      { entities: '' },
+      0,
+      events,
+      undefined,
+    )
+    return subjects
   }
 
   /** Number of appends that have not settled. */

@@ -7,19 +7,31 @@ import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../r
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
 
+/** Returns the filters to pack for a condition whose `after` is at an offset. A store with encrypted fields has one. */
+export type ConditionHook = (
+  filters: readonly CheckedFilter[],
+  afterAt: number,
+  argument: string,
+) => readonly CheckedFilter[]
+
 /** Writes the conditions, and returns their number. */
-export function writeConditions(packer: Packer, unless: unknown): number {
+export function writeConditions(packer: Packer, unless: unknown, hook?: ConditionHook): number {
   if (unless === undefined) return 0
   if (!Array.isArray(unless)) {
-    writeCondition(packer, unless, 'options.unless')
+    writeCondition(packer, unless, 'options.unless', hook)
     return 1
   }
   const count = unless.length
-  for (let i = 0; i < count; i++) writeCondition(packer, unless[i], `options.unless[${i}]`)
+  for (let i = 0; i < count; i++) writeCondition(packer, unless[i], `options.unless[${i}]`, hook)
   return count
 }
 
-function writeCondition(packer: Packer, condition: unknown, argument: string): void {
+function writeCondition(
+  packer: Packer,
+  condition: unknown,
+  argument: string,
+  hook: ConditionHook | undefined,
+): void {
   if (!isRecord(condition)) {
     throw invalidArgument(argument, `must be { match, after }, not ${describe(condition)}`)
   }
@@ -29,10 +41,12 @@ function writeCondition(packer: Packer, condition: unknown, argument: string): v
   if (match === undefined) {
     throw invalidArgument(`${argument}.match`, 'is missing: {} matches every event')
   }
+  const afterAt = packer.at
   packer.f64(
     after === undefined ? -1 : integer(after, `${argument}.after`, -1, Number.MAX_SAFE_INTEGER),
   )
-  writeFilters(packer, matchFilters(match, `${argument}.match`))
+  const filters = matchFilters(match, `${argument}.match`)
+  writeFilters(packer, hook?.(filters, afterAt, `${argument}.match`) ?? filters)
 }
 
 /** Rejects a part of a condition that was passed instead of one: a query, the result of its boundary(), or a filter. */

@@ -1,12 +1,8 @@
 // Packs encrypted payloads. One whose data key is not cached is packed as plaintext of the same length, and sealed in place
 // when the key has come. So its event is copied at the call, and keeps its place among the appends.
 
-import { isUtf8 } from 'node:buffer'
-import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { parseJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
-import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
@@ -20,26 +16,49 @@ import {
   JSON_ENVELOPE_TYPE,
   writeHeader,
 } from '../codec/envelope.js'
-import { eachMember, MAX_DEPTH } from '../codec/json-members.js'
+import { memberPath } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../codec/payload.js'
-import { checkStrings } from '../read/filter.js'
+import type { CheckedFilter } from '../read/filter.js'
+import type { DeclaredFact, PersonalData } from '../read/personal.js'
+import { EncryptedConditions, type Owner } from './encrypted-conditions.js'
+import {
+  declaredSubject,
+  type EncryptOption,
+  indexTagsOf,
+  namesFields,
+  readEncryptOption,
+  refuseContradiction,
+  refuseMistypedNames,
+} from './encrypted-event.js'
 import { makeUnsatisfiable } from './packed.js'
+import { fieldsOf, type Named, type PayloadField } from './payload-fields.js'
 
-const KEYS = ['subject', 'except'] as const
 const CONTENT_TYPE_MAX_BYTES = 256
+const ENCRYPT_SUBJECT = ['encrypt', 'subject']
 const TYPE_BYTES = Buffer.from(ENVELOPE_TYPE)
 const JSON_TYPE_BYTES = Buffer.from(JSON_ENVELOPE_TYPE)
 
-/** The append that an envelope belongs to. */
-export interface Owner {
-  /** Set if one of its envelopes could not be sealed. The append is then refused with this error, unless it is a duplicate. */
-  refusal?: unknown
+/** How a store encrypts. */
+export interface Encryption {
+  readonly keys: Pick<DataKeys, 'cached' | 'provide'>
+  readonly personal: PersonalData | undefined
+  /** Whether the schema of a declared fact has confirmed the names in its declaration. */
+  isVerified(fact: string): boolean
 }
 
-/** Names an event in errors. The name is made only then. */
-interface Named {
-  readonly argument: string
+/** An event that is to be encrypted. */
+export interface PlainEvent extends Bound {
+  readonly encrypt: unknown
+  readonly contentType: unknown
+  readonly payload: unknown
+  readonly metadata: unknown
+}
+
+/** The packer of events, as far as envelopes need it. */
+export interface PayloadWriter extends Named {
+  /** Returns the JSON of a payload; undefined if it is no object. */
+  objectText(payload: unknown, kind: number): string | undefined
 }
 
 /** An envelope that has its plaintext, from one offset to another. */
@@ -59,10 +78,11 @@ interface Unsealed extends Bound {
 const typeOf = (payload: unknown): string => `a value of the type ${typeof payload}`
 
 export class EnvelopePacker {
-  /** Whether the append that is being packed cannot wait for a key. */
+  /** Whether the append that is being packed cannot wait for the vault. */
   isSynchronous = false
+  readonly conditions: EncryptedConditions
   readonly #packer: Packer
-  readonly #keys: DataKeys
+  readonly #encryption: Encryption
   #unsealed: Unsealed[] = []
   #owner: Owner = {}
   #appendAt: number | undefined
@@ -70,60 +90,123 @@ export class EnvelopePacker {
   #subject = ''
   #key: DataKey | undefined
   #except: readonly string[] | undefined
+  /** Set if the payload had to be serialised before it is packed. */
+  #fields: readonly PayloadField[] | undefined
+  #indexTags: readonly string[] | undefined
   #contentType = ''
   #from = 0
 
-  constructor(packer: Packer, keys: DataKeys) {
+  constructor(packer: Packer, encryption: Encryption) {
     this.#packer = packer
-    this.#keys = keys
+    this.#encryption = encryption
+    this.conditions = new EncryptedConditions(packer, encryption.personal)
   }
 
-  /** Whether the packed bytes have plaintext. They must not be handed over before `sealAll()` has resolved. */
+  /** Whether the packed bytes have plaintext or searches. They must not be handed over before `sealAll()` has resolved. */
   get hasUnsealed(): boolean {
-    return this.#unsealed.length > 0
+    return this.#unsealed.length > 0 || this.conditions.hasSearches
+  }
+
+  /** The tags that the event gets for the blind index, if its fact is declared. */
+  get indexTags(): readonly string[] | undefined {
+    return this.#indexTags
+  }
+
+  /** Whether `end()` writes the payload, so that the caller need not. */
+  get hasPayload(): boolean {
+    return this.#fields !== undefined
+  }
+
+  declarationOf(fact: string): DeclaredFact | undefined {
+    return this.#encryption.personal?.facts.get(fact)
   }
 
   /** Begins an append, or continues one that has paused. */
   beginAppend(owner: Owner, at: number | undefined): void {
     this.#owner = owner
     this.#appendAt = at
+    this.conditions.beginAppend(owner)
   }
 
   /** Forgets the envelopes from an offset on, whose bytes are discarded. */
   discardFrom(at: number): void {
     while ((this.#unsealed.at(-1)?.from ?? -1) >= at) this.#unsealed.pop()
+    this.conditions.discardFrom(at)
   }
 
-  /** Validates the option `encrypt` of an event, and writes the content type of its envelope. Returns the kind of its payload. */
-  writeType(encrypt: unknown, contentType: unknown, payload: unknown, event: Named): number {
-    this.#readOption(encrypt, event)
-    const kind = this.#readType(contentType, payload, event)
-    if (this.#except !== undefined && kindOf(this.#contentType) !== PAYLOAD_KIND.json) {
-      throw noObject(event)
+  /** Returns the filters to pack for a condition. */
+  condition(
+    given: readonly CheckedFilter[],
+    afterAt: number,
+    argument: string,
+  ): readonly CheckedFilter[] {
+    const filters = this.conditions.add(given, afterAt, argument)
+    if (this.isSynchronous && this.conditions.hasSearches) throw mayWait(argument)
+    return filters
+  }
+
+  /** Decides how an event is encrypted, and writes the content type of its envelope. Returns the kind of its payload. */
+  writeType(plain: PlainEvent, declared: DeclaredFact | undefined, writer: PayloadWriter): number {
+    if (this.isSynchronous) throw mayWait(`${writer.argument}.${declared ? 'fact' : 'encrypt'}`)
+    const { encrypt, payload } = plain
+    const option = encrypt === undefined ? undefined : readEncryptOption(encrypt, writer)
+    if (option !== undefined) this.#useSubject(option.subject, writer, ENCRYPT_SUBJECT)
+    const kind = this.#readType(plain.contentType, payload, writer)
+    const needsFields = declared ? namesFields(declared) : option?.except !== undefined
+    const isJson = kindOf(this.#contentType) === PAYLOAD_KIND.json
+    const wantsFields = isJson && (needsFields || this.conditions.asksForFields)
+    const json = wantsFields ? writer.objectText(payload, kind) : undefined
+    if (needsFields && json === undefined) {
+      const owner = declared ? `the declaration of '${plain.fact}'` : 'encrypt.except'
+      const problem = `must be a JSON object, because ${owner} names its fields`
+      throw invalidArgument(`${writer.argument}.payload`, problem)
     }
+    this.#fields = json === undefined ? undefined : fieldsOf(json, writer)
+    if (declared === undefined) this.#follow(option as EncryptOption, plain, writer)
+    else this.#followDeclaration(declared, option, plain, writer)
     this.#packer.raw(this.#except === undefined ? TYPE_BYTES : JSON_TYPE_BYTES)
     return kind
   }
 
-  #readOption(encrypt: unknown, event: Named): void {
-    if (this.isSynchronous) {
-      const problem =
-        'may have to wait for the vault, which appendSync() cannot: use await append()'
-      throw invalidArgument(`${event.argument}.encrypt`, problem)
-    }
-    if (!isRecord(encrypt)) {
-      const problem = `must be an object like { subject }, not ${describe(encrypt)}`
-      throw invalidArgument(`${event.argument}.encrypt`, problem)
-    }
-    const { subject, except } = encrypt as Fields<(typeof KEYS)[number]>
-    if (subject === undefined || hasMoreKeys(encrypt, except === undefined ? 1 : 2)) {
-      refuseUnknownKeys(encrypt, `${event.argument}.encrypt`, KEYS)
-    }
-    this.#key = this.#keys.cached(subject as string)
-    if (this.#key === undefined) checkSubject(subject, `${event.argument}.encrypt.subject`)
+  #useSubject(subject: unknown, event: Named, path: readonly string[]): void {
+    this.#key = this.#encryption.keys.cached(subject as string)
+    if (this.#key === undefined) checkSubject(subject, memberPath(event.argument, path))
     this.#subject = subject as string
-    this.#except =
-      except === undefined ? undefined : checkExcept(except, `${event.argument}.encrypt.except`)
+  }
+
+  #follow({ except }: EncryptOption, plain: PlainEvent, event: Named): void {
+    this.#except = except
+    this.#indexTags = undefined
+    const fields = this.#fields
+    if (fields === undefined) return
+    if (except !== undefined)
+      refuseMistypedNames(except, except, fields, () => `${event.argument}.encrypt.except`, false)
+    if (!this.conditions.asksForFields) return
+    const encrypted = fields.map(({ name }) => name).filter((name) => !except?.includes(name))
+    this.conditions.refuseBlind(plain, encrypted)
+  }
+
+  #followDeclaration(
+    declared: DeclaredFact,
+    option: EncryptOption | undefined,
+    plain: PlainEvent,
+    event: Named,
+  ): void {
+    const { except, searchable } = declared
+    const fields = this.#fields ?? []
+    const subject = declaredSubject(declared, plain, fields, event)
+    if (option !== undefined) refuseContradiction(option, { subject, except }, event)
+    this.#useSubject(subject, event, declared.subject)
+    if (!this.#encryption.isVerified(plain.fact)) {
+      const listed = [...except, ...searchable]
+      for (const list of ['except', 'searchable'] as const) {
+        const argument = () => memberPath('encryption.personal', [plain.fact, list])
+        refuseMistypedNames(declared[list], listed, fields, argument, true)
+      }
+    }
+    this.#except = except.length === 0 ? undefined : except
+    const { index } = this.#encryption.personal as PersonalData
+    this.#indexTags = indexTagsOf(declared, fields, index, event)
   }
 
   #readType(given: unknown, payload: unknown, event: Named): number {
@@ -142,7 +225,7 @@ export class EnvelopePacker {
   /** Writes what precedes the payload. */
   begin(): void {
     this.#from = this.#packer.at
-    if (this.#except === undefined) this.#writeStart()
+    if (this.#fields === undefined) this.#writeStart()
   }
 
   #writeStart(): void {
@@ -159,11 +242,11 @@ export class EnvelopePacker {
   }
 
   /** Makes an envelope of the payload that was written since `begin()`. Returns its length. */
-  end(entity: string, fact: string, eventAt: number, event: Named): number {
+  end(entity: string, fact: string, eventAt: number): number {
     const packer = this.#packer
     const start = this.#from
     const except = this.#except
-    const from = except === undefined ? start : this.#split(except, event)
+    const from = this.#fields === undefined ? start : this.#writeFields(this.#fields)
     this.#skip(TAG_BYTES)
     const to = packer.at
     let textEnd: number | undefined
@@ -181,22 +264,20 @@ export class EnvelopePacker {
     return packer.at - start
   }
 
-  /** Replaces a JSON object by its clear members and the start of an envelope with the others. Returns the offset of that. */
-  #split(except: readonly string[], event: Named): number {
+  /** Writes the clear fields, if there may be any, and the start of an envelope with the others. Returns the offset of that. */
+  #writeFields(fields: readonly PayloadField[]): number {
     const packer = this.#packer
-    const json = objectText(packer.bytes.subarray(this.#from, packer.at), event)
-    const [clear, secret]: [string[], string[]] = [[], []]
-    const tooDeep = () =>
-      invalidArgument(`${event.argument}.payload`, `is nested more than ${MAX_DEPTH} levels deep`)
-    eachMember(json, tooDeep, (name, at, _, end) => {
-      ;(except.includes(name) ? clear : secret).push(json.slice(at, end))
-    })
-    packer.bytes.fill(0, this.#from, packer.at)
-    packer.at = this.#from
-    packer.utf8(`{${[...clear, `"${ENVELOPE_MEMBER}":"`].join()}`)
+    const except = this.#except
+    let [clear, secret] = ['{', '']
+    for (const { name, text } of fields) {
+      if (except?.includes(name)) clear += `${text},`
+      else secret += secret === '' ? text : `,${text}`
+    }
+    this.#fields = undefined
+    if (except !== undefined) packer.utf8(`${clear}"${ENVELOPE_MEMBER}":"`)
     const from = packer.at
     this.#writeStart()
-    packer.utf8(`{${secret.join()}}`)
+    packer.utf8(`{${secret}}`)
     return from
   }
 
@@ -208,17 +289,21 @@ export class EnvelopePacker {
   }
 
   /**
-   * Gets the keys that are missing, and seals. An append whose key is not usable loses its plaintext, and cannot be stored. Nothing
+   * Gets the keys that are missing, seals, and completes the searches in conditions. An append whose key is not usable loses its plaintext, and cannot be stored. Nothing
    * may be packed meanwhile.
    */
   async sealAll(): Promise<void> {
+    await Promise.all([this.#sealWaiting(), this.conditions.skipErased()])
+  }
+
+  async #sealWaiting(): Promise<void> {
     // The later parts of a large append that is refused must not wait for the vault again.
     const wanted = this.#unsealed.filter(({ owner }) => owner.refusal === undefined)
     const subjects = [...new Set(wanted.map(({ subject }) => subject))]
     let keys: ReadonlyMap<string, DataKey> | undefined
     let failure: unknown
     try {
-      const provided = subjects.length === 0 ? [] : await this.#keys.provide(subjects)
+      const provided = subjects.length === 0 ? [] : await this.#encryption.keys.provide(subjects)
       keys = new Map(provided.map((key) => [key.subject, key]))
     } catch (error) {
       failure = error
@@ -238,16 +323,11 @@ export class EnvelopePacker {
   }
 }
 
-function checkExcept(value: unknown, argument: string): readonly string[] {
-  if (!Array.isArray(value)) {
-    throw invalidArgument(argument, `must be an array of field names, not ${describe(value)}`)
-  }
-  const names = checkStrings(value, argument)
-  if (names.includes(ENVELOPE_MEMBER)) {
-    throw invalidArgument(argument, `cannot have '${ENVELOPE_MEMBER}', which holds the envelope`)
-  }
-  return names
-}
+const mayWait = (argument: string): Error =>
+  invalidArgument(
+    argument,
+    'may have to wait for the vault, which appendSync() cannot: use await append()',
+  )
 
 /** The engine checks the content types that it sees, but this one is encrypted. */
 function checkContentType(value: unknown, argument: string): string {
@@ -257,20 +337,3 @@ function checkContentType(value: unknown, argument: string): string {
   if (length <= CONTENT_TYPE_MAX_BYTES) return type
   throw limitExceeded(argument, 'bytes', CONTENT_TYPE_MAX_BYTES, length)
 }
-
-/** Returns the text of a JSON object. It may have been given as bytes, which nothing has checked. */
-function objectText(bytes: Buffer, event: Named): string {
-  const json = bytes.toString('utf8')
-  try {
-    if (isUtf8(bytes) && isRecord(parseJson(json))) return json
-  } catch {
-    // Its message would quote the plaintext.
-  }
-  throw noObject(event)
-}
-
-const noObject = (event: Named): Error =>
-  invalidArgument(
-    `${event.argument}.payload`,
-    'must be a JSON object, because encrypt.except names its fields',
-  )

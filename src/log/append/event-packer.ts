@@ -1,19 +1,24 @@
 // Validates and packs the events of an append, one by one.
 
+import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
 import { isUint8, refuseDetached } from '../../base/validate/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.js'
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
 import { notUnicode } from '../../base/validate/text.js'
 import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
-import { encryptionMissing } from '../codec/envelope.js'
+import { encryptionMissing, isEnvelopeType } from '../codec/envelope.js'
 import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
 import { notUuid, parseUuid } from '../codec/uuid.js'
-import type { EnvelopePacker } from './envelope-packer.js'
+import { type DeclaredFact, isIndexTag } from '../read/personal.js'
+import { NOTHING_PERSONAL } from './encrypted-event.js'
+import type { EnvelopePacker, PlainEvent } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
+import { refuseFalseEnvelope } from './given-envelopes.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 // A payload of more bytes is not copied at the call, if the append may go on later.
@@ -140,6 +145,11 @@ export class EventPacker {
       flags |= EVENT_FLAG.clockGiven
       this.#clock(clock, header + EVENT.clockLength)
     }
+    const declared = this.#envelopes?.declarationOf(fact as string)
+    const isEnvelope =
+      contentType !== undefined && encrypt === undefined && isEnvelopeType(contentType)
+    const encrypts =
+      encrypt === undefined ? declared !== undefined && !isEnvelope : encrypt !== NOTHING_PERSONAL
     const payload =
       this.#schemas === undefined
         ? given
@@ -149,20 +159,24 @@ export class EventPacker {
             given,
             contentType,
             this.argument,
-            encrypt !== undefined,
+            encrypts,
           )
-    const kind =
-      encrypt === undefined
-        ? this.#contentType(contentType, payload, header)
-        : this.#envelopeType(encrypt, contentType, payload, header)
-    if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
+    if (isEnvelope) refuseFalseEnvelope(payload, contentType, declared, this.argument)
+    let kind: number
+    if (encrypts) {
+      const plain = { entity, fact, encrypt, contentType, payload, metadata } as PlainEvent
+      kind = this.#envelopeType(plain, declared, header)
+      this.#tagsOfEnvelope(tags, header + EVENT.tagCount)
+    } else {
+      kind = this.#contentType(contentType, payload, header)
+      if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
+    }
     if (metadata !== undefined) {
       // Two statements, because writing the metadata may replace the buffer.
       const metadataKind = this.#metadata(metadata, header + EVENT.metadataLength)
       packer.bytes[header + EVENT.metadataKind] = metadataKind
     }
-    if (encrypt !== undefined)
-      this.#envelope(payload, kind, header, entity as string, fact as string)
+    if (encrypts) this.#envelope(payload, kind, header, entity as string, fact as string)
     else if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
     if (expect !== undefined) this.#expect(expect, header)
     if (this.#id(id, header + EVENT.id)) flags |= EVENT_FLAG.idGiven
@@ -239,23 +253,50 @@ export class EventPacker {
   }
 
   /** Does the same for a payload that is encrypted. */
-  #envelopeType(encrypt: unknown, given: unknown, payload: unknown, header: number): number {
+  #envelopeType(plain: PlainEvent, declared: DeclaredFact | undefined, header: number): number {
     if (this.#envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
     const packer = this.#packer
     const start = packer.at
-    const kind = this.#envelopes.writeType(encrypt, given, payload, this)
+    const kind = this.#envelopes.writeType(plain, declared, this)
     packer.view.setUint32(header + EVENT.contentTypeLength, packer.at - start, true)
     return kind
+  }
+
+  /** Adds the entries of the blind index. They replace those that were copied from another event. */
+  #tagsOfEnvelope(given: unknown, countAt: number): void {
+    const { indexTags } = this.#envelopes as EnvelopePacker
+    const tags =
+      indexTags !== undefined && Array.isArray(given)
+        ? [...given.filter((tag) => !isIndexTag(tag)), ...indexTags]
+        : given === undefined
+          ? indexTags
+          : given
+    if (tags !== undefined) this.#tags(tags, countAt)
+  }
+
+  /** Returns the JSON of a payload, and leaves nothing of it in the buffer. Returns undefined if it is no object. */
+  objectText(payload: unknown, kind: number): string | undefined {
+    if (kind === PAYLOAD_KIND.bytes) return objectTextOf(payload as Uint8Array)
+    if (payload === undefined) return undefined
+    const packer = this.#packer
+    const start = packer.at
+    this.#json.write(payload, 'payload', this.#index)
+    const json = packer.bytes.toString('utf8', start, packer.at)
+    packer.bytes.fill(0, start, packer.at)
+    packer.at = start
+    return json.trimStart().startsWith('{') ? json : undefined
   }
 
   #envelope(payload: unknown, kind: number, header: number, entity: string, fact: string): void {
     const envelopes = this.#envelopes as EnvelopePacker
     const lengthAt = header + EVENT.payloadLength
     envelopes.begin()
-    // Bytes are never left where they are, because they are encrypted in place.
-    if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
-    else if (payload !== undefined) this.#payload(payload, kind, lengthAt)
-    const length = envelopes.end(entity, fact, header, this)
+    if (payload !== undefined && !envelopes.hasPayload) {
+      // Bytes are never left where they are, because they are encrypted in place.
+      if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
+      else this.#payload(payload, kind, lengthAt)
+    }
+    const length = envelopes.end(entity, fact, header)
     this.#packer.view.setUint32(lengthAt, length, true)
   }
 
@@ -365,5 +406,16 @@ export class EventPacker {
     }
     if (given && !parseUuid(this.#packer.bytes, at, id)) throw notUuid(this.#path('id'), id)
     return given
+  }
+}
+
+/** Returns the text of a JSON object that was given as bytes, which nothing has checked. */
+function objectTextOf(bytes: Uint8Array): string | undefined {
+  try {
+    const json = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
+    return isUtf8(bytes) && isRecord(parseJson(json)) ? json : undefined
+  } catch {
+    // The parser's message would quote the plaintext.
+    return undefined
   }
 }

@@ -17,6 +17,8 @@ import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../type
 import { isEnvelopeType } from '../codec/envelope.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
+import type { PersonalData } from '../read/personal.js'
+import { refuseFalseEnvelope } from './given-envelopes.js'
 import { withOriginalDigits } from './schema-digits.js'
 
 /** What a schema has given for a payload, after a time. */
@@ -49,15 +51,28 @@ interface Unsettled {
 /** Errors of payloads whose schema answers with a promise. */
 const late = new WeakSet<object>()
 
+/** What a server does with payloads that it cannot read. */
+export interface EnvelopeRules {
+  /** The facts whose payloads may be envelopes. */
+  readonly encrypted: ReadonlySet<string>
+  /** The facts whose payloads must be. */
+  readonly personal: PersonalData | undefined
+}
+
 export class PayloadSchemas {
-  readonly #byFact: ReadonlyMap<string, StandardSchemaV1>
-  readonly #encrypted: ReadonlySet<string> | undefined
+  /** The declared facts. Errors must not quote their payloads. */
+  personal: PersonalData | undefined
+  /** Is undefined in a server that has only declared facts, and takes any other payload. */
+  readonly #byFact: ReadonlyMap<string, StandardSchemaV1> | undefined
+  readonly #rules: EnvelopeRules | undefined
   #hasAnsweredLate = false
   #unsettled: Unsettled = { count: 0 }
 
-  /** A server cannot open envelopes, and takes them only for the `encrypted` facts. A store of the program takes all. */
-  constructor(schemas: unknown, encrypted?: ReadonlySet<string>) {
-    this.#encrypted = encrypted
+  /** A server has `rules`, because it cannot open envelopes. A store of the program takes all envelopes. */
+  constructor(schemas: unknown, rules?: EnvelopeRules) {
+    this.#rules = rules
+    this.personal = rules?.personal
+    if (schemas === undefined && rules !== undefined) return
     if (!isRecord(schemas)) {
       const problem = `must be an object with a schema for each fact, not ${describe(schemas)}`
       throw invalidArgument('options.schemas', problem)
@@ -73,6 +88,23 @@ export class PayloadSchemas {
     }
   }
 
+  /** The facts that have a schema. */
+  get facts(): string[] {
+    return [...(this.#byFact?.keys() ?? [])]
+  }
+
+  /** Returns all fields that a payload of a fact can have, if its schema lists them as Standard JSON Schema. */
+  fieldsOf(fact: string): string[] | undefined {
+    try {
+      const standard = this.#byFact?.get(fact)?.['~standard'] as JsonSchemaSource | undefined
+      const schema = standard?.jsonSchema?.output({ target: 'draft-07' })
+      return schema?.additionalProperties === false ? Object.keys(schema.properties) : undefined
+    } catch {
+      // Not every schema can be written as JSON Schema.
+      return undefined
+    }
+  }
+
   /** Returns the payload to store in place of the one that was given. `event` is what messages call the event. */
   check(
     entity: string,
@@ -83,13 +115,14 @@ export class PayloadSchemas {
     isEncrypted: boolean,
   ): unknown {
     if (given instanceof Answer) return given.payload
-    const schema = this.#byFact.get(fact)
+    if (this.#isPersonalEnvelope(fact, given, contentType, event)) return plain(given)
+    const schema = this.#byFact?.get(fact)
     if (schema === undefined) {
-      if (isSystemEvent(entity, fact)) return plain(given)
+      if (this.#byFact === undefined || isSystemEvent(entity, fact)) return plain(given)
       throw invalidArgument(
         `${event}.fact`,
         `is ${describe(fact)}, for which there is no schema`,
-        suggest(fact, [...this.#byFact.keys()]),
+        suggest(fact, this.facts),
       )
     }
     const argument = `${event}.payload`
@@ -108,10 +141,28 @@ export class PayloadSchemas {
     throw error
   }
 
+  /** Whether this is a server, and the fact is declared. Throws unless the payload is an envelope then. */
+  #isPersonalEnvelope(fact: string, given: unknown, contentType: unknown, event: string): boolean {
+    const declared = this.#rules?.personal?.facts.get(fact)
+    if (declared === undefined) return false
+    if (!isEnvelopeType(contentType)) {
+      throw invalidArgument(
+        `${event}.payload`,
+        `is not encrypted, but '${fact}' events hold personal data: append them from a program that declares the fact in encryption.personal`,
+      )
+    }
+    refuseFalseEnvelope(plain(given), contentType, declared, event)
+    return true
+  }
+
   /** Whether a payload is stored as it is, because no schema can read it. */
   #isOpaque(fact: string, given: unknown, contentType: unknown, argument: string): boolean {
     if (!isEnvelopeType(contentType)) return given instanceof Exported && given.isOpaque
-    if (this.#encrypted?.has(fact) !== false) return true
+    if (this.#rules === undefined) return true
+    if (this.#rules.encrypted.has(fact)) {
+      refuseFalseEnvelope(plain(given), contentType, undefined, argument.replace(/\.payload$/, ''))
+      return true
+    }
     throw invalidArgument(
       argument,
       "is encrypted, so the server cannot validate it: list its fact in the export 'encrypted' of the server's schemas",
@@ -170,11 +221,13 @@ export class PayloadSchemas {
   async #answered(event: unknown, index: number): Promise<unknown> {
     if (!isRecord(event)) return event
     const { fact, payload, contentType, encrypt } = event as { [member: string]: unknown }
-    const schema = this.#byFact.get(fact as string)
+    if (this.#isPersonalEnvelope(fact as string, payload, contentType, `events[${index}]`))
+      return event
+    const schema = this.#byFact?.get(fact as string)
     const argument = `events[${index}].payload`
     if (schema === undefined || this.#isOpaque(fact as string, payload, contentType, argument))
       return event
-    const isEncrypted = encrypt !== undefined
+    const isEncrypted = encrypt !== undefined || this.personal?.facts.has(fact as string) === true
     const value = readable(plain(payload), contentType, argument)
     try {
       const result = await validate(schema, value, argument, isEncrypted)
@@ -183,6 +236,12 @@ export class PayloadSchemas {
     } catch (error) {
       throw schemaFailed(argument, error, isEncrypted)
     }
+  }
+}
+
+interface JsonSchemaSource {
+  readonly jsonSchema?: {
+    output(options: { target: string }): { properties: object; additionalProperties?: unknown }
   }
 }
 

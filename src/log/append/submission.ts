@@ -5,10 +5,11 @@ import { invalidArgument, limitExceeded, wrapThrown } from '../../base/errors.js
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
 import { deriveIds } from '../../native/binding.js'
 import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
-import type { DataKeys } from '../codec/envelope.js'
 import { Packer } from '../codec/packer.js'
 import { writeOptions } from './append-options.js'
-import { EnvelopePacker, type Owner } from './envelope-packer.js'
+import type { ConditionHook } from './conditions.js'
+import type { Owner } from './encrypted-conditions.js'
+import { type Encryption, EnvelopePacker } from './envelope-packer.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
@@ -33,6 +34,7 @@ export class Submission {
   /** Set if the store encrypts. */
   readonly envelopes: EnvelopePacker | undefined
   readonly #eventPacker: EventPacker
+  readonly #onCondition: ConditionHook | undefined
   #busy = false
   #readsOptions = false
   // The rest is about the append that is being packed. Its header is at #start.
@@ -48,12 +50,18 @@ export class Submission {
   #count = 0
   #hasPaused = false
 
-  constructor(maxPayloadBytes: number, schemas?: PayloadSchemas, keys?: DataKeys) {
-    this.envelopes = keys && new EnvelopePacker(this.packer, keys)
+  constructor(maxPayloadBytes: number, schemas?: PayloadSchemas, encryption?: Encryption) {
+    const envelopes = encryption && new EnvelopePacker(this.packer, encryption)
+    // A server may know the declarations, but has no keys.
+    const personal = schemas?.personal
+    this.envelopes = envelopes
+    this.#onCondition = envelopes
+      ? (filters, afterAt, argument) => envelopes.condition(filters, afterAt, argument)
+      : personal && ((filters, _, argument) => personal.blind(filters, argument))
     this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, schemas, this.envelopes)
   }
 
-  /** Whether it has plaintext that waits for data keys, so that it must not be handed over. */
+  /** Whether it has plaintext or searches that wait for the vault, so that it must not be handed over. */
   get lacksKeys(): boolean {
     return this.envelopes?.hasUnsealed === true
   }
@@ -144,7 +152,9 @@ export class Submission {
     packer.zeros(start, APPEND.bytes)
     packer.at += APPEND.bytes
     packer.view.setUint32(start + APPEND.sequence, sequence, true)
-    return options !== undefined && writeOptions(packer, start, options, appended)
+    return (
+      options !== undefined && writeOptions(packer, start, options, appended, this.#onCondition)
+    )
   }
 
   #begin(

@@ -13,6 +13,10 @@ export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
 export const JSON_ENVELOPE_TYPE = `${ENVELOPE_TYPE}+json`
 export const ENVELOPE_MEMBER = '$encrypted'
 
+/** Entities of the vault that are no subjects. */
+export const INDEX_KEY = '$index-key'
+export const MASTER_KEYS = '$master-keys'
+
 const VERSION = 1
 const SUBJECT_MAX_BYTES = 255
 
@@ -28,6 +32,8 @@ export function checkSubject(value: unknown, argument: string): string {
   if (!isName(subject)) {
     throw invalidArgument(argument, "must have a character, no NUL, and no '*' at its end")
   }
+  if (subject === INDEX_KEY || subject === MASTER_KEYS)
+    throw invalidArgument(argument, `is '${subject}', which the vault uses for itself`)
   const length = Buffer.byteLength(subject)
   if (length > SUBJECT_MAX_BYTES) throw limitExceeded(argument, 'bytes', SUBJECT_MAX_BYTES, length)
   return subject

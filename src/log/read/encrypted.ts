@@ -6,13 +6,15 @@ import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
 import {
   type Bound,
   DataKey,
+  ENVELOPE_MEMBER,
   encryptionMissing,
   type Span,
   splitJson,
   subjectOf,
   subjectOfJson,
 } from '../codec/envelope.js'
-import { decodeJson, decodeText, kindOf, type Stored } from '../codec/payload.js'
+import { eachMember } from '../codec/json-members.js'
+import { decodeJson, decodeText, JSON_TYPE, kindOf, type Stored } from '../codec/payload.js'
 import type { EventBatch } from './batch.js'
 
 /** Replaces every key in a read that does not decrypt. */
@@ -73,6 +75,44 @@ export function decryptedPayload(batch: EventBatch, row: number, event: Bound & 
   // Assigning is faster than spreading, but would take this member for the prototype.
   const mayAssign = isRecord(payload) && !Object.hasOwn(payload, '__proto__')
   return mayAssign ? Object.assign(clear, payload) : { ...clear, ...(payload as object) }
+}
+
+/** Whether a key opens the envelope of an event. */
+export function opensAt(batch: EventBatch, row: number, event: Bound, key: DataKey): boolean {
+  const { bytes, from, to } = envelopeAt(batch, row)
+  return key.open(bytes, from, to, event) !== undefined
+}
+
+/**
+ * Returns the payload of an encrypted event as it was appended, with every digit of its numbers. Of an erased one it returns the
+ * clear fields. Throws like `decryptedPayload`.
+ */
+export function decryptedContent(
+  batch: EventBatch,
+  row: number,
+  event: Bound & Stored,
+): { readonly contentType: string; readonly payload: Buffer } {
+  decryptedPayload(batch, row, event)
+  const { bytes, from, to, clear } = envelopeAt(batch, row)
+  const key = batch.keyOf(row)
+  const opened = key?.isUsable ? key.open(bytes, from, to, event) : undefined
+  const plaintext = opened?.bytes.subarray(opened.from, opened.to) ?? Buffer.of(0)
+  const typeEnd = plaintext.indexOf(0)
+  const contentType = plaintext.toString('utf8', 0, typeEnd)
+  const secret = plaintext.subarray(typeEnd + 1)
+  if (clear === undefined) return { contentType, payload: Buffer.from(secret) }
+  const members: string[] = []
+  const stored = payloadSpan(batch, row)
+  for (const json of [stored.bytes.toString('utf8', stored.from, stored.to), secret.toString()]) {
+    eachMember(
+      json,
+      () => refused(event, 'is nested too deeply'),
+      (name, at, _, end) => {
+        if (name !== ENVELOPE_MEMBER) members.push(json.slice(at, end))
+      },
+    )
+  }
+  return { contentType: contentType || JSON_TYPE, payload: Buffer.from(`{${members.join()}}`) }
 }
 
 /** The content type that was met last, with the zero after it. Neighbours often share it. */

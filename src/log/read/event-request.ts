@@ -4,15 +4,29 @@ import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Decoded } from './batch.js'
 import { decodeEvents } from './event.js'
 import { giveKeys, withholdKeys } from './event-keys.js'
+import type { CheckedFilter } from './filter.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
 import type { Window } from './window.js'
 
-/** Describes a read of events. `spec` packs it for the engine. */
+/** Returns what a read has to do with its events, if its filters search the blind index. */
+export function selectionOf<E extends EventType>(
+  { personal }: Session,
+  filters: readonly CheckedFilter[] | undefined,
+): ReadRequest<RecordedEvent<E>>['select'] {
+  if (filters === undefined || !personal?.hasSearch(filters)) return undefined
+  return (events, head) =>
+    personal.index.select(filters, events as readonly RecordedEvent[], head) as Promise<
+      RecordedEvent<E>[]
+    >
+}
+
+/** Describes a read of events. `spec` packs it for the engine. `filters` are needed only if they may search the blind index. */
 export function eventRequest<E extends EventType>(
   session: Session,
   { limit, signal, decrypt }: Window,
   spec: (limit: number | undefined) => Uint8Array,
+  filters?: readonly CheckedFilter[],
 ): ReadRequest<RecordedEvent<E>> {
   const { keys } = session
   return {
@@ -22,5 +36,6 @@ export function eventRequest<E extends EventType>(
     spec,
     decode: (bytes, source) => decodeEvents(bytes, source) as Decoded<RecordedEvent<E>>,
     prepare: decrypt === false ? withholdKeys : keys && ((events) => giveKeys(keys, events)),
+    select: selectionOf<E>(session, filters),
   }
 }

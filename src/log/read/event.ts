@@ -18,7 +18,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import type { DataKey } from '../codec/envelope.js'
 import { decodeJson, decodeText, parseStored } from '../codec/payload.js'
 import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
-import { decryptedPayload, subjectAt } from './encrypted.js'
+import { decryptedContent, decryptedPayload, opensAt, subjectAt } from './encrypted.js'
 
 const UNREAD = Symbol('unread')
 
@@ -48,6 +48,10 @@ export let asStored: (event: RecordedEvent) => RecordedEvent
 /** Returns the data key that an encrypted event was read with. */
 export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
+/** Whether a key opens the envelope of an encrypted event. */
+export let opensWith: (event: RecordedEvent, key: DataKey) => boolean
+/** Returns the content type and the bytes of an encrypted payload, by the key that its event was read with. */
+export let plaintextOf: (event: RecordedEvent) => ReturnType<typeof decryptedContent>
 
 class LogEvent implements EventView<string, unknown, unknown> {
   #batch: EventBatch
@@ -309,6 +313,14 @@ class LogEvent implements EventView<string, unknown, unknown> {
     setKeyOfEvent = (given, key) => {
       const event = given as unknown as LogEvent
       event.#batch.setKey(event.#row, key)
+    }
+    opensWith = (given, key) => {
+      const event = given as unknown as LogEvent
+      return opensAt(event.#intact(), event.#row, event, key)
+    }
+    plaintextOf = (given) => {
+      const event = given as unknown as LogEvent
+      return decryptedContent(event.#intact(), event.#row, event)
     }
     isStoredEvent = (value): value is RecordedEvent => #batch in value
     storedBytes = (given) => {

@@ -23,6 +23,7 @@ import {
   checkTagList,
 } from './filter.js'
 import { type InspectArguments, shown, shownFilters } from './inspection.js'
+import type { PersonalData } from './personal.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
@@ -37,9 +38,17 @@ export class LogQuery<E extends EventType = EventType>
   readonly #session: Session
   readonly #filters: readonly CheckedFilter[]
   readonly #window: Window
+  /** Set for the query of a program, whose filters may ask for encrypted fields. */
+  readonly #personal: PersonalData | undefined
 
-  constructor(session: Session, filters: readonly CheckedFilter[], window: Window) {
+  constructor(
+    session: Session,
+    filters: readonly CheckedFilter[],
+    window: Window,
+    personal?: PersonalData,
+  ) {
     super()
+    this.#personal = personal
     this.#session = session
     this.#filters = filters
     this.#window = window
@@ -77,15 +86,27 @@ export class LogQuery<E extends EventType = EventType>
 
   protected request(): ReadRequest<RecordedEvent<E>> {
     const window = this.#window
-    return eventRequest<E>(this.#session, window, (limit) =>
-      querySpec(this.#filters, window, limit),
-    )
+    try {
+      const filters = this.#blinded()
+      const spec = (limit: number | undefined) => querySpec(filters, window, limit)
+      return eventRequest<E>(this.#session, window, spec, this.#personal && filters)
+    } catch (error) {
+      // A read reports errors by rejecting.
+      return eventRequest<E>(this.#session, window, () => {
+        throw error
+      })
+    }
+  }
+
+  /** Done when the query is read, because `fact()` may follow the filter on a searchable field. */
+  #blinded(): readonly CheckedFilter[] {
+    return this.#personal?.blind(this.#filters, 'filter') ?? this.#filters
   }
 
   /** Changes every filter in the same way. Filters are alternatives, so a new coordinate must hold in each. */
   #changeFilters(change: (filter: CheckedFilter) => CheckedFilter): LogQuery<E> {
     const filters = this.#filters.map((filter) => Object.freeze(change(filter)))
-    return new LogQuery(this.#session, Object.freeze(filters), this.#window)
+    return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#personal)
   }
 
   #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
@@ -145,7 +166,12 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   #changeWindow(change: Window): Query<E> {
-    return new LogQuery(this.#session, this.#filters, { ...this.#window, ...change })
+    return new LogQuery(
+      this.#session,
+      this.#filters,
+      { ...this.#window, ...change },
+      this.#personal,
+    )
   }
 
   from(position: number): Query<E> {
@@ -195,7 +221,7 @@ export class LogQuery<E extends EventType = EventType>
     const cursor = new Cursor(this.request())
     const events = await readAll(cursor)
     const head = cursor.head
-    return { events, head, unless: { match: this.#filters, after: head } }
+    return { events, head, unless: { match: this.#blinded(), after: head } }
   }
 
   async explain(): Promise<{ plan: string; recordsTouched: number }> {

@@ -30,6 +30,8 @@ export interface ReadRequest<T> {
   decode(bytes: Uint8Array, source: BatchSource): Decoded<T>
   /** Completes items before they are given out. Returns a promise if that takes time. */
   readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
+  /** Drops items that the engine cannot tell from the wanted ones. The cursor then counts and applies the limit itself. */
+  readonly select?: ((items: readonly T[], head: number) => Promise<T[]>) | undefined
 }
 
 type Resolve = (value?: PromiseLike<never>) => void
@@ -58,6 +60,8 @@ export class Cursor<T> implements WaitingRead {
   #part = 0
   #head = -1
   #left: number
+  /** Number of items that may still be given out after `select`. */
+  #wanted: number
   #ended = false
   readonly #traced: TracedRead | undefined
 
@@ -67,8 +71,9 @@ export class Cursor<T> implements WaitingRead {
 
   constructor(request: ReadRequest<T>, limit: number | undefined = request.limit) {
     this.#request = request
-    this.#limit = limit
-    this.#left = limit ?? Number.POSITIVE_INFINITY
+    this.#limit = request.select === undefined || limit === 0 ? limit : undefined
+    this.#left = this.#limit ?? Number.POSITIVE_INFINITY
+    this.#wanted = limit ?? Number.POSITIVE_INFINITY
     if (channels.read.hasSubscribers) this.#traced = new TracedRead(request.session.path)
   }
 
@@ -83,21 +88,45 @@ export class Cursor<T> implements WaitingRead {
    * two of them, because the caller may take long for each item. The next batch is asked for with the first part.
    */
   pull(): Promise<T[] | undefined> {
-    const { prepare } = this.#request
-    if (prepare === undefined) return this.#pull()
-    return this.#pull().then((items) => {
-      const prepared = items && prepare(items)
-      if (prepared === undefined) return items
-      return this.#wait(
-        () => {
-          // After an abort or a close nobody waits for it.
-          prepared.catch(() => {})
-          this.#check()
-          return prepared
-        },
-        () => items,
-      )
-    })
+    const { prepare, select } = this.#request
+    if (select !== undefined) return this.#pullSelected(select)
+    return prepare === undefined
+      ? this.#pull()
+      : this.#pull().then((items) => this.#prepared(items))
+  }
+
+  #prepared(items: T[] | undefined): Promise<T[] | undefined> | T[] | undefined {
+    const prepared = items && this.#request.prepare?.(items)
+    return prepared === undefined ? items : this.#waitFor(prepared, () => items)
+  }
+
+  #waitFor<V, R>(work: Promise<V>, map: (value: V) => R): Promise<R> {
+    return this.#wait(() => {
+      // After an abort or a close nobody waits for it.
+      work.catch(() => {})
+      this.#check()
+      return work
+    }, map)
+  }
+
+  async #pullSelected(select: NonNullable<ReadRequest<T>['select']>): Promise<T[] | undefined> {
+    while (!this.#ended) {
+      const items = await this.#pull()
+      // Even a read without items may have to be refused.
+      const all = await this.#waitFor(select(items ?? [], this.#head), (kept) => kept)
+      if (!all?.length) continue
+      const kept = await this.#prepared(all.slice(0, this.#wanted))
+      this.#wanted -= all.length
+      if (this.#wanted <= 0) this.cancel()
+      return kept
+    }
+    return undefined
+  }
+
+  async #countSelected(): Promise<number> {
+    let count = 0
+    for (let items = await this.pull(); items; items = await this.pull()) count += items.length
+    return count
   }
 
   #pull(): Promise<T[] | undefined> {
@@ -238,6 +267,7 @@ export class Cursor<T> implements WaitingRead {
 
   count(): Promise<number> {
     if (this.#limit === 0) return this.#nothing(0)
+    if (this.#request.select !== undefined) return this.#countSelected()
     if (answering.isSpent()) return answering.nextTurn().then(() => this.count())
     try {
       const count = this.#countNow()

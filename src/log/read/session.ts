@@ -9,6 +9,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import type { DataKeys } from '../codec/envelope.js'
 import type { BatchSource } from './batch.js'
 import { Health } from './health.js'
+import type { PersonalData } from './personal.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
 import { type FileHolder, retire } from './retiring.js'
@@ -41,6 +42,8 @@ export class Session {
   catchUp: (() => Promise<void>) | undefined
   /** Set if the store encrypts. */
   keys: DataKeys | undefined
+  /** Set if it has declared personal facts. */
+  personal: PersonalData | undefined
   readonly health = new Health()
   /** Limits its reads on the thread pool. A client has none, because its server does that. */
   readonly turns: ReadTurns | undefined

@@ -10,7 +10,7 @@ import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../codec/checkpoint.js'
 import { isVaultError } from '../codec/envelope.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
-import { eventRequest } from '../read/event-request.js'
+import { eventRequest, selectionOf } from '../read/event-request.js'
 import type { CheckedFilter } from '../read/filter.js'
 import { type Gap, Missed } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
@@ -71,6 +71,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly missed = new Missed()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
+  /** Applied here instead of by the cursor, because a batch must be given out even if nothing is left of it. */
+  readonly #select: ReadRequest<RecordedEvent<E>>['select']
   readonly #signal: AbortSignal | undefined
   /** The position. A checkpoint to begin after is compared with the log by the first read. */
   #checkpoint: number | Checkpoint
@@ -111,6 +113,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.id = session.wakeUps.newId()
     this.filters = filters
     this.#session = session
+    this.#select = selectionOf<E>(session, filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
     const start = isThenable(given) ? session.native.newest() : given
@@ -276,6 +279,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#isReading = true
     try {
       events = (await cursor.pull()) ?? []
+      if (this.#select !== undefined) events = await this.#select(events, cursor.head)
     } catch (error) {
       if (!(isVaultError(error) && isWriterUnavailable(error))) throw error
       // A follower outlasts an outage of the vault, as it does one of its own server.

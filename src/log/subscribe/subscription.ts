@@ -34,7 +34,8 @@ export function subscribe<E extends EventType>(
   match: unknown,
   options: unknown,
 ): Subscription<E> {
-  const filters = followedFilters(match, 'filter')
+  const given = followedFilters(match, 'filter')
+  const filters = session.personal?.blind(given, 'filter') ?? given
   const { start, signal } = subscribeOptions(options)
   session.refuseIfClosed()
   const present = presentStart(session, start)

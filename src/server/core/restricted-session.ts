@@ -38,6 +38,7 @@ export class RestrictedSession extends Session {
     this.deletions = deletions
     this.health = whole.health
     this.catchUp = whole.catchUp
+    this.personal = whole.personal
   }
 
   /**

@@ -3,6 +3,7 @@
 import { forbiddenIfLimited, overloaded, RESTRICTION_ENTRY } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
 import { withAuthor } from '../../features/deletion/authors.js'
+import { READ_BINDING } from '../../features/encryption/calls.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
@@ -140,6 +141,14 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
     [JOIN_LOCK, (key, call) => whole.call(JOIN_LOCK, ownKey(restriction, key), call)],
     [SYNC, (_, call) => whole.call(SYNC, undefined, call)],
     [CATCH_UP, (_, call) => whole.call(CATCH_UP, undefined, call)],
+    [
+      READ_BINDING,
+      // A tenant may have a vault of its own, and must not learn of the store's.
+      async (vault, call) => {
+        const binding = await whole.call(READ_BINDING, vault, call)
+        return binding?.vault === vault ? binding : undefined
+      },
+    ],
     // It has saved no state, so it has lost none.
     [REFUSE_LOST_STATE, async () => {}],
   ])

@@ -2,12 +2,14 @@
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
+import { framesOf } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
 import { isPermanent, type RetryLater } from '../../../base/handler-errors.js'
 import { queueMicrotask } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
 import { asStored } from '../../../log/read/event.js'
 import type { Failure } from '../../../types/index.js'
+import { hasPlaintext } from '../encrypted-errors.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
 
@@ -48,11 +50,17 @@ export class FailureReports {
   #warnOnce({ event, error }: Failure): void {
     if (this.#hasWarned) return
     this.#hasWarned = true
+    // Warnings end up in logs, which no erasure reaches.
+    const isPrivate = hasPlaintext(event)
+    const text = isPrivate
+      ? 'the message is withheld, because it may quote personal data.'
+      : textOf(error)
+    const stack = isNativeError(error) ? (error.stack ?? '') : ''
     warn(
       'TETRALOG_HANDLER_FAILED',
-      `The handler of the consumer '${this.#name}' has failed with the event at position ${event.position}: ${textOf(error)}\n` +
+      `The handler of the consumer '${this.#name}' has failed with the event at position ${event.position}: ${text}\n` +
         'This warning appears once. The options onRetry and onParked are called for each failure, and store.consumers.get() says what is unfinished.',
-      isNativeError(error) ? (error.stack ?? '') : '',
+      isPrivate ? framesOf(error) : stack,
     )
   }
 }

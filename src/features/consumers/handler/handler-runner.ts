@@ -6,6 +6,7 @@ import { isThenable } from '../../../base/thenable.js'
 import { syncStore } from '../../../log/close.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { Checkpoint, RecordedEvent } from '../../../types/index.js'
+import { savedMessage } from '../encrypted-errors.js'
 import { sendNote } from '../ownership/handover.js'
 import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
 import { type FailedAttempt, SLOW_MS } from '../run/retries.js'
@@ -204,7 +205,8 @@ export class HandlerRunner implements DeliveryStrategy {
       this.#crashes.end(event.position, false)
       this.#consumer.retries.defer(key, deferralOf(error))
     } else {
-      this.#fail(key, event, { cause: causeOf(error), message: textOf(error), error })
+      const message = savedMessage(event, textOf(error))
+      this.#fail(key, event, { cause: causeOf(error), message, error })
     }
   }
 

@@ -14,7 +14,9 @@ import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
 import { warnOfRules } from '../due.js'
+import { savedMessage } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
+import type { Entry } from './calls.js'
 import {
   CREATE_CONSUMER,
   CREATE_TIMED,
@@ -42,6 +44,7 @@ export async function createConsumer(
   const options = pullOptions(givenOptions)
   session.refuseIfClosed()
   refuseInvalid(session, filters)
+  session.personal?.refuseSearch(filters, 'filter', 'a consumer')
   if (info.readOnly) throw readOnly()
   if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
@@ -147,6 +150,23 @@ export async function readLeased(
   }
 }
 
+/** Encrypts the messages about encrypted events. An event that was deleted since may have been one, and keeps no message. */
+async function withSavedMessages(
+  { session }: StoreContext,
+  entries: readonly Entry[],
+): Promise<Entry[]> {
+  const failed = entries.filter(({ error }) => error !== undefined)
+  const events = await readEvents(
+    session,
+    failed.map(({ position }) => position),
+  )
+  const byPosition = new Map(failed.map(({ position }, nth) => [position, events[nth]]))
+  return entries.map(({ error, ...entry }) => {
+    const event = byPosition.get(entry.position)
+    return error === undefined || !event ? entry : { ...entry, error: savedMessage(event, error) }
+  })
+}
+
 export async function settleEvents(
   context: StoreContext,
   givenName: unknown,
@@ -155,7 +175,10 @@ export async function settleEvents(
   const name = consumerName(givenName)
   const entries = entriesOf(name, settlement)
   context.session.refuseIfClosed()
-  const settling = settleAfterWrites(context, { name, entries: [...entries.values()] })
+  const send = (sent: readonly Entry[]) => settleAfterWrites(context, { name, entries: sent })
+  const given = [...entries.values()]
+  const mayQuote = context.session.keys && given.some(({ error }) => error !== undefined)
+  const settling = mayQuote ? withSavedMessages(context, given).then(send) : send(given)
   const { results } = await beforeClosing(context.shutdown, settling)
   return { ignored: [...entries.keys()].filter((_, index) => results[index] === 'ignored') }
 }

@@ -12,6 +12,7 @@ import { strictMethods } from '../../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
 import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
+import { savedMessage } from '../encrypted-errors.js'
 import { EventDelivery, presentDelivery } from '../handler/delivery.js'
 import { causeOf, deferralOf, FailureReports, textOf } from '../handler/failures.js'
 import { RunningHandlers } from '../handler/running-handlers.js'
@@ -233,7 +234,7 @@ export class Worker implements Consumer {
       if (isRetryLater(error) && received.canDefer)
         return this.#leases.report({ ...lease, action: 'defer', ...deferralOf(error) })
       this.#leases.report(
-        { ...lease, action: ACTIONS[causeOf(error)], error: textOf(error) },
+        { ...lease, action: ACTIONS[causeOf(error)], error: savedMessage(event, textOf(error)) },
         (result) => {
           const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
           this.#failures.report({ event, attempt, error }, outcome)

@@ -1,0 +1,44 @@
+// store.acceptVault(): binds a store to a vault that it would refuse, and says what that costs.
+
+import { fromData } from '../../base/error-data.js'
+import { boolean, readFields } from '../../base/validate/options.js'
+import type { StoreContext } from '../../log/context.js'
+import { EVERYTHING } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { AcceptedVault } from '../../types/index.js'
+import { isSameBinding } from './binding-record.js'
+import { ACCEPT_VAULT, READ_BINDING } from './calls.js'
+import { inVault, refuseOwnVault, type Vault } from './vault.js'
+
+export async function acceptVault(
+  store: StoreContext,
+  vault: Vault,
+  options: unknown,
+): Promise<AcceptedVault> {
+  const { dryRun = false } = readFields(options ?? {}, 'options', ['dryRun'])
+  const isDry = boolean(dryRun, 'options.dryRun')
+  store.session.refuseIfClosed()
+  refuseOwnVault(store, vault)
+  if (!isDry && store.info.readOnly) {
+    const message = 'The store is read-only, and acceptVault() changes it: open it for writing.'
+    throw fromData({ code: 'ERR_READ_ONLY', message })
+  }
+  return await store.order.runBeside('\0vault', async () => {
+    await store.session.catchUp?.()
+    const subjects = new Set<string>()
+    const all = new LogQuery(store.session, EVERYTHING, { decrypt: false })
+    for await (const events of all.batches())
+      for (const subject of await inVault(vault.subjectsWithoutKeys(events))) subjects.add(subject)
+    if (!isDry) await bind(store, vault)
+    return { subjectsWithoutKeys: [...subjects].sort() }
+  })
+}
+
+async function bind({ writer }: StoreContext, vault: Vault): Promise<void> {
+  const { session, info } = vault.store
+  const position = vault.mayWrite ? await inVault(vault.sync()) : -1
+  const next = { vault: info.id, checkpoint: await inVault(session.checkpointAt(position)) }
+  let previous = await writer.call(READ_BINDING, info.id)
+  do previous = await writer.call(ACCEPT_VAULT, { previous, next })
+  while (!isSameBinding(previous, next))
+}

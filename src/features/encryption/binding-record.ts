@@ -1,0 +1,43 @@
+// The writer's side of the binding: one value in the state log, which backups and nodes share.
+
+import { invalidArgument } from '../../base/errors.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import { writeUuid } from '../../log/codec/uuid.js'
+import type { StoreContext, WriterContext } from '../../log/context.js'
+import { checkWindow } from '../../log/read/window.js'
+import { decodeRecord, encodeRecord } from '../../log/state/records.js'
+import type { Binding, BindingChange } from './calls.js'
+
+const NAME = 'vault'
+
+export const positionIn = ({ checkpoint }: Binding): number =>
+  checkpoint === '' ? -1 : positionOf(checkpoint)
+
+export const isSameBinding = (one: Binding | undefined, other: Binding | undefined): boolean =>
+  one?.vault === other?.vault && one?.checkpoint === other?.checkpoint
+
+export async function readBinding({ state }: StoreContext): Promise<Binding | undefined> {
+  const bytes = await state.get('node', NAME)
+  return bytes && (decodeRecord(bytes) as Binding)
+}
+
+export async function bindVault(context: WriterContext, change: BindingChange): Promise<Binding> {
+  const { previous, next } = change
+  if (previous && (previous.vault !== next.vault || positionIn(previous) > positionIn(next)))
+    throw invalidArgument('vault', 'is another or an older one, which only acceptVault() can bind')
+  return replaceBinding(context, change)
+}
+
+export async function replaceBinding(
+  { state, snapshotLocks }: WriterContext,
+  { previous, next: { vault, checkpoint } }: BindingChange,
+): Promise<Binding> {
+  writeUuid(new Uint8Array(16), 0, vault, 'vault')
+  checkWindow.after(String(checkpoint), 'checkpoint')
+  const replace = (present: Uint8Array | undefined) =>
+    present === undefined || isSameBinding(decodeRecord(present) as Binding, previous)
+      ? encodeRecord({ vault, checkpoint })
+      : present
+  const stored = await snapshotLocks.run(`\0${NAME}`, () => state.change('node', NAME, replace))
+  return decodeRecord(stored as Uint8Array) as Binding
+}

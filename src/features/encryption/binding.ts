@@ -1,0 +1,176 @@
+// Binds a store to its vault. With another vault, or an older copy of its own, a known person would get a second key, an erasure
+// would destroy nothing, and erased people would be readable again.
+//
+// The store records the vault's id, and a checkpoint in the vault's log that moves forward with each new key and erasure. A store
+// without that record, such as one from an earlier release, is compared with the vault by its newest encrypted events.
+
+import { isUnknownCall } from '../../base/error-data.js'
+import { hasCode, keyError } from '../../base/errors.js'
+import { Mutex } from '../../base/loop/mutex.js'
+import type { StoreContext } from '../../log/context.js'
+import { EVERYTHING } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import { newestPosition } from '../../log/read/session.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import { isSameBinding, positionIn } from './binding-record.js'
+import { BIND_VAULT, type Binding, READ_BINDING } from './calls.js'
+import { newestEnvelopeBound } from './envelope-bound.js'
+import { inVault, type Vault } from './vault.js'
+
+/** An unbound store is compared by the newest event of this many subjects, among this many events. */
+const SAMPLE = { subjects: 1000, events: 20_000 }
+
+const ADVICE = 'If that is lost, call acceptVault() on the store, opened without encryption.'
+
+export class VaultBinding {
+  readonly #store: StoreContext
+  readonly #vault: Vault
+  /** The binding that the vault was found to fit. */
+  #binding: Binding | undefined
+  #hasFitEvents = false
+  /** False if the writer is of an earlier release. */
+  #isSupported = true
+  /** Throw if a log was replaced since the vault was verified, as by a restore. Undefined until it is verified. */
+  #guards: (() => void)[] | undefined
+  readonly #mutex = new Mutex()
+
+  constructor(store: StoreContext, vault: Vault) {
+    this.#store = store
+    this.#vault = vault
+  }
+
+  /** Rejects if the store is bound to another vault, or to a later state of this one. */
+  async verify(): Promise<void> {
+    if (!this.#isVerified) await this.#mutex.run(() => this.#verify())
+  }
+
+  /** Does the same before a change of the vault, and binds a store that is not bound yet. */
+  async establish(): Promise<void> {
+    if (this.#isVerified && (this.#binding !== undefined || this.#hasFitEvents)) return
+    await this.#mutex.run(async () => {
+      if (this.#binding === undefined && !this.#hasFitEvents) this.#guards = undefined
+      await this.#verify()
+      if (this.#binding !== undefined || this.#hasFitEvents) return
+      await this.#compareWithEvents()
+      if (this.#mayRecord) await this.#record(await this.#newestSynced())
+      this.#hasFitEvents = true
+    })
+  }
+
+  /** Records that the store relies on the vault up to a position. */
+  async advance(position: number): Promise<void> {
+    if (!this.#mayRecord || this.#covers(position)) return
+    await this.#mutex.run(async () => {
+      if (!this.#covers(position)) await this.#record(position)
+    })
+  }
+
+  #covers(position: number): boolean {
+    return this.#binding !== undefined && positionIn(this.#binding) >= position
+  }
+
+  get #mayRecord(): boolean {
+    return this.#isSupported && this.#store.maySaveState && !this.#store.info.readOnly
+  }
+
+  get #isVerified(): boolean {
+    try {
+      for (const guard of this.#guards ?? []) guard()
+    } catch {
+      this.#guards = undefined
+    }
+    return this.#guards !== undefined
+  }
+
+  async #verify(): Promise<void> {
+    if (this.#isVerified) return
+    const { session, info } = this.#vault.store
+    const guards = [session.guardLog(), this.#store.session.guardLog()]
+    this.#hasFitEvents = false
+    this.#isSupported = true
+    const binding = await this.#store.writer.call(READ_BINDING, info.id).catch((error: unknown) => {
+      if (!isUnknownCall(error)) throw error
+      this.#isSupported = false
+      return undefined
+    })
+    await this.#adopt(binding)
+    this.#guards = guards
+  }
+
+  async #adopt(binding: Binding | undefined): Promise<void> {
+    const { id } = this.#vault.store.info
+    if (binding !== undefined && binding.vault !== id) {
+      const problem = `This store is bound to the vault with the id ${binding.vault}, but was given the one with the id ${id}: open it with its own vault.`
+      throw keyError('vault', `${problem} ${ADVICE}`)
+    }
+    if (binding !== undefined && !(await inVault(this.#hasReached(binding.checkpoint)))) {
+      const problem = `The vault is older than this store: it lacks keys or erasures up to its position ${positionIn(binding)}. Use a newer backup of the vault.`
+      throw keyError('vault', `${problem} ${ADVICE}`)
+    }
+    this.#binding = binding
+  }
+
+  async #hasReached(checkpoint: Checkpoint): Promise<boolean> {
+    if (checkpoint === '') return true
+    const { session } = this.#vault.store
+    const isThere = () =>
+      new LogQuery(session, EVERYTHING, { after: checkpoint }).first().then(
+        () => true,
+        (error: unknown) => {
+          if (hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED'))
+            return false
+          throw error
+        },
+      )
+    // A reader of the vault may just be behind its writer.
+    return (await isThere()) || newestPosition(session).then(isThere)
+  }
+
+  /** Returns a position that a crash of the vault cannot take away; -1 if that is not known. */
+  async #newestSynced(): Promise<number> {
+    const vault = this.#vault
+    return vault.mayWrite ? inVault(vault.sync()) : -1
+  }
+
+  async #record(position: number): Promise<void> {
+    const { session, info } = this.#vault.store
+    const next = { vault: info.id, checkpoint: await inVault(session.checkpointAt(position)) }
+    do {
+      const stored = await this.#store.writer.call(BIND_VAULT, { previous: this.#binding, next })
+      if (isSameBinding(stored, next)) this.#binding = next
+      else {
+        // Another process was faster, and may know of more than this vault has.
+        await this.#adopt(stored).catch((error: unknown) => {
+          this.#guards = undefined
+          throw error
+        })
+      }
+    } while (!this.#covers(position))
+  }
+
+  async #compareWithEvents(): Promise<void> {
+    const [subject] = await inVault(this.#vault.subjectsWithoutKeys(await this.#sample()))
+    if (subject === undefined) return
+    const problem = `The vault has no key for the events of '${subject}' in this store, so it is another vault or an older copy: open the store with its own.`
+    throw keyError('vault', `${problem} ${ADVICE}`, subject)
+  }
+
+  /** Returns the newest encrypted event of the subjects that were written last. */
+  async #sample(): Promise<RecordedEvent[]> {
+    const asOf = await newestEnvelopeBound(this.#store)
+    if (asOf === -1) return []
+    const newest = new Map<string, RecordedEvent>()
+    const window = { asOf, backwards: true, decrypt: false }
+    let count = 0
+    for await (const events of new LogQuery(this.#store.session, EVERYTHING, window).batches()) {
+      for (const event of events) {
+        const { subject } = event
+        if (subject !== undefined && !newest.has(subject)) newest.set(subject, event.detach())
+      }
+      // A bound promises an encrypted event, so the events after that one do not count.
+      if (newest.size > 0 || asOf === undefined) count += events.length
+      if (newest.size >= SAMPLE.subjects || count >= SAMPLE.events) break
+    }
+    return [...newest.values()]
+  }
+}

@@ -1,0 +1,42 @@
+// Declares the writer calls that bind a store to its vault.
+import type { CallDeclaration } from '../../log/writer.js'
+import type { Checkpoint } from '../../types/index.js'
+
+export interface Binding {
+  /** The id of the vault. */
+  readonly vault: string
+  /** A point in the vault's log, after every key and erasure that the store relies on. */
+  readonly checkpoint: Checkpoint
+}
+
+/** Takes the id of the caller's vault. A limited token learns of the binding only if it names that vault. */
+export const READ_BINDING: CallDeclaration<string, Binding | undefined> = {
+  name: 'readBinding',
+  action: 'Using the vault',
+  right: 'read',
+  since: 4,
+}
+
+export interface BindingChange {
+  /** The binding that the caller has verified. If the store has another one by now, that stays. */
+  readonly previous: Binding | undefined
+  readonly next: Binding
+}
+
+/** Binds the store, or moves its checkpoint forward. Returns the binding that the store has afterwards. */
+export const BIND_VAULT: CallDeclaration<BindingChange, Binding> = {
+  name: 'bindVault',
+  action: 'Using the vault',
+  right: 'append',
+  writes: 'checkpoint',
+  decides: true,
+  since: 4,
+}
+
+/** The same, with any vault and any checkpoint. */
+export const ACCEPT_VAULT: typeof BIND_VAULT = {
+  ...BIND_VAULT,
+  name: 'acceptVault',
+  action: 'acceptVault()',
+  right: 'admin',
+}

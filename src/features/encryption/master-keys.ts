@@ -1,0 +1,46 @@
+// Which master key wraps new data keys. It is the first of the ring, unless `rewrap()` has replaced it: a process may have missed
+// the last step of a rotation, and its first key is about to be destroyed. The vault records the replaced keys by their ids.
+
+import { createHmac } from 'node:crypto'
+import { keyError } from '../../base/errors.js'
+import type { KeyRing } from '../../base/secrets.js'
+
+export const REWRAPPED = 'rewrapped'
+
+/** The payload of the newest `rewrapped` event. */
+export interface Rotation {
+  /** The master keys that must wrap nothing more. */
+  readonly replaced: readonly string[]
+  /** Those of them that were in use once. The others were only waiting at the end of a ring, so a later `rewrap()` may use them. */
+  readonly retired: readonly string[]
+}
+
+export const NO_ROTATION: Rotation = { replaced: [], retired: [] }
+
+const idOf = (master: Uint8Array): string =>
+  createHmac('sha256', master).update('tetralog master key id').digest('hex').slice(0, 16)
+
+export function wrappingKey(ring: KeyRing, { replaced }: Rotation): Uint8Array {
+  const key = ring.find((master) => !replaced.includes(idOf(master)))
+  if (key !== undefined) return key
+  const advice = 'add the current master key, and open the store again'
+  throw keyError('unknown', `rewrap() has replaced every key in encryption.keys: ${advice}.`)
+}
+
+/** Returns the rotation that a `rewrap()` with a ring makes. `inUse` is the master key of the oldest data key. */
+export function nextRotation(
+  ring: KeyRing,
+  { replaced, retired }: Rotation,
+  inUse: Uint8Array | undefined,
+): Rotation {
+  const first = idOf(ring[0])
+  if (retired.includes(first)) {
+    const problem = 'An earlier rewrap() has replaced the first key in encryption.keys'
+    throw keyError('unknown', `${problem}: move the current master key to the front, or a new one.`)
+  }
+  const others = (ids: readonly string[]) => [...new Set(ids)].filter((id) => id !== first)
+  return {
+    replaced: others([...replaced, ...ring.map(idOf)]),
+    retired: others(inUse === undefined ? retired : [...retired, idOf(inUse)]),
+  }
+}

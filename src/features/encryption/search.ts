@@ -1,0 +1,249 @@
+// The blind index. An event has a tag for each value of a searchable field: a keyed hash of the field's name and the value. So the
+// engine finds values, and keeps them unique, without ever seeing one.
+//
+// An erasure leaves these tags in the log, so the matches of erased subjects are dropped here. And a search would miss events that
+// were stored without tags, so it is refused while there are any.
+
+import { createHmac, createSecretKey, type KeyObject } from 'node:crypto'
+import { isRecord } from '../../base/describe.js'
+import { invalidArgument, keyError } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
+import { type DataKey, INDEX_KEY } from '../../log/codec/envelope.js'
+import type { StoreContext } from '../../log/context.js'
+import { eventRequest } from '../../log/read/event-request.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import {
+  type BlindIndex,
+  ENTRY_PREFIX,
+  MARKER_PREFIX,
+  type PersonalData,
+} from '../../log/read/personal.js'
+import { LogQuery } from '../../log/read/query.js'
+import { Cursor } from '../../log/read/reading.js'
+import { querySpec } from '../../log/read/spec.js'
+import type { RecordedEvent, Scalar } from '../../types/index.js'
+import type { KeyCache } from './key-cache.js'
+
+/** 132 bits, in base64. */
+const HASH_CHARACTERS = 22
+/** Up to this many events are read to see whether they have their entries. More are counted first, which is far faster. */
+const READ_EVENTS = 2048
+
+/** How far the events of a fact are known to have their entries for a field. */
+interface Coverage {
+  upTo: number
+  /** An undelete or a redaction of tags can change the events up to there. */
+  readonly deletionEpoch: number
+  readonly refuseOtherLog: () => void
+  checking: Promise<void> | undefined
+}
+
+export class Search implements BlindIndex {
+  readonly #store: StoreContext
+  readonly #keys: KeyCache
+  #key: KeyObject | undefined
+  readonly #markers = new Map<string, string>()
+  readonly #coverage = new Map<string, Coverage>()
+
+  constructor(store: StoreContext, keys: KeyCache) {
+    this.#store = store
+    this.#keys = keys
+    store.onLimitsChanged?.(() => this.#coverage.clear())
+  }
+
+  get #personal(): PersonalData {
+    return this.#store.session.personal as PersonalData
+  }
+
+  /** Gets the index key. The first store that needs one, and may write to the vault, creates it. */
+  async loadKey(): Promise<void> {
+    const keys = this.#keys
+    if (this.#key !== undefined) return
+    let [key] = (await keys.fetch([INDEX_KEY])) as [DataKey]
+    if (!key.isUsable && keys.gate.mayWrite && !keys.gate.store.isLimited)
+      [key] = (await keys.provide([INDEX_KEY])) as [DataKey]
+    if (key.isUsable) this.#key = createSecretKey(key.bytes)
+  }
+
+  hash(parts: readonly Scalar[]): string {
+    if (this.#key === undefined) {
+      // Another process may have created it since.
+      this.loadKey().catch(() => {})
+      const message =
+        'The vault has no index key that this process can read. Open the store once with write access to the vault, and use a token for the vault that has no limits.'
+      throw keyError('unknown', message)
+    }
+    const hmac = createHmac('sha256', this.#key).update(stringifyJson(parts))
+    return hmac.digest('base64url').slice(0, HASH_CHARACTERS)
+  }
+
+  entryOf(field: string, value: Scalar): string {
+    return `${ENTRY_PREFIX}${field}:${this.hash([field, value])}`
+  }
+
+  /** It depends on the key, so events whose entries were made with a lost one count as having none. */
+  markerOf(field: string): string {
+    let marker = this.#markers.get(field)
+    if (marker === undefined) {
+      marker = `${MARKER_PREFIX}${field}:${this.hash([field])}`
+      this.#markers.set(field, marker)
+    }
+    return marker
+  }
+
+  async select<E extends RecordedEvent>(
+    filters: readonly CheckedFilter[],
+    events: readonly E[],
+    head: number,
+  ): Promise<E[]> {
+    await this.#refuseUncovered(filters, head)
+    if (events.length === 0) return []
+    const others = filters.filter((filter) => !this.#personal.hasSearch([filter]))
+    const erased = await this.#erasedAmong(events)
+    const kept: E[] = []
+    for (const event of events) {
+      const { subject, position } = event
+      // A redaction may have removed the envelope, and with it the value.
+      const hasValues = subject !== undefined && !erased.has(subject)
+      const mayBeFound = () => event.tags.some((tag) => tag.startsWith(ENTRY_PREFIX))
+      if (hasValues || !mayBeFound() || (await this.#matches(others, position))) kept.push(event)
+    }
+    return kept
+  }
+
+  async skipErased(filters: readonly CheckedFilter[], after: number): Promise<number> {
+    const { session } = this.#store
+    const spec = (limit: number | undefined) => querySpec(filters, { after }, limit)
+    const cursor = new Cursor(eventRequest(session, { decrypt: false }, spec, filters), 1)
+    const finding = cursor.pull()
+    // `select` needs this check too. Begun now, it shares the round trip to a server.
+    const checking = session.isRemote && this.#refuseUncovered(filters, undefined)
+    const [[match] = []] = await Promise.all([finding, checking])
+    return Math.max(after, match === undefined ? cursor.head : match.position - 1)
+  }
+
+  async #matches(filters: readonly CheckedFilter[], position: number): Promise<boolean> {
+    const window = { from: position, asOf: position }
+    return (
+      filters.length > 0 && (await new LogQuery(this.#store.session, filters, window).count()) > 0
+    )
+  }
+
+  async #erasedAmong(events: readonly RecordedEvent[]): Promise<Set<string>> {
+    const subjects = new Set(events.flatMap(({ subject }) => subject ?? []))
+    const keys = subjects.size === 0 ? [] : await this.#keys.fetch([...subjects])
+    return new Set(keys.filter(({ isErased }) => isErased).map(({ subject }) => subject))
+  }
+
+  /** Rejects if filters search facts that have events without entries, up to a position or else up to now. */
+  async #refuseUncovered(
+    filters: readonly CheckedFilter[],
+    head: number | undefined,
+  ): Promise<void> {
+    const checks: Promise<void>[] = []
+    for (const filter of filters) {
+      for (const field of this.#personal.searchedFields(filter))
+        for (const fact of filter.fact as string[]) checks.push(this.#cover(fact, field, head))
+    }
+    await Promise.all(checks)
+  }
+
+  async #cover(fact: string, field: string, head: number | undefined): Promise<void> {
+    const coverage = this.#coverageOf(`${fact}\0${field}`)
+    while (head === undefined || coverage.upTo < head) {
+      const isOwn = coverage.checking === undefined
+      coverage.checking ??= this.#checkFrom(fact, field, coverage).finally(() => {
+        coverage.checking = undefined
+      })
+      await coverage.checking
+      if (head === undefined || isOwn) return
+    }
+  }
+
+  #coverageOf(key: string): Coverage {
+    const { session } = this.#store
+    const { deletionEpoch } = session.native
+    const known = this.#coverage.get(key)
+    try {
+      known?.refuseOtherLog()
+      if (known?.deletionEpoch === deletionEpoch) return known
+    } catch {
+      // The store was restored.
+    }
+    const fresh = {
+      upTo: -1,
+      deletionEpoch,
+      refuseOtherLog: session.guardLog(),
+      checking: undefined,
+    }
+    this.#coverage.set(key, fresh)
+    return fresh
+  }
+
+  /** Checks the events that have come since the last check. */
+  async #checkFrom(fact: string, field: string, coverage: Coverage): Promise<void> {
+    const newest = this.#store.session.native.newest()
+    if (newest - coverage.upTo > READ_EVENTS) {
+      await this.#checkByCounts(fact, field, coverage.upTo, newest)
+      coverage.upTo = newest
+    }
+    coverage.upTo = await this.#checkByReading(fact, field, coverage.upTo, undefined)
+  }
+
+  async #checkByCounts(fact: string, field: string, after: number, asOf: number): Promise<void> {
+    const count = (filter: CheckedFilter) =>
+      new LogQuery(this.#store.session, [filter], { after, asOf }).count()
+    const [all, marked] = await Promise.all([
+      count({ fact: [fact] }),
+      count({ fact: [fact], tags: { all: [this.markerOf(field)] } }),
+    ])
+    if (all === marked) return
+    if (all <= READ_EVENTS || marked === 0)
+      return void (await this.#checkByReading(fact, field, after, asOf))
+    const middle = Math.floor((after + asOf) / 2)
+    await this.#checkByCounts(fact, field, after, middle)
+    await this.#checkByCounts(fact, field, middle, asOf)
+  }
+
+  /** Returns the position up to which it has read. */
+  async #checkByReading(
+    fact: string,
+    field: string,
+    after: number,
+    asOf: number | undefined,
+  ): Promise<number> {
+    const marker = this.markerOf(field)
+    const spec = () => querySpec([{ fact: [fact] }], { after, asOf }, undefined)
+    const cursor = new Cursor(eventRequest(this.#store.session, { decrypt: false }, spec))
+    try {
+      for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
+        const unmarked = events.filter(({ tags }) => !tags.includes(marker))
+        if (unmarked.length === 0) continue
+        const erased = await this.#erasedAmong(unmarked)
+        const missed = unmarked.find((event) =>
+          event.subject === undefined ? hasClearField(event, field) : !erased.has(event.subject),
+        )
+        if (missed !== undefined) throw uncovered(fact, field, missed.position)
+      }
+      return cursor.head
+    } finally {
+      cursor.cancel()
+    }
+  }
+}
+
+function hasClearField(event: RecordedEvent, field: string): boolean {
+  try {
+    const payload = event.json()
+    return isRecord(payload) && Object.hasOwn(payload, field)
+  } catch {
+    // It has no JSON.
+    return false
+  }
+}
+
+const uncovered = (fact: string, field: string, position: number): Error =>
+  invalidArgument(
+    `payload.${field}`,
+    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. It was stored without this declaration. Copy the values into events of a new searchable fact, and search that`,
+  )

@@ -1,0 +1,30 @@
+// What an import does with the events of declared facts, beyond encrypting them as any append does.
+
+import { isRecord } from '../../base/describe.js'
+import { parseJson } from '../../base/platform.js'
+import { NOTHING_PERSONAL } from '../../log/append/encrypted-event.js'
+import { isEnvelopeType } from '../../log/codec/envelope.js'
+import { isRawJson } from '../../log/codec/json.js'
+import { uuidFrom } from '../../log/codec/uuid.js'
+import type { PersonalData } from '../../log/read/personal.js'
+import type { Incoming } from './format.js'
+
+export async function asPersonal(incoming: Incoming, personal: PersonalData): Promise<Incoming> {
+  const { event, isRedacted, isIdDerived } = incoming
+  if (isEnvelopeType(event.contentType)) return incoming
+  const clear = personal.facts.get(event.fact)?.except ?? []
+  // Its subject may be gone, or erased.
+  if (isRedacted && hasOnly(event.payload, clear))
+    return { ...incoming, event: { ...event, encrypt: NOTHING_PERSONAL as never } }
+  if (!isIdDerived) return incoming
+  // Anybody could test a guess of the payload against a plain hash. An import from before the declaration is still known by that.
+  await personal.index.loadKey()
+  const id = uuidFrom(personal.index.hash(['', event.id]))
+  return { ...incoming, event: { ...event, id }, secondId: () => event.id }
+}
+
+function hasOnly(payload: unknown, fields: readonly string[]): boolean {
+  const value = isRawJson(payload) ? parseJson(payload.rawJSON) : payload
+  if (value === undefined) return true
+  return isRecord(value) && Object.keys(value).every((name) => fields.includes(name))
+}

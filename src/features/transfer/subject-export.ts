@@ -1,0 +1,45 @@
+// The export of one person's data, as for a request under Article 15 of the GDPR.
+
+import { subjectAtPath } from '../../log/append/encrypted-event.js'
+import type { DataKeys } from '../../log/codec/envelope.js'
+import { kindOf } from '../../log/codec/payload.js'
+import { plaintextOf, type StoredFields, storedFields } from '../../log/read/event.js'
+import { giveKeys } from '../../log/read/event-keys.js'
+import { isIndexTag, type PersonalData } from '../../log/read/personal.js'
+import type { Bytes, RecordedEvent } from '../../types/index.js'
+
+/** Returns the events of a subject, with their data key. Events that are older than the declaration of their fact count too. */
+export async function eventsOfSubject(
+  events: readonly RecordedEvent[],
+  subject: string,
+  keys: DataKeys,
+  personal: PersonalData | undefined,
+): Promise<RecordedEvent[]> {
+  const own = events.filter(
+    (event) => (event.subject ?? declaredSubjectOf(event, personal)) === subject,
+  )
+  await giveKeys(keys, own)
+  return own
+}
+
+function declaredSubjectOf(event: RecordedEvent, personal: PersonalData | undefined): unknown {
+  const [part, ...names] = personal?.facts.get(event.fact)?.subject ?? []
+  if (part === undefined) return undefined
+  if (part === 'entity') return event.entity
+  try {
+    return subjectAtPath(part === 'payload' ? event.json() : event.metadata, names)
+  } catch {
+    // It has no JSON.
+    return undefined
+  }
+}
+
+/** Returns an event with its plaintext in place of the envelope, and without the entries of the blind index. */
+export function decryptedFields(event: RecordedEvent): StoredFields {
+  const stored = storedFields(event)
+  const tags = stored.fields.tags.filter((tag) => !isIndexTag(tag))
+  if (event.subject === undefined) return { ...stored, fields: { ...stored.fields, tags } }
+  const { contentType, payload } = plaintextOf(event)
+  const fields = { ...stored.fields, tags, contentType }
+  return { ...stored, fields, kind: kindOf(contentType), payload: payload as Bytes }
+}

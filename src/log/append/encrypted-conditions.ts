@@ -1,0 +1,116 @@
+// Conditions of appends in a store that encrypts. The engine sees only what is clear, so a condition on an encrypted field would
+// always pass. One on a searchable field becomes a search of the blind index, and others are refused.
+
+import { invalidArgument } from '../../base/errors.js'
+import { warn } from '../../base/warnings.js'
+import type { Bound } from '../codec/envelope.js'
+import { memberPath } from '../codec/json.js'
+import type { Packer } from '../codec/packer.js'
+import type { CheckedFilter } from '../read/filter.js'
+import { admits } from '../read/patterns.js'
+import type { PersonalData } from '../read/personal.js'
+
+/** The append that a condition or an envelope belongs to. */
+export interface Owner {
+  /** Set if it could not be prepared. The append is then refused with this error, unless it is a duplicate. */
+  refusal?: unknown
+}
+
+interface Search {
+  readonly filters: readonly CheckedFilter[]
+  /** The offset of the condition's `after`. */
+  readonly afterAt: number
+  readonly owner: Owner
+}
+
+let hasWarned = false
+
+export class EncryptedConditions {
+  readonly #packer: Packer
+  readonly #personal: PersonalData | undefined
+  #searches: Search[] = []
+  #owner: Owner = {}
+  /** The filters in the conditions of the append that is being packed. */
+  #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
+  #asksForFields = false
+
+  constructor(packer: Packer, personal: PersonalData | undefined) {
+    this.#packer = packer
+    this.#personal = personal
+  }
+
+  /** Whether the packed bytes have searches. They must not be handed over before `skipErased()` has resolved. */
+  get hasSearches(): boolean {
+    return this.#searches.length > 0
+  }
+
+  /** Whether a condition of the append that is being packed looks at payloads. */
+  get asksForFields(): boolean {
+    return this.#asksForFields
+  }
+
+  beginAppend(owner: Owner): void {
+    if (owner === this.#owner) return
+    this.#owner = owner
+    this.#asksForFields = false
+    if (this.#filters.length > 0) this.#filters = []
+  }
+
+  discardFrom(at: number): void {
+    while ((this.#searches.at(-1)?.afterAt ?? -1) >= at) this.#searches.pop()
+  }
+
+  /** Returns the filters to pack for a condition. */
+  add(
+    given: readonly CheckedFilter[],
+    afterAt: number,
+    argument: string,
+  ): readonly CheckedFilter[] {
+    const filters = this.#personal?.blind(given, argument) ?? given
+    if (this.#personal?.hasSearch(filters))
+      this.#searches.push({ filters, afterAt, owner: this.#owner })
+    for (const filter of filters) {
+      this.#filters.push({ filter, argument })
+      this.#asksForFields ||= filter.payload !== undefined
+    }
+    return filters
+  }
+
+  /**
+   * Refuses an append whose conditions ask for a field that it encrypts itself, because they would let every duplicate in. If
+   * another filter can still match such an event, this one may be meant for older events, and only gets a warning.
+   */
+  refuseBlind({ entity, fact }: Bound, encrypted: readonly string[]): void {
+    const hiddenOf = ({ payload }: CheckedFilter) =>
+      Object.keys(payload ?? {}).find((name) => encrypted.includes(name))
+    if (this.#filters.every(({ filter }) => hiddenOf(filter) === undefined)) return
+    const own = this.#filters.filter(
+      ({ filter }) => admits(filter, 'fact', fact) && admits(filter, 'entity', entity),
+    )
+    const blind = own.filter(({ filter }) => hiddenOf(filter) !== undefined)
+    const [first] = blind
+    if (first === undefined) return
+    const argument = memberPath(`${first.argument}.payload`, [hiddenOf(first.filter) as string])
+    const problem = `can never match '${fact}' events like this one, because the append encrypts that field: declare it as searchable in encryption.personal`
+    if (blind.length === own.length) throw invalidArgument(argument, problem)
+    if (!hasWarned) warn('TETRALOG_CONDITION_ENCRYPTED', `${argument} ${problem}.`)
+    hasWarned = true
+  }
+
+  /** Moves the `after` of each search past the matches of erased subjects, which the engine cannot tell from others. */
+  async skipErased(): Promise<void> {
+    const skip = async ({ filters, afterAt, owner }: Search): Promise<void> => {
+      const { view } = this.#packer
+      // No log is that long, so the engine stores nothing. It still knows a duplicate by its ids.
+      let after = Number.MAX_SAFE_INTEGER
+      try {
+        const { index } = this.#personal as PersonalData
+        after = await index.skipErased(filters, view.getFloat64(afterAt, true))
+      } catch (error) {
+        owner.refusal ??= error
+      }
+      view.setFloat64(afterAt, after, true)
+    }
+    await Promise.all(this.#searches.splice(0).map(skip))
+  }
+}

@@ -1,0 +1,122 @@
+// Decides how one event is encrypted: for which subject, with which clear fields, and with which entries in the blind index. That
+// follows from the declaration of its fact, or else from its option `encrypt`.
+
+import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
+import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
+import { isRawJson, memberPath } from '../codec/json.js'
+import { type BlindIndex, checkFieldNames, type DeclaredFact } from '../read/personal.js'
+import {
+  type Named,
+  type PayloadField,
+  parsedValue,
+  refuseMistypedName,
+  searchableValuesOf,
+} from './payload-fields.js'
+
+const KEYS = ['subject', 'except'] as const
+
+/** The option `encrypt` of an imported event from which a redaction has removed everything personal. */
+export const NOTHING_PERSONAL: unique symbol = Symbol('nothing personal')
+
+export interface EncryptOption {
+  /** Is not validated yet, because a subject with a cached key needs no validation. */
+  readonly subject: unknown
+  readonly except: readonly string[] | undefined
+}
+
+export function readEncryptOption(encrypt: unknown, event: Named): EncryptOption {
+  if (!isRecord(encrypt)) {
+    const problem = `must be an object like { subject }, not ${describe(encrypt)}`
+    throw invalidArgument(`${event.argument}.encrypt`, problem)
+  }
+  const { subject, except } = encrypt as Fields<(typeof KEYS)[number]>
+  if (subject === undefined || hasMoreKeys(encrypt, except === undefined ? 1 : 2)) {
+    refuseUnknownKeys(encrypt, `${event.argument}.encrypt`, KEYS)
+  }
+  if (except === undefined) return { subject, except }
+  return { subject, except: checkFieldNames(except, `${event.argument}.encrypt.except`) }
+}
+
+/** Whether the payload of a declared fact has to be a JSON object, because the declaration names fields of it. */
+export const namesFields = ({ subject, except, searchable }: DeclaredFact): boolean =>
+  subject[0] === 'payload' || except.length > 0 || searchable.length > 0
+
+/** Returns what a path in a declaration leads to, as the name of a subject if it is a whole number. */
+export function subjectAtPath(root: unknown, names: readonly string[]): unknown {
+  let value = isRawJson(root) ? parseJson(root.rawJSON) : root
+  for (const name of names)
+    value = isRecord(value) && Object.hasOwn(value, name) ? Reflect.get(value, name) : undefined
+  return Number.isSafeInteger(value) ? String(value) : value
+}
+
+/** Returns the subject of an event of a declared fact. */
+export function declaredSubject(
+  { subject: path }: DeclaredFact,
+  { entity, fact, metadata }: { entity: string; fact: string; metadata: unknown },
+  fields: readonly PayloadField[] | undefined,
+  event: Named,
+): string {
+  const [part, name] = path
+  if (part === 'entity') return entity
+  const field = part === 'payload' ? fields?.findLast((one) => one.name === name) : undefined
+  const subject =
+    part === 'payload'
+      ? subjectAtPath(field && parsedValue(field), path.slice(2))
+      : subjectAtPath(metadata, path.slice(1))
+  if (typeof subject === 'string') return subject
+  const problem = subject == null ? 'is missing' : 'must be a string or a whole number'
+  throw invalidArgument(
+    memberPath(event.argument, path),
+    `${problem}: it names the person whose key encrypts '${fact}' events`,
+  )
+}
+
+/** A program that has just declared a fact may still pass `encrypt`, as long as both say the same. */
+export function refuseContradiction(
+  { subject, except }: EncryptOption,
+  declared: { readonly subject: string; readonly except: readonly string[] },
+  event: Named,
+): void {
+  const hasSameFields =
+    except === undefined ||
+    (except.every((name) => declared.except.includes(name)) &&
+      declared.except.every((name) => except.includes(name)))
+  if (subject === declared.subject && hasSameFields) return
+  throw invalidArgument(
+    `${event.argument}.encrypt.${hasSameFields ? 'subject' : 'except'}`,
+    'differs from the declaration of this fact in encryption.personal: leave encrypt out',
+  )
+}
+
+/** Checks the names in one list against the fields of a payload. `listed` has the names of all lists. */
+export function refuseMistypedNames(
+  names: readonly string[],
+  listed: readonly string[],
+  fields: readonly PayloadField[],
+  argument: () => string,
+  isStrict: boolean,
+): void {
+  for (const name of names) {
+    if (fields.some((field) => field.name === name)) continue
+    const unlisted = fields.map((field) => field.name).filter((field) => !listed.includes(field))
+    refuseMistypedName(name, unlisted, argument(), isStrict)
+  }
+}
+
+/** Returns the tags by which an event is found. */
+export function indexTagsOf(
+  { searchable }: DeclaredFact,
+  fields: readonly PayloadField[],
+  index: BlindIndex,
+  event: Named,
+): string[] {
+  const tags = searchable.map((name) => index.markerOf(name))
+  for (const field of fields) {
+    if (!searchable.includes(field.name)) continue
+    for (const value of searchableValuesOf(field, event))
+      tags.push(index.entryOf(field.name, value))
+  }
+  return tags
+}

@@ -1,0 +1,98 @@
+// Divides a JSON payload into the fields that stay clear and those that are encrypted, and checks the names that say which.
+// A wrong name does no visible harm until an erasure destroys the field, so it has to be noticed at the append.
+
+import { isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
+import { editDistance } from '../../base/validate/suggestion.js'
+import { warn } from '../../base/warnings.js'
+import type { Scalar } from '../../types/index.js'
+import { hasLongNumber } from '../codec/exact-numbers.js'
+import { memberPath } from '../codec/json.js'
+import { eachMember, MAX_DEPTH } from '../codec/json-members.js'
+import { TOO_MANY_DIGITS } from '../read/personal.js'
+
+export interface PayloadField {
+  readonly name: string
+  /** Its JSON, with the name. */
+  readonly text: string
+  /** The offset of the value in `text`. */
+  readonly valueAt: number
+}
+
+/** Names an event in errors. The name is made only then. */
+export interface Named {
+  readonly argument: string
+}
+
+/** Returns the top-level fields of a valid JSON object. */
+export function fieldsOf(json: string, event: Named): PayloadField[] {
+  const fields: PayloadField[] = []
+  const tooDeep = () =>
+    invalidArgument(`${event.argument}.payload`, `is nested more than ${MAX_DEPTH} levels deep`)
+  eachMember(json, tooDeep, (name, at, start, end) => {
+    fields.push({ name, text: json.slice(at, end), valueAt: start - at })
+  })
+  return fields
+}
+
+export const parsedValue = ({ text, valueAt }: PayloadField): unknown =>
+  parseJson(text.slice(valueAt))
+
+/** Returns the values by which a field is found: its own, or the items of its list. */
+export function searchableValuesOf(field: PayloadField, event: Named): Scalar[] {
+  const refusal = (problem: string) =>
+    invalidArgument(memberPath(`${event.argument}.payload`, [field.name]), problem)
+  const value = parsedValue(field)
+  const values: unknown[] = Array.isArray(value) ? value : [value]
+  if (values.some((one) => isRecord(one) || Array.isArray(one)))
+    throw refusal(
+      'is searchable, so it must be a string, a number, a boolean, null or a list of these',
+    )
+  if (typeof value !== 'string' && hasLongNumber(field.text.slice(field.valueAt)))
+    throw refusal(TOO_MANY_DIGITS)
+  return values as Scalar[]
+}
+
+const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
+const withoutDigits = (name: string): string => name.replace(/\d/g, '')
+
+/** Whether two names differ by one slip of the hand. Short and numbered names often differ that little on purpose. */
+const isOneEditApart = (one: string, other: string): boolean =>
+  Math.max(one.length, other.length) >= 4 &&
+  Math.abs(one.length - other.length) <= 1 &&
+  withoutDigits(one) !== withoutDigits(other) &&
+  editDistance(one, other) === 1
+
+const warned = new Set<string>()
+const MAX_WARNED = 100
+
+/**
+ * Refuses a name that the payload lacks, if it is a path into a field that is encrypted, or a misspelling of one. Any other absent
+ * name is that of an optional field. Unless `isStrict`, a name that is only one letter off may be too, and gets a warning.
+ */
+export function refuseMistypedName(
+  name: string,
+  unlisted: readonly string[],
+  argument: string,
+  isStrict: boolean,
+): void {
+  const parent = unlisted.find(
+    (field) => /^[.[]/.test(name.slice(field.length)) && name.startsWith(field),
+  )
+  const child = name.startsWith('payload.') && unlisted.includes(name.slice('payload.'.length))
+  if (parent !== undefined || child) {
+    const meant = parent ?? name.slice('payload.'.length)
+    const problem = `has the path '${name}', but takes only the names of top-level fields, like '${meant}'`
+    throw invalidArgument(argument, problem)
+  }
+  const letters = lettersOf(name)
+  const same = unlisted.find((field) => lettersOf(field) === letters)
+  const meant = same ?? unlisted.find((field) => isOneEditApart(lettersOf(field), letters))
+  if (meant === undefined) return
+  const problem = `has '${name}', but the payload has '${meant}', which an erasure would destroy: correct the name, or set '${name}' to null if it is another field`
+  if (same !== undefined || isStrict) throw invalidArgument(argument, problem)
+  if (warned.has(name) || warned.size >= MAX_WARNED) return
+  warned.add(name)
+  warn('TETRALOG_FIELD_NAME', `${argument} ${problem}.`)
+}
