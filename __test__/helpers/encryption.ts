@@ -40,3 +40,34 @@ export function thrownBy(read: () => unknown): unknown {
     return error
   }
 }
+
+export const personal = {
+  registered: { subject: 'entity', except: ['plan'], searchable: ['email', 'phones'] },
+  moved: { subject: 'entity', searchable: ['email'] },
+  shipped: { subject: 'payload.customer', except: ['customer', 'cents'] },
+  noted: { subject: 'metadata.about.id' },
+} as const
+
+/** A store that declares `personal`. `undeclared` opens it with the vault alone. */
+export async function declaringStore(options: StoreOptions = {}) {
+  const [path, vault] = [temporaryFolder(), await memoryVault()]
+  const opener = (more: object) => () =>
+    openStore(path, { durability: 'none', encryption: { keys, vault, ...more }, ...options })
+  const open = opener({ personal })
+  return { store: await open(), vault, path, open, undeclared: opener({}) }
+}
+
+export const registered = (entity: string, email: unknown, more: object = {}) => ({
+  entity,
+  fact: 'registered',
+  payload: { email, plan: 'free', ...more },
+})
+
+export const withEmail = (email: unknown) => ({
+  fact: ['registered', 'moved'],
+  payload: { email: email as string },
+})
+
+/** Registers an address, unless somebody has it. */
+export const register = (store: Store, entity: string, email: string) =>
+  store.append(registered(entity, email), { unless: { match: withEmail(email) } })

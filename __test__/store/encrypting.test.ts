@@ -7,6 +7,7 @@ import { inspect } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
 import { type NewEvent, verifyLinks } from '../../index.js'
+import { APPEND_CALL } from '../../src/log/calls.js'
 import { contextOf } from '../../src/store.js'
 import { gate } from '../cluster/nodes.js'
 import { encryptingStore, keys, payloads, secretOf, thrownBy } from '../helpers/encryption.js'
@@ -174,7 +175,7 @@ describe('a payload', () => {
       bytes.map((byte, nth) => (nth === at ? byte ^ 1 : byte)),
     )
     const cut = Array.from(bytes, (_, length) => bytes.slice(0, length))
-    await store.append([
+    const damaged = [
       { ...copy, payload: bytes, entity: 'other' },
       { ...copy, payload: bytes, fact: 'other' },
       ...[...changed, ...cut].map((payload) => ({ ...copy, payload })),
@@ -183,7 +184,17 @@ describe('a payload', () => {
         payload,
         contentType: `${TYPE}+json`,
       })),
-    ])
+    ]
+    // Only earlier releases store what is no envelope at all, so the type is put in after the check.
+    const { queue, writer } = contextOf(store, 'test')
+    const disguised = damaged.map((event) => ({
+      ...event,
+      contentType: event.contentType.replace('encrypted', 'ENCRYPTED'),
+    }))
+    const packed = Buffer.from(await queue.pack(disguised, {}))
+    const text = packed.toString('latin1').replaceAll('ENCRYPTED', 'encrypted')
+    await writer.call(APPEND_CALL, Buffer.from(text, 'latin1'))
+    expect(await store.all().count()).toBe(damaged.length + 1)
     for await (const event of store.all({ from: 1 })) {
       const code = [undefined, 'ada'].includes(event.subject) ? 'ERR_PAYLOAD_DECODE' : 'ERR_KEY'
       expect([thrownBy(() => event.payload), event.erased]).toMatchObject([{ code }, false])

@@ -1,181 +1,130 @@
-// After a deletion and compact() nothing of what was deleted is in any file of the store.
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { setTimeout as wait } from 'node:timers/promises'
-import { expect, test } from 'vitest'
-import type { RecordedEvent, Store } from '../../index.js'
-import { startCommand } from '../helpers/command.js'
-import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
+// What an erasure reaches besides payloads: the event that records it, and the messages of failed handlers.
+import { randomUUID } from 'node:crypto'
+import { describe, expect, test, vi } from 'vitest'
+import { PermanentError, type RecordedEvent } from '../../index.js'
+import { filesWith } from '../cluster/nodes.js'
+import { declaringStore, keys, personal, registered } from '../helpers/encryption.js'
+import { openStore, testWithFiles } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 
-/** Texts that only the events of the person have. */
-const PERSON = {
-  entity: 'customer:lovelace',
-  fact: 'registered-lady',
-  scope: 'london/mayfair',
-  tag: 'countess',
-  name: 'Ada King',
-  letter: 'dear-mister-babbage',
-  source: 'web-form-1843',
-}
-const TEXTS = Object.values(PERSON)
+const ADA = 'ada@example.org'
+const ERASED = { entity: 'ada', fact: 'erased' }
 
-/** Gives the bytes of a file, or none if an open store has removed it since it was listed. */
-function bytesOf(path: string): Buffer {
-  try {
-    return readFileSync(path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return Buffer.alloc(0)
-    throw error
-  }
-}
-
-/** Gives the texts that are in a file below a directory, with the name of the file. */
-function found(directory: string, texts: readonly string[] = TEXTS): string[] {
-  return readdirSync(directory, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .flatMap(({ parentPath, name }) => {
-      const bytes = bytesOf(join(parentPath, name))
-      return texts.filter((text) => bytes.includes(text)).map((text) => `${name}: ${text}`)
+describe('the option append of erase()', () => {
+  test('is stored once the subject is erased, and only once', async () => {
+    const { store } = await declaringStore()
+    await store.append(registered('ada', ADA))
+    const seen: unknown[] = []
+    const follower = await store.consume('tables', { fact: 'erased' }, async () => {
+      seen.push((await store.event(0))?.erased)
     })
-}
-
-const letters = {
-  name: 'letters',
-  snapshotEvery: 1,
-  initial: (): string[] => [],
-  apply: (all: string[], { payload }: RecordedEvent) => [...all, JSON.stringify(payload)],
-}
-
-/** Appends the events of a person among those of others, over several files. */
-async function fill(store: Store): Promise<void> {
-  const { entity, fact, scope, tag, name, letter, source } = PERSON
-  const other = (nth: number) => ({
-    entity: `customer:${nth}`,
-    fact: 'wrote',
-    payload: { text: `${nth}`.padEnd(2000, 'x') },
+    expect(await store.erase('ada', { append: ERASED })).toMatchObject({
+      keys: 1,
+      receipt: { position: 1, duplicate: false },
+    })
+    expect(await store.erase('ada', { append: [ERASED] })).toMatchObject({
+      keys: 0,
+      receipt: { position: 1, duplicate: true },
+    })
+    await follower.upTo()
+    expect(seen).toEqual([true])
+    const withId = { ...ERASED, id: randomUUID() }
+    for (const duplicate of [false, true])
+      expect(await store.erase('bob', { append: withId })).toMatchObject({
+        receipt: { position: 2, duplicate },
+      })
   })
-  for (let nth = 0; nth < 12; nth++) {
-    await store.append([
-      ...Array.from({ length: 100 }, (_, one) => other(nth * 100 + one)),
-      { entity, fact, scope, tags: [tag], payload: { name, text: letter }, metadata: { source } },
+
+  test('that cannot be appended is refused before anybody is erased', async () => {
+    const { store } = await declaringStore()
+    await store.append(registered('ada', ADA))
+    for (const options of [
+      { append: { fact: 'erased' } },
+      { append: registered('ada', '') },
+      { apend: ERASED },
     ])
-  }
-  await store.append({ entity: 'order:1', fact: 'placed', payload: { cents: 300, name } })
-}
-
-async function erase(store: Store): Promise<void> {
-  expect(await store.delete(PERSON.entity)).toMatchObject({ events: 12, entities: 1 })
-  expect(await store.redact({ entity: 'order:1' }, { members: ['name'] })).toMatchObject({
-    events: 1,
+      await expect(store.erase('ada', options as never)).rejects.toMatchObject({
+        code: 'ERR_INVALID_ARGUMENT',
+        written: false,
+      })
+    expect((await store.event(0))?.erased).toBe(false)
   })
-  expect((await store.compact()).events).toBe(13)
-}
 
-test('nothing is left of a person in the log, in snapshots and in what was set aside', async () => {
-  const folder = temporaryFolder()
-  const store = await openStore(folder, { segmentMaxBytes: 2 ** 20, durability: 'none' })
-  await fill(store)
-  await store.load(letters, PERSON.entity)
-  await store.load(letters, [{ entity: 'customer:*' }])
-  await store.snapshots.save(PERSON.entity, { version: 3, state: { name: PERSON.name } })
-  await store.meta.set(PERSON.name, PERSON.letter)
-  await store.meta.set(PERSON.name, undefined)
-  await store.meta.set('newest', PERSON.name)
-  await store.meta.set('newest', 'nobody')
-  for (const directory of ['torn', 'damaged']) {
-    mkdirSync(join(folder, directory))
-    writeFileSync(join(folder, directory, '1'), TEXTS.join())
-  }
-  await store.sync()
-  expect(new Set(found(folder).map((text) => text.split(': ')[1]))).toEqual(new Set(TEXTS))
+  testWithFiles('is refused by a store that only reads', async () => {
+    const { store, path, vault } = await declaringStore()
+    await store.append(registered('ada', ADA))
+    const reader = await openStore(path, {
+      readOnly: true,
+      encryption: { keys, vault, personal },
+    } as never)
+    await expect(reader.erase('ada', { append: ERASED })).rejects.toMatchObject({
+      code: 'ERR_READ_ONLY',
+    })
+    expect((await store.event(0))?.erased).toBe(false)
+  })
 
-  await erase(store)
-  expect(found(folder)).toEqual([])
-  expect((await store.verify()).ok).toBe(true)
-  expect((await store.latest('order:1'))?.payload).toEqual({ cents: 300 })
-  expect(await store.query({ fact: 'wrote' }).count()).toBe(1200)
-  const { version } = await store.append({ entity: PERSON.entity, fact: 'back' })
-  expect(version).toBe(12)
-  await store.close()
-  const again = await openStore(folder)
-  expect((await again.verify()).ok).toBe(true)
-  expect(await again.stream(PERSON.entity).toArray()).toMatchObject([{ version: 12 }])
+  test('that the log refuses does not keep the key from being destroyed', async () => {
+    const { store, vault } = await declaringStore()
+    await store.append(registered('ada', ADA))
+    await expect(
+      store.erase('ada', { append: { ...ERASED, expect: 'none' } }),
+    ).rejects.toMatchObject({
+      code: 'ERR_WRONG_EXPECTED_VERSION',
+      message: expect.stringMatching(/^The subjects are erased, but/),
+    })
+    expect(await vault.query({ entity: 'ada', fact: 'key' }).count()).toBe(0)
+    expect(await store.erase('ada', { append: ERASED })).toMatchObject({
+      receipt: { duplicate: false },
+    })
+  })
 })
 
-test('nothing is left of a person whose event a consumer handles for ever', async () => {
-  const folder = temporaryFolder()
-  const store = await openStore(folder)
-  await store.append({ entity: PERSON.entity, fact: 'registered' })
-  await store.consume('mails', {}, () => new Promise(() => {}))
-  const state = join(folder, 'state')
-  while (!existsSync(state) || found(state).length === 0) await wait(50)
-  await store.delete(PERSON.entity)
-  await store.compact()
-  expect(found(folder)).toEqual([])
-
-  const { position } = await store.append({ entity: PERSON.entity, fact: 'back' })
-  while ((await store.consumers.get('mails'))?.position !== position) await wait(50)
-  await store.close()
-  const again = await openStore(folder)
-  const next = new Promise((resolve) => {
-    void again.consume('mails', {}, ({ fact }) => resolve(fact))
-  })
-  expect(await next).toBe('back')
-}, 30_000)
-
-test('readers here and in other processes neither keep the files nor lose their place', async () => {
-  const folder = temporaryFolder()
-  const store = await openStore(folder, { segmentMaxBytes: 2 ** 20, durability: 'none' })
-  await fill(store)
-  const reader = await openStore(folder, { readOnly: true })
-  const batches = reader.all().batches()[Symbol.asyncIterator]()
-  const kept = (await batches.next()).value ?? []
-  const { process: child, ended } = startCommand([
-    'follow',
-    folder,
-    '--fact',
-    'wrote',
-    '--after',
-    '1212',
-  ])
-  const followed = new Promise((resolve) => child.stdout?.once('data', resolve))
-  await store.append({ entity: 'customer:1', fact: 'wrote', payload: { text: 'before' } })
-  await followed
-
-  await erase(store)
-  expect(found(folder)).toEqual([])
-  // Readers look once a second whether their files are still in their place.
-  await wait(1100)
-  const events = [...kept]
-  for (let next = await batches.next(); !next.done; next = await batches.next()) {
-    events.push(...next.value)
+describe('the message of a failure with an encrypted event', () => {
+  const message = `${ADA} bounced${'!'.repeat(2000)}`
+  const handler = ({ payload }: RecordedEvent) => {
+    throw new PermanentError(message.replace(ADA, (payload as { email: string }).email))
   }
-  const others = events.filter(({ entity }) => entity !== PERSON.entity)
-  expect(others).toHaveLength(1201)
-  expect(events.find(({ entity }) => entity === PERSON.entity)?.payload).toMatchObject({
-    name: PERSON.name,
-  })
-  expect(positions(await reader.stream('customer:1').toArray())).toHaveLength(2)
-  expect(await reader.exists(PERSON.entity)).toBe(false)
-  const after = new Promise((resolve) => child.stdout?.once('data', resolve))
-  await store.append({ entity: 'customer:2', fact: 'wrote', payload: { text: 'after' } })
-  expect(String(await after)).toContain('"after"')
-  child.kill('SIGINT')
-  expect((await ended).stderr).toBe('')
-  expect(found(folder)).toEqual([])
-})
+  type Store = Awaited<ReturnType<typeof declaringStore>>['store']
+  const PARKERS = {
+    handler: (store: Store) => store.consume('mails', {}, handler),
+    worker: (store: Store) => store.consume('mails', {}, handler, { distribute: true }),
+    async 'pull consumer'(store: Store) {
+      await store.consumers.create('mails', {})
+      const leases = await store.consumers.receive('mails', { waitMs: 20_000 })
+      await store.consumers.settle('mails', {
+        park: leases.map(({ lease }) => lease),
+        error: message,
+      })
+    },
+  }
 
-test('the next backup to the same place has nothing of a person either', async () => {
-  const folder = temporaryFolder()
-  const [data, backup] = [join(folder, 'data'), join(folder, 'backup')]
-  const store = await openStore(data, { segmentMaxBytes: 2 ** 20, durability: 'none' })
-  await fill(store)
-  await store.load(letters, PERSON.entity)
-  await store.backup(backup)
-  expect(found(backup)).not.toEqual([])
-  await erase(store)
-  await store.backup(backup)
-  expect(found(folder)).toEqual([])
-  const copy = await openStore(backup, { readOnly: true })
-  expect((await copy.verify()).ok).toBe(true)
+  test.each(Object.entries(PARKERS))(
+    'of a %s is in no file or warning, and is erased',
+    async (_, park) => {
+      const { store, path, open } = await declaringStore()
+      await store.append(registered('ada', ADA))
+      const errorsOf = async (one: Store) => [
+        (await one.consumers.parked('mails').first())?.error,
+        (await one.consumers.get('mails'))?.error,
+        (await one.consumers.list().first())?.error,
+      ]
+      const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
+        await park(store)
+        const readable = Array(3).fill(expect.stringMatching(`^${ADA} bounced!`))
+        await vi.waitFor(async () => expect(await errorsOf(store)).toEqual(readable), 20_000)
+      })
+      expect(warnings.join()).not.toContain(ADA)
+      await store.close()
+      expect(filesWith(path, ADA)).toEqual([])
+
+      const withoutKeys = await openStore(path)
+      expect(await errorsOf(withoutKeys)).toEqual(
+        Array(3).fill('The message is encrypted, because it may quote personal data.'),
+      )
+      await withoutKeys.close()
+      const again = await open()
+      await again.erase('ada')
+      expect(await errorsOf(again)).toEqual(Array(3).fill(expect.stringMatching(/was erased/)))
+    },
+  )
 })

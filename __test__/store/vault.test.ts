@@ -345,7 +345,7 @@ test('a deletion that waits for an unreachable vault does not fail the appends a
   ])
 })
 
-test('a client does not go on with a key that its restored vault lacks', async () => {
+test('a client stops when its vault is restored, and puts back a key in use once that is accepted', async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
   const first = await served.serve({ port: 0, host: '127.0.0.1' })
@@ -359,6 +359,8 @@ test('a client does not go on with a key that its restored vault lacks', async (
   relay.target = Number(new URL((await restored.serve({ port: 0, host: '127.0.0.1' })).url).port)
   relay.reset()
   await vi.waitFor(async () => expect(await vault.head()).toBe(0), 20_000)
+  await expect(store.append(secretOf('b', 3))).rejects.toMatchObject({ reason: 'vault' })
+  await store.acceptVault({ keys, vault })
   await store.append(secretOf('b', 3))
   const other = await storeWith(restored)
   await other.import(store.all())

@@ -3,7 +3,7 @@
 
 import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
-import { DataKey, type DataKeys } from '../../log/codec/envelope.js'
+import { DataKey, type DataKeys, INDEX_KEY } from '../../log/codec/envelope.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType } from '../../types/index.js'
 import type { VaultGate } from './gate.js'
@@ -31,6 +31,8 @@ export class KeyCache implements DataKeys {
   #start: number
   /** The position in the vault of the newest key that was read or made. */
   #newestKey = -1
+  /** The gate has let appends use the keys up to this position. */
+  #reliedOn = -1
   #refuseOtherLog = (): void => {}
   #isClosed = false
 
@@ -54,6 +56,11 @@ export class KeyCache implements DataKeys {
     return this.isFollowing ? this.#cached.get(subject) : undefined
   }
 
+  provided(subject: string): DataKey | undefined {
+    const key = subject === INDEX_KEY ? undefined : this.cached(subject)
+    return key !== undefined && key.position <= this.#reliedOn ? key : undefined
+  }
+
   async fetch(subjects: readonly string[]): Promise<DataKey[]> {
     const { keys, missing, vault } = await this.#read(subjects)
     if (missing.length > 0) await inVault(this.#readAgain(vault, missing))
@@ -67,7 +74,11 @@ export class KeyCache implements DataKeys {
       await inVault(allOf(missing.map((key) => this.#create(vault, writable, key))))
     }
     // Another store may have made the keys, so this one has to record them too.
-    if (keys.some(({ isUsable }) => isUsable)) await this.gate.relyOn(this.#newestKey)
+    if (keys.some(({ isUsable }) => isUsable)) {
+      const [position, follower] = [this.#newestKey, this.#follower]
+      await this.gate.relyOn(position)
+      if (follower === this.#follower) this.#reliedOn = Math.max(this.#reliedOn, position)
+    }
     return keys
   }
 
@@ -121,6 +132,7 @@ export class KeyCache implements DataKeys {
 
   #use(key: DataKey, bytes: Uint8Array, position: number): void {
     key.set(bytes)
+    key.position = position
     this.#newestKey = Math.max(this.#newestKey, position)
   }
 
@@ -182,6 +194,7 @@ export class KeyCache implements DataKeys {
     this.#refuseOtherLog = () => {}
     this.#start = -1
     this.#newestKey = -1
+    this.#reliedOn = -1
     this.#cached.clear()
   }
 

@@ -357,10 +357,10 @@ export class AppendQueue {
   /** Throws if events would be refused before they reach the engine. Returns the subjects for which they would be encrypted. */
   validate(events: unknown): string[] {
     const subjects: string[] = []
-    const cached = (subject: string): undefined => void subjects.push(subject)
+    const provided = (subject: string): undefined => void subjects.push(subject)
     const encryption = this.#encryption && {
       ...this.#encryption,
-      keys: { cached, provide: async () => [] },
+      keys: { provided, provide: async () => [] },
     }
     new Submission(this.#maxPayloadBytes, this.schemas, encryption).append(
       { entities: '' },

@@ -41,7 +41,7 @@ const JSON_TYPE_BYTES = Buffer.from(JSON_ENVELOPE_TYPE)
 
 /** How a store encrypts. */
 export interface Encryption {
-  readonly keys: Pick<DataKeys, 'cached' | 'provide'>
+  readonly keys: Pick<DataKeys, 'provided' | 'provide'>
   readonly personal: PersonalData | undefined
   /** Whether the schema of a declared fact has confirmed the names in its declaration. */
   isVerified(fact: string): boolean
@@ -169,7 +169,7 @@ export class EnvelopePacker {
   }
 
   #useSubject(subject: unknown, event: Named, path: readonly string[]): void {
-    this.#key = this.#encryption.keys.cached(subject as string)
+    this.#key = this.#encryption.keys.provided(subject as string)
     if (this.#key === undefined) checkSubject(subject, memberPath(event.argument, path))
     this.#subject = subject as string
   }

@@ -145,6 +145,8 @@ export class DataKey {
   readonly subject: string
   /** Why it can be used for nothing, unless it is erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
+  /** Where the vault has it. */
+  position = -1
   /** As 32-bit words, because a typed array takes three times the memory, and so more cache misses. */
   readonly #secret = new Array<number>(KEY_BYTES / 4).fill(0)
   #isUsable = false
@@ -240,6 +242,8 @@ export interface DataKeys {
   readonly isFollowing: boolean
   /** Returns a key that is usable or erased, if that is known without the vault. */
   cached(subject: string): DataKey | undefined
+  /** Returns a cached key if an append may use it at once. Otherwise the append has to call `provide()`. */
+  provided(subject: string): DataKey | undefined
   /** Returns the keys of subjects, in their order, usable or not. Rejects if the vault fails. */
   fetch(subjects: readonly string[]): Promise<DataKey[]>
   /** Does the same, and creates the keys that the vault lacks. */

@@ -1,0 +1,325 @@
+// A store takes only its own vault, and every use of the vault passes the same checks.
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import { generateKey, Store } from '../../index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { nodeOf, problemOf } from '../cluster/nodes.js'
+import { stores } from '../helpers/cleanup.js'
+import {
+  keys,
+  memoryVault,
+  payloads,
+  personal,
+  register,
+  secretOf,
+  withEmail,
+} from '../helpers/encryption.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { fileWith, SECRET, signed } from '../server/signing.js'
+
+const OTHER = {
+  code: 'ERR_KEY',
+  reason: 'vault',
+  message: expect.stringMatching(/is bound to the vault/),
+}
+const OLDER = {
+  code: 'ERR_KEY',
+  reason: 'vault',
+  message: expect.stringMatching(/is older than this store/),
+}
+
+const open = (path: string, vault: Store, more: object = {}, ring = keys) =>
+  openStore(path, { encryption: { keys: ring, vault }, ...more })
+
+async function connect(url: string, options: object): Promise<Store> {
+  const store = await Store.connect(url, options)
+  stores.add(store)
+  return store
+}
+
+async function backupOf(store: Store): Promise<string> {
+  const path = temporaryFolder()
+  await store.backup(path)
+  return path
+}
+
+describe('a store', () => {
+  test('is bound by its first key, without an event, and so are its backups', async () => {
+    const [path, vault, empty] = [temporaryFolder(), await memoryVault(), await memoryVault()]
+    await (await open(path, empty)).close()
+    const store = await open(path, vault)
+    await store.append(secretOf('a'))
+    expect([await store.head(), await store.meta.list().toArray()]).toEqual([0, []])
+    const backup = await backupOf(store)
+    await store.close()
+    for (const [at, more] of [
+      [path, {}],
+      [path, { readOnly: true }],
+      [path, { shared: true }],
+      [backup, {}],
+    ] as const) {
+      await expect(open(at, empty, more)).rejects.toMatchObject(OTHER)
+      await (await open(at, vault, more)).close()
+    }
+    expect(await empty.head()).toBe(-1)
+  })
+
+  test.each([
+    ['a key', (store: Store) => store.append(secretOf('b'))],
+    ['an erasure', (store: Store) => store.erase('a')],
+  ])(
+    'refuses a copy of its vault that lacks %s, even if that has grown since',
+    async (_, change) => {
+      const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
+      const store = await open(path, vault)
+      await store.append(secretOf('a'))
+      const older = await openStore(await backupOf(vault))
+      await change(store)
+      const newer = await openStore(await backupOf(vault))
+      await store.close()
+      await expect(open(path, older)).rejects.toMatchObject(OLDER)
+      await (await open(temporaryFolder(), older)).append(
+        ['x', 'y'].map((subject) => secretOf(subject)),
+      )
+      await expect(open(path, older)).rejects.toMatchObject(OLDER)
+      await (await open(path, newer)).append(secretOf('c'))
+    },
+  )
+
+  test('relies on a key that another store has put into their shared vault', async () => {
+    const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
+    const [store, other] = [await open(path, vault), await open(temporaryFolder(), vault)]
+    await store.append(secretOf('a'))
+    const older = await openStore(await backupOf(vault))
+    await other.append(secretOf('b'))
+    await store.append(secretOf('b'))
+    await store.close()
+    await expect(open(path, older)).rejects.toMatchObject(OLDER)
+  })
+
+  test('takes one of two vaults that race for it, on nodes too', async () => {
+    const [journal, path] = [new MemoryJournal(), temporaryFolder()]
+    const ways = [
+      (vault: Store) => open(path, vault, { shared: true }),
+      async (vault: Store) => (await nodeOf(journal, { encryption: { keys, vault } })).store,
+    ]
+    for (const way of ways) {
+      const vaults = [await memoryVault(), await memoryVault()]
+      const both = [await way(vaults[0] as Store), await way(vaults[1] as Store)]
+      const results = await Promise.allSettled(both.map((store) => store.append(secretOf('a'))))
+      const loser = results.findIndex(({ status }) => status === 'rejected')
+      expect([results[loser], results[1 - loser]]).toMatchObject([
+        { reason: { reason: 'vault' } },
+        { status: 'fulfilled' },
+      ])
+      await expect(both[loser]?.erase('a')).rejects.toMatchObject(OTHER)
+      expect(await vaults[loser]?.head()).toBe(-1)
+    }
+  })
+
+  test('without a binding is compared with the vault by its events, before a key is made or erased', async () => {
+    const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
+    const source = await open(temporaryFolder(), vault)
+    await source.append(secretOf('a'))
+    const older = await openStore(await backupOf(vault))
+    await source.append(secretOf('b'))
+    const copy = await openStore(path)
+    await copy.import(source.all())
+    await copy.append(Array(21_000).fill({ entity: 'e', fact: 'plain' }))
+    await copy.close()
+    const withSameNames = await memoryVault()
+    await (await open(temporaryFolder(), withSameNames)).append([secretOf('a'), secretOf('b')])
+    for (const wrong of [await memoryVault(), older, withSameNames]) {
+      const [store, head] = [await open(path, wrong), await wrong.head()]
+      for (const use of [
+        () => store.append(secretOf('b')),
+        // Its key may be cached by now.
+        () => store.append(secretOf('b')),
+        () => store.append(secretOf('c')),
+        () => store.erase('a'),
+      ])
+        await expect(use()).rejects.toMatchObject({
+          code: 'ERR_KEY',
+          reason: 'vault',
+          written: false,
+        })
+      expect(await wrong.head()).toBe(head)
+      await store.close()
+    }
+    await (await open(path, vault)).append(secretOf('c'))
+  })
+})
+
+describe('acceptVault()', () => {
+  test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
+    const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
+    const declaring = (one: Store) =>
+      openStore(path, { encryption: { keys, vault: one, personal } } as never)
+    const first = await declaring(vault)
+    await Promise.all([register(first, 'a', 'a'), register(first, 'gone', 'gone')])
+    await first.erase('gone')
+    const older = await openStore(await backupOf(vault))
+    await register(first, 'b', 'b')
+    await first.close()
+    const accept = async (one: Store, dryRun: boolean) => {
+      await using store = await openStore(path)
+      return (await store.acceptVault({ keys, vault: one }, { dryRun })).subjectsWithoutKeys
+    }
+    expect(await accept(older, true)).toEqual(['b'])
+    await expect(declaring(older)).rejects.toMatchObject(OLDER)
+    expect(await accept(older, false)).toEqual(['b'])
+    const second = await declaring(older)
+    await second.erase('b')
+    expect(payloads(await second.all().toArray())).toEqual([
+      { email: 'a', plan: 'free' },
+      { plan: 'free' },
+      { plan: 'free' },
+    ])
+    await second.close()
+
+    const empty = await memoryVault()
+    const lost = await accept(empty, false)
+    expect(lost).toEqual(['a', 'b', 'gone'])
+    const third = await declaring(empty)
+    // Their entries were made with the lost index key.
+    await expect(third.query(withEmail('a')).count()).rejects.toThrow(/has no entry/)
+    await third.erase(lost)
+    await register(third, 'c', 'a')
+    await third.close()
+    await expect(declaring(vault)).rejects.toMatchObject(OTHER)
+  })
+
+  test('needs the right master keys, a store that writes, and the permission admin', async () => {
+    const [path, vault] = [temporaryFolder(), await memoryVault()]
+    const store = await open(path, vault)
+    await store.append(secretOf('a'))
+    await expect(store.acceptVault({ keys: generateKey(), vault })).rejects.toMatchObject({
+      reason: 'unknown',
+    })
+    const encryption = { keys, vault: await memoryVault() }
+    const reader = await openStore(path, { readOnly: true })
+    await expect(reader.acceptVault(encryption)).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })
+    expect(await reader.acceptVault(encryption, { dryRun: true })).toEqual({
+      subjectsWithoutKeys: ['a'],
+    })
+    const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
+    const client = await connect(url, { token: signed({ tetralog: { right: 'append' } }) })
+    await expect(client.acceptVault(encryption)).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' })
+  })
+})
+
+describe('a limited token', () => {
+  const tokenFor = (tenant: string) =>
+    signed({ tetralog: { right: 'append', entity: `${tenant}/*` } })
+
+  test("of the store works with the store's vault or one of its own, and is refused a wrong one", async () => {
+    const [vault, own] = [await openStore(temporaryFolder()), await memoryVault()]
+    const store = await open(temporaryFolder(), vault)
+    const older = await openStore(await backupOf(vault))
+    await store.append(secretOf('acme/1', 1, 'acme/1'))
+    const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
+    const client = (tenant: string, one: Store) =>
+      connect(url, { token: tokenFor(tenant), encryption: { keys, vault: one, personal } })
+    const [acme, beta] = [await client('acme', vault), await client('beta', own)]
+    await register(acme, 'acme/2', 'same')
+    await register(beta, 'beta/1', 'same')
+    await expect(register(acme, 'acme/3', 'same')).rejects.toMatchObject({
+      code: 'ERR_CONDITION_FAILED',
+    })
+    await acme.erase('acme/2')
+    await register(acme, 'acme/3', 'same')
+    await expect(client('acme', older)).rejects.toMatchObject(OLDER)
+    await expect(client('beta', await memoryVault())).rejects.toMatchObject({ reason: 'vault' })
+  })
+
+  test('of the vault makes and reads the keys of its subjects', async () => {
+    const { url } = await (await memoryVault()).serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
+    const path = temporaryFolder()
+    for (const tenant of ['acme', 'beta', 'acme']) {
+      await using store = await open(path, await connect(url, { token: tokenFor(tenant) }))
+      const { position } = await store.append(secretOf(`${tenant}/1`, tenant))
+      expect((await store.event(position))?.payload).toBe(tenant)
+    }
+  })
+})
+
+test('a caller without the permission admin erases and rewraps nothing', async () => {
+  const [served, tokens, token] = [
+    await memoryVault(),
+    join(temporaryFolder(), 'tokens'),
+    'a'.repeat(24),
+  ]
+  writeFileSync(tokens, `append ${token} shop\n`)
+  const { url } = await served.serve({ port: 0, tokens })
+  const store = await open(
+    temporaryFolder(),
+    await connect(url, { token }),
+    {},
+    `${keys} ${generateKey()}`,
+  )
+  await store.append(secretOf('a'))
+  for (const use of [() => store.erase('a'), () => store.rewrap()])
+    await expect(use()).rejects.toMatchObject({
+      code: 'ERR_FORBIDDEN',
+      needed: 'admin',
+      written: false,
+    })
+  expect(await served.head()).toBe(0)
+})
+
+test('a node of the vault that has lost its journal decrypts nothing until it is back', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const [journal, path] = [new MemoryJournal(), temporaryFolder()]
+  const [near, far] = [await nodeOf(journal), await nodeOf(journal, { journalTimeoutMs: 500 })]
+  const one = await open(path, near.store)
+  await one.append(secretOf('a'))
+  const two = await open(path, far.store, { readOnly: true })
+  expect((await two.event(0))?.erased).toBe(false)
+  far.way.isCut = true
+  await vi.waitUntil(() => problemOf(far.store), 20_000)
+  await one.erase('a')
+  await expect(two.event(0)).rejects.toMatchObject({
+    code: 'ERR_JOURNAL',
+    message: expect.stringMatching(/^The vault/),
+  })
+  const following = two.subscribe()[Symbol.asyncIterator]().next()
+  far.way.isCut = false
+  expect((await following).value?.erased).toBe(true)
+})
+
+describe('after rewrap()', () => {
+  const [older, newer] = [generateKey(), generateKey()]
+
+  test.each([0, 1])(
+    'of %i keys, a process with the old order wraps with the new master key',
+    async (count) => {
+      const [path, vault] = [temporaryFolder(), await memoryVault()]
+      const late = await open(path, vault, { shared: true }, `${older} ${newer}`)
+      await late.append([secretOf('a', 1)].slice(0, count))
+      const restarted = await open(path, vault, { shared: true }, `${newer} ${older}`)
+      const appends = Array.from(
+        { length: 20 },
+        (_, nth) => () => late.append(secretOf(`s${nth}`, 1)),
+      )
+      await Promise.all([
+        restarted.rewrap(),
+        appends.reduce((last, next) => last.then(next), Promise.resolve({})),
+      ])
+      await late.append(secretOf('b', 1))
+      const store = await open(path, vault, { shared: true }, newer)
+      expect(payloads(await store.all().toArray())).toEqual(Array(count + 21).fill(1))
+    },
+  )
+
+  test('a retired master key is never used again, but one that was only waiting is', async () => {
+    const [path, vault] = [temporaryFolder(), await memoryVault()]
+    const late = await open(path, vault, { shared: true }, `${older} ${newer}`)
+    await late.append(secretOf('a', 1))
+    await late.rewrap()
+    await (await open(path, vault, { shared: true }, `${newer} ${older}`)).rewrap()
+    await expect(late.rewrap()).rejects.toThrow(/has replaced the first key/)
+    expect((await (await open(path, vault, { shared: true }, newer)).event(0))?.payload).toBe(1)
+  })
+})
