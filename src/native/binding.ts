@@ -269,6 +269,8 @@ export interface NativeStore {
   ): Promise<string>
   /** Returns the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
+  /** Does a step of the search for encrypted events. Returns null while it goes on, then a position at or after the newest, or -1. */
+  envelopeBound(): Promise<number | null>
   /** Returns a file that the store has made, and that the owner of its directory cannot write to. */
   close(): Promise<string | null>
   /** Whether its path still leads to the store's files. */

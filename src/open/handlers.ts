@@ -15,6 +15,7 @@ import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere } from '../features/deletion/compact.js'
 import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
+import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
 import { saveModel, saveState } from '../features/folds/saving.js'
@@ -197,6 +198,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(FORWARD_PULL, (open, given, call) =>
     answerForwarded(open, clusterOf(open), given, call.signal),
   ),
+  handle(ENVELOPE_BOUND, (open, _, call) => envelopeBoundHere(open, call)),
 ])
 
 /** Returns the writer of a store that is written in this thread, or only read. */

@@ -4,6 +4,7 @@ import { command, OUTPUT } from '../command.js'
 import { KEYS, noteWithoutKeys } from '../keys.js'
 import { withReader } from '../stores.js'
 import { size } from '../terminal.js'
+import { vaultNote } from '../vault-note.js'
 
 export const backup = command({
   summary: 'copy a store, while it is in use',
@@ -12,7 +13,7 @@ export const backup = command({
   options: { ...OUTPUT, ...KEYS },
   examples: ['tetralog backup data /mnt/backup/data', 'tetralog info /mnt/backup/data'],
   notes: `A later backup to the same directory copies only what is new. Until it is done, the directory keeps the previous
-backup. A backup opens as a store.`,
+backup. A backup opens as a store. A store with encrypted events also needs a backup of its vault, made after this one.`,
   async run(call) {
     const { words, terminal, signal } = call
     const target = words[1] as string
@@ -23,9 +24,11 @@ backup. A backup opens as a store.`,
       const result = await store.backup(target, { signal, onProgress: terminal.progress })
       // Without this note, a single node prunes nothing of its journal.
       if (appliedIndex) await askWriter(store, (node) => node.call(NOTE_BACKUP, appliedIndex))
+      const note = await vaultNote(store)
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.tell(`${target} has everything up to position ${position}; ${sizes}`, result)
+      if (note !== undefined) terminal.note(note)
       await noteWithoutKeys(
         store,
         terminal,

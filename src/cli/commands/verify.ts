@@ -4,6 +4,7 @@ import { command, DAMAGED, OUTPUT } from '../command.js'
 import { causeOf, integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
+import { vaultNote } from '../vault-note.js'
 
 export const verify = command({
   summary: 'read every byte, and look for damage',
@@ -30,12 +31,15 @@ export const verify = command({
     const { entity } = values
     const since = await readSince(values)
     terminal.endWithReader()
-    const report = await withReader(call, (store) =>
-      store.verify({ entity, since, signal, onProgress: terminal.progress }),
-    ).catch((error: unknown) => writeRefusal(terminal, error))
-    if (report === undefined) return DAMAGED
+    const result = await withReader(call, async (store) => {
+      const report = await store.verify({ entity, since, signal, onProgress: terminal.progress })
+      return { report, note: report.ok ? await vaultNote(store, entity) : undefined }
+    }).catch((error: unknown) => writeRefusal(terminal, error))
+    if (result === undefined) return DAMAGED
+    const { report, note } = result
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else await writeReport(terminal, report, since !== undefined)
+    if (note !== undefined) terminal.note(note)
     if (report.authenticated === 0 && report.events > 0 && integrityOf(values) === undefined)
       terminal.note("No MAC was checked: that takes the store's keys, in --keys or TETRALOG_KEYS.")
     return report.ok ? undefined : DAMAGED

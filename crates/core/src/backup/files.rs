@@ -173,12 +173,10 @@ fn read_frames(from: &dyn File, part: &Part, start: u64, buffer: &mut Vec<u8>) -
             read(buffer, filled..end)?;
             filled = end;
         }
-        CheckedFrame::check(
-            buffer.get(verified..end).unwrap_or_default(),
-            &segment.checksum,
-            offset,
-        )
-        .map_err(|reason| segment.damaged(offset, (end - verified) as u64, reason))?;
+        let bytes = buffer.get(verified..end).unwrap_or_default();
+        let checked = CheckedFrame::check(bytes, &segment.checksum, offset)
+            .map_err(|reason| segment.damaged(offset, (end - verified) as u64, reason))?;
+        segment.note_envelopes(&checked.over(bytes));
         verified = end;
     }
     Ok(verified)

@@ -410,17 +410,22 @@ impl<'a> Frame<'a> {
         self.offset + u64::from(self.header.length)
     }
 
+    /// The texts of the frame's definitions.
+    pub(crate) fn definitions(&self, checksum: &Checksum) -> impl Iterator<Item = &'a [u8]> {
+        let mut at = self.header.body_start(checksum);
+        std::iter::from_fn(move || {
+            (at < self.records_start).then(|| {
+                let start = at + DEFINITION_HEADER_LEN;
+                let end = start + usize::from(u16_at(self.bytes, at + CRC_LEN));
+                at = end + self.mac_len;
+                self.bytes.get(start..end).unwrap_or_default()
+            })
+        })
+    }
+
     /// Number of definitions in the frame.
     pub(crate) fn definition_count(&self, checksum: &Checksum) -> u64 {
-        let next = |at: &usize| {
-            Some(
-                at + DEFINITION_HEADER_LEN
-                    + usize::from(u16_at(self.bytes, at + CRC_LEN))
-                    + self.mac_len,
-            )
-        };
-        let starts = std::iter::successors(Some(self.header.body_start(checksum)), next);
-        starts.take_while(|at| *at < self.records_start).count() as u64
+        self.definitions(checksum).count() as u64
     }
 
     /// The body of a frame without events.

@@ -164,6 +164,7 @@ impl Segment {
             avoids_map: AtomicBool::new(false),
             header_fault: OnceLock::new(),
             json_type: AtomicU32::new(0),
+            plain_end: AtomicU64::new(HEADER_PAGE),
         }
     }
 

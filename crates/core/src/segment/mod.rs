@@ -1,6 +1,7 @@
 //! One segment of the log, which is a file of frames. Reads by offset check every CRC, or its MAC.
 
 mod blank;
+mod envelopes;
 mod file;
 mod header;
 mod scan;
@@ -90,6 +91,8 @@ pub(crate) struct Segment {
     header_fault: OnceLock<&'static str>,
     /// The reference of the last content type that was found to denote JSON; 0 before that.
     json_type: AtomicU32,
+    /// Offset up to which the frames are known to have no encrypted events; see `envelopes.rs`.
+    plain_end: AtomicU64,
 }
 
 impl Segment {

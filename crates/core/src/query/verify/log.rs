@@ -94,6 +94,7 @@ impl Verification {
         let reason = match at.scanner.next()? {
             Found::Frame(frame) => {
                 self.bytes += frame.end() - offset;
+                segment.note_envelopes(&frame);
                 check_frame(self, view, segment, &frame, &mut at.sums)?;
                 return Ok(false);
             }

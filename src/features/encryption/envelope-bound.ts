@@ -1,0 +1,43 @@
+// Finds out whether a store has encrypted events, and how far into its log.
+
+import { isUnknownCall } from '../../base/error-data.js'
+import { fromNative } from '../../base/errors.js'
+import type { StoreContext } from '../../log/context.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Call, CallDeclaration } from '../../log/writer.js'
+
+export const ENVELOPE_BOUND: CallDeclaration<undefined, number> = {
+  name: 'envelopeBound',
+  action: 'Looking for encrypted events',
+  right: 'read',
+  since: 4,
+  lasts: 'long',
+}
+
+/**
+ * Returns a position at or after the newest encrypted event, even a deleted one, or -1 if there is none. Returns undefined for a
+ * limited token, and for a server of an earlier release.
+ *
+ * No index has content types, so the engine reads the segments from the newest to the first with such an event: all of them in a
+ * store without any. It skips what an earlier call, a backup or a verification has read since the store was opened.
+ */
+export async function newestEnvelopeBound(context: StoreContext): Promise<number | undefined> {
+  if (context.isLimited) return undefined
+  if (!context.session.isRemote) return envelopeBoundHere(context)
+  return context.writer
+    .call(ENVELOPE_BOUND, undefined)
+    .catch((error: unknown) => (isUnknownCall(error) ? undefined : Promise.reject(error)))
+}
+
+/** Searches where the store's files are. */
+export async function envelopeBoundHere({ session }: StoreContext, call?: Call): Promise<number> {
+  // Another process may have appended.
+  await readHead(session)
+  for (;;) {
+    call?.signal?.throwIfAborted()
+    const bound = await session.addon.envelopeBound().catch((error: unknown) => {
+      throw fromNative(error)
+    })
+    if (bound !== null) return bound
+  }
+}
