@@ -285,7 +285,7 @@ describe('a search that could be wrong is refused', () => {
   })
 
   test('as soon as an event has lost its entries, or comes without them', async () => {
-    const { store } = await declaringStore()
+    const { store, open, undeclared } = await declaringStore()
     await register(store, 'a', ADA)
     const event = (await store.event(0)) as RecordedEvent
     const { entity, fact, contentType } = event
@@ -293,8 +293,15 @@ describe('a search that could be wrong is refused', () => {
     await expectRefused([() => register(store, 'b', 'b')], /at position 1 has no entry/)
     await store.delete({ id: (await store.event(1))?.id as string })
     await register(store, 'b', 'b')
-    await store.redact('a', { members: ['plan'], tags: true })
-    await expectRefused([() => register(store, 'c', ADA)], /at position 0 has no entry/)
+    await expectRefused([() => store.redact('a', { tags: true })], /erase its subject first/)
+    await store.erase('b')
+    await store.redact('b', { tags: true })
+    await store.close()
+    const other = await undeclared()
+    await other.redact('a', { tags: true })
+    await other.close()
+    const again = await open()
+    await expectRefused([() => register(again, 'c', ADA)], /at position 0 has no entry/)
   })
 
   test('if it is a condition on a field that the append encrypts with the option encrypt', async () => {

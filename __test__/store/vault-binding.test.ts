@@ -235,7 +235,10 @@ describe('a limited token', () => {
   })
 
   test('of the vault makes and reads the keys of its subjects', async () => {
-    const { url } = await (await memoryVault()).serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
+    const { url } = await (await memoryVault()).serve({
+      port: 0,
+      jwt: { secret: fileWith(SECRET) },
+    })
     const path = temporaryFolder()
     for (const tenant of ['acme', 'beta', 'acme']) {
       await using store = await open(path, await connect(url, { token: tokenFor(tenant) }))

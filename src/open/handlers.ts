@@ -17,6 +17,7 @@ import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delet
 import { retentionRule } from '../features/deletion/retention-options.js'
 import { bindVault, readBinding, replaceBinding } from '../features/encryption/binding-record.js'
 import * as bindingCalls from '../features/encryption/calls.js'
+import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runModel } from '../features/folds/running-model.js'
 import { saveModel, saveState } from '../features/folds/saving.js'
@@ -203,6 +204,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(FORWARD_PULL, (open, given, call) =>
     answerForwarded(open, clusterOf(open), given, call.signal),
   ),
+  handle(ENVELOPE_BOUND, (open, _, call) => envelopeBoundHere(open, call)),
 ])
 
 /** Returns the writer of a store that is written in this thread, or only read. */

@@ -26,7 +26,7 @@ import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
-import { withEntitiesOfIds, withoutSearches } from './by-id.js'
+import { withEntitiesOfIds } from './by-id.js'
 import {
   DELETE,
   DELETE_DRY_RUN,
@@ -38,6 +38,7 @@ import {
 import type { DeletionContext } from './context.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
+import { refuseLosingEntries, withoutSearches } from './searchable.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
 const UUID_BYTES = 16
@@ -138,6 +139,8 @@ async function hide(
   ): Promise<Deleted> => {
     const append = await packing
     const window = asOf === undefined ? {} : { asOf }
+    if (parts.tags !== undefined)
+      await refuseLosingEntries(session, filters, parts, { ...window, signal })
     const spec =
       entity === undefined
         ? querySpec(resolved ?? (await resolve(asOf)), window, undefined)

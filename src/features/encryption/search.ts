@@ -245,5 +245,5 @@ function hasClearField(event: RecordedEvent, field: string): boolean {
 const uncovered = (fact: string, field: string, position: number): Error =>
   invalidArgument(
     `payload.${field}`,
-    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. It was stored without this declaration. Copy the values into events of a new searchable fact, and search that`,
+    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. If it is older than the declaration, copy the values into events of a new searchable fact, and search that. Otherwise delete it, or undo the redaction of its tags`,
   )
