@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, Store } from '../../index.js'
 import { NOTE_HANDOVER } from '../../src/features/consumers/calls.js'
+import { ACCEPT_VAULT, BIND_VAULT, READ_BINDING } from '../../src/features/encryption/calls.js'
 import { TOUCH_MODEL } from '../../src/features/folds/calls.js'
 import { natsJournal } from '../../src/journals/nats.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
@@ -31,6 +32,7 @@ const token = TOKENS.admin
 const WRITING = [...WRITER_CALLS.values()]
   .map(({ declared }) => declared)
   .filter(({ writes }) => writes)
+const VAULT = randomUUID()
 const OF_NODES = ['forward', 'noteBackup', 'removeNode']
 
 /** Makes the faults of the network before servers. */
@@ -132,6 +134,11 @@ async function useFolds(client: Store): Promise<number> {
     due: {},
   })
   await timed.close()
+  const previous = await writer.call(READ_BINDING, VAULT)
+  const position = String(await client.head()).padStart(16, '0')
+  const next = { vault: VAULT, checkpoint: `${position}:${'0'.repeat(16)}` }
+  const bound = await writer.call(BIND_VAULT, { previous, next })
+  expect(await writer.call(ACCEPT_VAULT, { previous: bound, next })).toEqual(next)
   return 1
 }
 

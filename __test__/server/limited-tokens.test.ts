@@ -113,7 +113,7 @@ const RPC_DENIED =
   deleteSnapshots runModel beginModel saveModel touchModel holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock commitConsumer createTimedConsumer settleDeferring
   forward removeNode noteBackup forget delete2 delete2DryRun unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
-  declareIndex awaitIndex listIndexes deleteIndex envelopeBound`.split(/\s+/)
+  declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault`.split(/\s+/)
 
 const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   head: [[], 5],
@@ -136,6 +136,7 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   follow: [{ spec: following, position: -1, tellAt: 0, isUrgent: true }, anything],
   catchUp: [undefined, undefined],
   sync: [undefined, undefined],
+  readBinding: [OTHER, undefined],
   refuseLostState: [{ key: 'any', hasState: false }, undefined],
   histories: [
     [

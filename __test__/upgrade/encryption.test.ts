@@ -1,0 +1,100 @@
+// Encrypted stores and their vaults between this release and c4ead1f1, which knows neither declarations nor bindings.
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { pathToFileURL } from 'node:url'
+import { promisify } from 'node:util'
+import { describe, expect, test, vi } from 'vitest'
+import { generateKey, Store } from '../../index.js'
+import { folderOf } from '../../scripts/build-release.mjs'
+import { atEnd } from '../helpers/cleanup.js'
+import { keys, memoryVault, personal, register, secretOf } from '../helpers/encryption.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+
+vi.setConfig({ testTimeout: 60_000 })
+
+const OLD = join(folderOf('c4ead1f1'), 'dist')
+const nodeArguments = (code: string) => [
+  '--input-type=module',
+  '-e',
+  `const { Store } = await import(${JSON.stringify(pathToFileURL(join(OLD, 'index.js')))})\n${code}`,
+]
+
+/** Runs code with `store` and `vault` in a process of the earlier release. Returns what the code returns. */
+async function inOlder(folder: string, code: string, ring = keys): Promise<unknown> {
+  const program = `
+    const folder = ${JSON.stringify(folder)}
+    const vault = await Store.open(folder + '/vault')
+    const store = await Store.open(folder + '/store', { encryption: { keys: '${ring}', vault } })
+    const append = (subject) => store.append({ entity: 'e', fact: 'f', payload: subject, encrypt: { subject } })
+    console.log(JSON.stringify((await (async () => { ${code} })()) ?? null))
+    await store.close()
+    await vault.close()`
+  return JSON.parse((await promisify(execFile)(process.execPath, nodeArguments(program))).stdout)
+}
+
+async function inNewer<T>(
+  folder: string,
+  work: (store: Store) => Promise<T>,
+  ring = keys,
+  name = 'vault',
+) {
+  await using vault = await openStore(join(folder, name))
+  await using store = await openStore(join(folder, 'store'), {
+    encryption: { keys: ring, vault, personal },
+  } as never)
+  return await work(store)
+}
+
+describe.runIf(existsSync(join(OLD, 'built-from')))('beside the release c4ead1f1', () => {
+  test('its store takes only its own vault, and it reads and rewraps what this release has added', async () => {
+    const [folder, next] = [temporaryFolder(), generateKey()]
+    await inOlder(
+      folder,
+      "await append('a'); await vault.backup(folder + '/older'); await append('b')",
+    )
+    for (const wrong of ['empty', 'older'])
+      await expect(inNewer(folder, (store) => store.erase('b'), keys, wrong)).rejects.toMatchObject(
+        { reason: 'vault' },
+      )
+    await inNewer(folder, (store) => register(store, 'c', 'ada'))
+
+    const code =
+      'await store.rewrap(); return (await store.all().toArray()).map(({ payload }) => payload)'
+    expect(await inOlder(folder, code, `${next} ${keys}`)).toEqual([
+      'a',
+      'b',
+      { email: 'ada', plan: 'free' },
+    ])
+    await expect(
+      inNewer(folder, (store) => register(store, 'd', 'ada'), next),
+    ).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
+  })
+
+  test('its servers hold the store and the vault of a client that declares facts', async () => {
+    const code = `
+      const serve = async () => (await Store.memory()).serve({ port: 0 })
+      console.log(JSON.stringify([await serve(), await serve()]))`
+    const child = spawn(process.execPath, nodeArguments(code), {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    const exited = once(child, 'exit')
+    atEnd(() => (child.kill('SIGKILL') ? exited : Promise.resolve()))
+    const [line] = await once(createInterface(child.stdout), 'line')
+    const [ofStore, ofVault] = JSON.parse(line)
+    await using vault = await Store.connect(ofVault.url, { token: ofVault.token })
+    const connect = (encryption: object) =>
+      Store.connect(ofStore.url, { token: ofStore.token, encryption } as never)
+    await using store = await connect({ keys, vault, personal })
+    await register(store, 'a', 'ada')
+    await expect(register(store, 'b', 'ada')).rejects.toMatchObject({
+      code: 'ERR_CONDITION_FAILED',
+    })
+    await store.erase('a', { append: { entity: 'a', fact: 'erased' } })
+    await register(store, 'b', 'ada')
+    await using wrong = await connect({ keys, vault: await memoryVault() })
+    await expect(wrong.append(secretOf('b'))).rejects.toMatchObject({ reason: 'vault' })
+  })
+})
