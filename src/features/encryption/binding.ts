@@ -44,7 +44,12 @@ export class VaultBinding {
     if (!this.#isVerified) await this.#mutex.run(() => this.#verify())
   }
 
-  /** Does the same before a change of the vault, and binds a store that is not bound yet. */
+  /** Makes the next check read the binding again. Another process may have accepted another vault since the last one. */
+  forget(): void {
+    if (this.#binding !== undefined) this.#guards = undefined
+  }
+
+  /** Like `verify()`, before a change of the vault. It binds a store that is not bound yet. */
   async establish(): Promise<void> {
     if (this.#isVerified && (this.#binding !== undefined || this.#hasFitEvents)) return
     await this.#mutex.run(async () => {
