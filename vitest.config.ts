@@ -29,7 +29,8 @@ function testsBelow(folder: string): string[] {
 /** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
 const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
-  erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events`
+  erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
+  encrypted-retention`
 const OVER_RPC = {
   shared: `${OF_WRITING} erasing waking`,
   connected: `${OF_WRITING} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query

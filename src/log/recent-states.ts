@@ -40,6 +40,11 @@ export class RecentStates {
     this.#states.delete(key)
   }
 
+  /** Drops the states that were made with a data key, which is erased. */
+  deleteWith(erased: DataKey): void {
+    for (const [key, { keys }] of this.#states) if (keys?.includes(erased)) this.#states.delete(key)
+  }
+
   clear(): void {
     this.#states.clear()
   }

@@ -349,6 +349,16 @@ export interface NativeNeeds {
   readonly unrelated: string[]
 }
 
+/** The events from which a state of an entity would be made again. */
+export interface NativeNeededEvents {
+  readonly entity: string
+  /** The version before the first one. */
+  readonly after: number
+  /** The version of the last one. */
+  readonly last: number
+  readonly needs: NativeNeeds
+}
+
 /** What a redaction takes out of events. If it names nothing, that is payload and metadata. */
 export interface NativeRedaction {
   readonly members: readonly string[]
@@ -381,6 +391,10 @@ export interface NativeExpiry {
   newest(query: Uint8Array): Promise<NativeFound | null>
   /** Leaves the waiting events that a packed query matches to the next application of the rule. */
   spare(query: Uint8Array): Promise<void>
+  /** Returns the names of the encrypted snapshots that the entities of the waiting events may have. */
+  encryptedSnapshots(): Promise<string[]>
+  /** Leaves the waiting events that some states need to the next application. Reports for each state whether there were any. */
+  spareNeeded(states: readonly NativeNeededEvents[]): Promise<boolean[]>
   /** Hides the waiting events, and returns their number. */
   hide(): Promise<number>
 }

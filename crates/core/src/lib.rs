@@ -71,7 +71,7 @@ pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash,
 pub use change::{Extent, FencingToken, values_of_change};
 pub use codec::used_length;
 pub use compact::{Compacted, Compaction};
-pub use deletion::{Age, AtRisk, Expiry, Found, Retention, StateNeeds};
+pub use deletion::{Age, AtRisk, Expiry, Found, NeededEvents, Retention, StateNeeds};
 pub use derived_id::derive_ids;
 pub use error::{
     Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, KeyFault, Remedy,

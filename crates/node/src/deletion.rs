@@ -8,8 +8,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Age, Argument, AtRisk, Deleted, Error, Expiry, Field, Found, ReadSpec, Removal, Retention,
-    StateNeeds, Store, Subject, format_uuid,
+    Age, Argument, AtRisk, Deleted, Error, Expiry, Field, Found, NeededEvents, ReadSpec, Removal,
+    Retention, StateNeeds, Store, Subject, format_uuid,
 };
 
 use crate::convert::to_js;
@@ -74,6 +74,23 @@ pub struct NativeNeeds {
 impl From<NativeNeeds> for StateNeeds {
     fn from(NativeNeeds { snapshot, facts, unrelated }: NativeNeeds) -> Self {
         Self { snapshot, facts, unrelated }
+    }
+}
+
+/// The events from which a state of an entity would be made again.
+#[napi(object)]
+pub struct NativeNeededEvents {
+    pub entity: String,
+    /// The version before the first one.
+    pub after: f64,
+    /// The version of the last one.
+    pub last: f64,
+    pub needs: NativeNeeds,
+}
+
+impl From<NativeNeededEvents> for NeededEvents {
+    fn from(NativeNeededEvents { entity, after, last, needs }: NativeNeededEvents) -> Self {
+        Self { entity, versions: to_u64(after + 1.0)..to_u64(last + 1.0), needs: needs.into() }
     }
 }
 
@@ -143,6 +160,25 @@ impl NativeExpiry {
     pub fn spare(&self, query: &[u8]) -> AsyncTask<Work<(), ()>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::start(move || expiry?.lock().spare(&query?), |()| ())
+    }
+
+    /// The names of the encrypted snapshots that the entities of the waiting events may have.
+    #[napi(catch_unwind)]
+    pub fn encrypted_snapshots(&self) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+        let expiry = self.expiry.get();
+        Work::start(move || expiry?.lock().encrypted_snapshots(), |names| names)
+    }
+
+    /// Leaves the waiting events that some states need to the next application of the rule. Reports for each state
+    /// whether there were any.
+    #[napi(catch_unwind)]
+    pub fn spare_needed(
+        &self,
+        states: Vec<NativeNeededEvents>,
+    ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
+        let expiry = self.expiry.get();
+        let states: Vec<NeededEvents> = states.into_iter().map(Into::into).collect();
+        Work::start(move || expiry?.lock().spare_needed(&states), |spared| spared)
     }
 
     /// Hides the waiting events. Returns their number.

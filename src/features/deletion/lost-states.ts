@@ -1,9 +1,9 @@
 // Entities whose state is lost with a deletion: only a snapshot had what a retention rule has hidden, and it has what was
 // deleted too.
 import type { StoreContext } from '../../log/context.js'
-import { keyOfEntity, listSavedStates, statesOf } from '../../log/state/saved-states.js'
+import { listSavedStates, statesOf } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
-import { newestNeeded } from '../snapshots/expired.js'
+import { newestHeldAlone } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
 /** An entity of which only snapshots have some events, and of which a deletion changes events. */
@@ -37,9 +37,7 @@ async function isLost(
 ): Promise<boolean> {
   for await (const page of listSavedStates(open.state, statesOf(entity))) {
     for (const { name, head } of page) {
-      if (head === undefined || name !== keyOfEntity(entity, head.name)) continue
-      const needed = await newestNeeded(open, entity, head)
-      if (needed < 0 || head.version < needed) continue
+      if (head === undefined || (await newestHeldAlone(open, name, head)) < 0) continue
       const isInState = ([fact, version]: AtRisk['changed'][number]): boolean =>
         version <= head.version && (fact === '' || (head.facts?.includes(fact) ?? true))
       if (dryRun && changed.some(isInState)) return true

@@ -59,17 +59,27 @@ export function encryptState(
   return { head, state: joined([start, subjects, bytes]) }
 }
 
+/** Splits an encrypted state into its subjects and its ciphertext. Returns undefined if it has an unknown format. */
+export function partsOfEncrypted(
+  state: Uint8Array,
+): { readonly subjects: string[]; readonly ciphertext: Buffer } | undefined {
+  const bytes = Buffer.from(state.buffer, state.byteOffset, state.length)
+  if (bytes[0] !== VERSION) return undefined
+  const end = START_BYTES + bytes.readUInt32LE(1)
+  const subjects = bytes.toString('utf8', START_BYTES, end).split('\0')
+  return { subjects, ciphertext: bytes.subarray(end) }
+}
+
 /** Decrypts a saved state. Returns undefined if one of its keys is erased or unknown. */
 export async function decryptState(
   name: StateKey,
   { head, state }: CopiedState,
   source: DataKeys,
 ): Promise<(CopiedState & { readonly keys: readonly DataKey[] }) | undefined> {
-  const bytes = Buffer.from(state.buffer, state.byteOffset, state.length)
-  if (bytes[0] !== VERSION) return undefined
-  const end = START_BYTES + bytes.readUInt32LE(1)
-  const keys = await source.fetch(bytes.toString('utf8', START_BYTES, end).split('\0'))
+  const parts = partsOfEncrypted(state)
+  if (parts === undefined) return undefined
+  const keys = await source.fetch(parts.subjects)
   if (!keys.every(({ isUsable }) => isUsable)) return undefined
-  const plaintext = opened(stateKeyOf(keys), `${name}${head.version}`, bytes.subarray(end))
+  const plaintext = opened(stateKeyOf(keys), `${name}${head.version}`, parts.ciphertext)
   return plaintext && { head, state: plaintext, keys }
 }

@@ -16,6 +16,7 @@ import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
 import type { ModelStart } from './calls.js'
+import { EncryptedSnapshots } from './encrypted-snapshots.js'
 import type { RunningModel } from './running-model.js'
 import { DAY_MS, type StateRecord, StateRecords, WAITING_MS } from './state-records.js'
 
@@ -28,6 +29,7 @@ const NOTING_MS = 500
 
 export class ReadModels {
   readonly records: StateRecords
+  readonly encryptedSnapshots: EncryptedSnapshots
   readonly #session: Session
   readonly #state: StateLog
   readonly #info: StoreInfo
@@ -48,6 +50,7 @@ export class ReadModels {
     this.#time = time
     this.#openedAt = time.now()
     this.records = new StateRecords(session, state, time)
+    this.encryptedSnapshots = new EncryptedSnapshots({ session, state })
   }
 
   /** Adds a read model that runs. Returns a function that takes it out, with what has stopped it. */
@@ -179,16 +182,24 @@ export class ReadModels {
     return parts === undefined || !isPartOf(key, parts, name)
   }
 
-  /** Hides the events that a rule has found, but for those that a read model still lacks. Returns their number. */
+  /** Hides the events that a rule has found, but for those that a read model or an encrypted snapshot needs. Returns their number. */
   hide(rule: string, expiry: NativeExpiry): Promise<number> {
     return this.#mutex.run(async () => {
-      await this.#prepare(rule, expiry)
-      return expiry.hide()
+      const records = await this.records.all()
+      await this.#prepare(rule, expiry, records)
+      return this.encryptedSnapshots.spareAndHide(rule, expiry, async () => {
+        // Looked up last, because events may have been spared for others.
+        for (const [key, record] of [...records]) await this.#noteHidden(key, record, expiry)
+        return expiry.hide()
+      })
     })
   }
 
-  async #prepare(rule: string, expiry: NativeExpiry): Promise<void> {
-    const records = await this.records.all()
+  async #prepare(
+    rule: string,
+    expiry: NativeExpiry,
+    records: ReadonlyMap<StateKey, StateRecord>,
+  ): Promise<void> {
     await Promise.all([...this.#running].map((model) => model.ask({ to: 'tell' })))
     for (const model of this.#running) {
       const { key, filters, hasBegun } = model
@@ -213,8 +224,6 @@ export class ReadModels {
       await spare(expiry, filters, position)
       if (why !== '') this.#warn(rule, name, why)
     }
-    // Looked up last, because events may have been spared for others.
-    for (const [key, record] of [...records]) await this.#noteHidden(key, record, expiry)
   }
 
   /** Lets the state of a read model have everything up to a position. Says why it has not; '' if that will pass. */

@@ -12,6 +12,7 @@ import {
 } from '../../log/state/saved-states.js'
 import type { ValueSetter } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
+import { isEncryptedSnapshot } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { EncodedState, ModelCopy } from './calls.js'
 import type { FoldContext } from './context.js'
@@ -26,6 +27,13 @@ export async function saveState(
   // It may arrive after a compaction, and must not bring deleted data back to the files.
   if (head !== undefined && (await isOutdated(open.session, head, entityOfState(key)))) return
   const unless = head && ((saved: Uint8Array) => isAhead(open, key, saved, head))
+  if (isEncryptedSnapshot(key)) {
+    const own = head ?? decodeHead(bytes)
+    if (own === undefined) return
+    return open.models.encryptedSnapshots.save(key, own, unless, (state, condition) =>
+      saveEncoded({ state, path: open.path }, key, bytes, restsOn, condition),
+    )
+  }
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
   const { records } = open.models
   // A read model takes care of its own state, and rules rely on how new that is.

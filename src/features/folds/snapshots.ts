@@ -62,11 +62,13 @@ export function candidatesOf<S, E extends EventType>(
 
 function candidateOf(open: StoreContext, key: StateKey, isEncrypted: boolean): Candidate {
   const recent = open.recentStates.get(key)
-  if (recent === undefined) return { wanted: { key, mayBeSaved: true }, isEncrypted, recent }
+  // Before a rule hides events, the state may be saved with them, perhaps by another process.
+  const mayBeSaved = recent === undefined || recent.expiries !== open.session.native.expiries
+  // An erasure can take an encrypted state at any moment, so it must not stand in for events that have expired since.
+  if (recent === undefined || (isEncrypted && mayBeSaved))
+    return { wanted: { key, mayBeSaved }, isEncrypted, recent: undefined }
   const { version, forgettings = 0, facts, filters } = recent.head
   const origin = { version, forgettings, ...(facts && { facts }), ...(filters && { filters }) }
-  // Before a rule hides events, the state may be saved with them, perhaps by another process.
-  const mayBeSaved = recent.expiries !== open.session.native.expiries
   return { wanted: { key, recent: origin, mayBeSaved }, isEncrypted, recent }
 }
 

@@ -7,6 +7,8 @@ import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { ruleRecords, type StateDependencies } from '../../log/state/rule-records.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { FencingToken } from '../../log/writer.js'
 import type { NativeNeeds } from '../../native/binding.js'
 
 /**
@@ -63,4 +65,12 @@ export async function lossAmong(
       throw fromNative(error)
     })
   return lost === null ? undefined : historyLost(lost.entity, lost.version, lost.position)
+}
+
+/** The engine's name of the value that a node's rule sets whenever it hides events. */
+const EXPIRY = 'expiry'
+
+/** Returns a fencing token for a node, which holds until a rule of any node hides events. */
+export async function expiryToken(state: StateLog): Promise<FencingToken> {
+  return { kind: 'node', name: EXPIRY, value: await state.get('node', EXPIRY) }
 }

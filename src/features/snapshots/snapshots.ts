@@ -26,9 +26,10 @@ import {
   statesOf,
 } from '../../log/state/saved-states.js'
 import type { StateEntry, StateLog } from '../../log/state/state-log.js'
-import type { Effect, FencingToken } from '../../log/writer.js'
+import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
-import { newestNeeded } from './expired.js'
+import { newestHeldAlone } from './encrypted.js'
+import { expiryToken } from './expired.js'
 import { isOutdated } from './outdated.js'
 
 interface SnapshotContext extends WriterContext {
@@ -144,9 +145,6 @@ async function* entries(
   }
 }
 
-/** The engine's name of the value that a node's rule sets whenever it hides events. */
-const EXPIRY = 'expiry'
-
 /** Deletes snapshots where the store is written, because retention rules depend on them. Returns their number. */
 export function deleteSnapshots(
   open: SnapshotContext,
@@ -167,18 +165,14 @@ async function deleteUnlessNeeded(
   const keys: string[] = []
   // Folds save theirs in the background.
   await log.settled()
-  const fencingTokens: FencingToken[] = log.hasRivals
-    ? [{ kind: 'node', name: EXPIRY, value: await log.get('node', EXPIRY) }]
-    : []
+  const fencingTokens = log.hasRivals ? [await expiryToken(log)] : []
   const removeLost = (key: string): void => {
     if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
   }
   for await (const { head, name: key } of entries(log, of, name, removeLost)) {
     if (version !== undefined && head.version !== version) continue
-    const isNewest = key === keyOfEntity(of, head.name)
-    const needed = isNewest ? await newestNeeded(open, of, head) : -1
-    const isAlone = needed >= 0 && needed <= head.version
-    if (isAlone && !(await isOutdated(session, head, of))) {
+    const needed = await newestHeldAlone(open, key, head)
+    if (needed >= 0 && !(await isOutdated(session, head, of))) {
       throw snapshotNeeded(of, needed, head.name)
     }
     deleted.add(`${head.version} ${head.name}`)

@@ -1,5 +1,6 @@
 //! What the raw store and the state log need to know of replication.
 
+use std::sync::Weak;
 use std::sync::atomic::AtomicU64;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -27,6 +28,9 @@ pub(crate) struct NodePart {
     pub(crate) changes: AtomicU64,
     /// Those of them in which another node has changed a rule or removed a snapshot. They end a rule's search.
     pub(crate) rule_changes: AtomicU64,
+    /// Collects the entities that get an encrypted snapshot after a rule has looked for these. Its tombstone must
+    /// not have their events. Counting them as `changes` would stop every rule in a busy cluster.
+    pub(crate) newly_encrypted: Mutex<Weak<Mutex<Vec<String>>>>,
 }
 
 impl NodePart {

@@ -1,13 +1,15 @@
 //! Finds what retention rules hide, and hides it when whoever applies the rule has seen to the states that
 //! need it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
+use parking_lot::Mutex;
 
-use super::hider::{Hider, Takes};
+use super::hider::{Hider, StateNeeds, Takes};
 use crate::change::Precondition;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
@@ -64,6 +66,17 @@ pub struct Found {
     pub version: u64,
 }
 
+/// The events from which a state of an entity would be made again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NeededEvents {
+    /// The entity.
+    pub entity: String,
+    /// Their versions.
+    pub versions: Range<u64>,
+    /// Which of these the state needs.
+    pub needs: StateNeeds,
+}
+
 /// The application of a rule, in steps. Hidden events of an entity precede two bounds, so few things
 /// have to be remembered.
 #[derive(Debug)]
@@ -94,6 +107,8 @@ pub struct Expiry {
     /// The copy of a node on which that was decided.
     precondition: Precondition,
     rule_changes: u64,
+    /// On a node, the entities that got an encrypted snapshot since [`Expiry::encrypted_snapshots`].
+    newly_encrypted: Arc<Mutex<Vec<String>>>,
 }
 
 impl Expiry {
@@ -131,6 +146,7 @@ impl Expiry {
             found: Vec::new(),
             precondition: store.precondition(),
             rule_changes: store.node.rule_changes.load(Ordering::Acquire),
+            newly_encrypted: Arc::default(),
             rule,
         };
         expiry.renew_decisions()?;
@@ -204,6 +220,55 @@ impl Expiry {
         Ok(())
     }
 
+    /// The names of the encrypted snapshots that the entities of the waiting events may have.
+    pub fn encrypted_snapshots(&mut self) -> Result<Vec<String>> {
+        *self.store.node.newly_encrypted.lock() = Arc::downgrade(&self.newly_encrypted);
+        let state = StateLog::new(&self.store, &self.state);
+        if !state.may_have_snapshots()? {
+            return Ok(Vec::new());
+        }
+        let mut names = BTreeSet::new();
+        for step in self.found.chunks(STEP_EVENTS) {
+            let events = self.store.with_view(|view| looked_up(view, step))?;
+            let entities = events.into_iter().map(|event| event.entity).collect();
+            names.extend(state.encrypted_snapshots(&entities)?);
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    /// Leaves the waiting events that some states need to the next application of the rule. Reports for each state
+    /// whether there were any.
+    pub fn spare_needed(&mut self, states: &[NeededEvents]) -> Result<Vec<bool>> {
+        let needed = states.iter().map(|state| self.needed(state)).collect::<Result<Vec<_>>>()?;
+        let spared: HashSet<&u64> = needed.iter().flatten().collect();
+        self.found.retain(|position| !spared.contains(position));
+        Ok(needed.iter().map(|events| !events.is_empty()).collect())
+    }
+
+    /// The waiting events that a state would miss.
+    fn needed(&self, NeededEvents { entity, versions, needs }: &NeededEvents) -> Result<Vec<u64>> {
+        let own = self.store.read(ReadSpec::new(Subject::Stream(entity.clone())))?;
+        let own = own.visible_positions()?.into_iter();
+        let waiting = Positions::from_sorted(own.filter(|at| self.found.binary_search(at).is_ok()));
+        let is_needed = |view: &View, position: u64| {
+            view.with_record(position, |segment, record| {
+                let fact = segment.string(record.fact)?;
+                let is_about = |facts: &Vec<String>| facts.iter().any(|own| *own == fact);
+                Ok(versions.contains(&record.version) && needs.facts.as_ref().is_none_or(is_about))
+            })
+        };
+        let mut needed = Vec::new();
+        for (takes, events) in self.divided(waiting)? {
+            if needs.concern(&self.hider(takes)) {
+                needed.extend(self.store.with_view(|view| {
+                    let checked = events.iter().map(|at| Ok(is_needed(view, at)?.then_some(at)));
+                    checked.filter_map(Result::transpose).collect::<Result<Vec<_>>>()
+                })?);
+            }
+        }
+        Ok(needed)
+    }
+
     fn matching(&self, query: &ReadSpec) -> Result<Positions> {
         let Subject::Query(filters) = &query.subject else { return Ok(Positions::default()) };
         let Range { start, end } = query.positions();
@@ -221,7 +286,25 @@ impl Expiry {
         if self.renew_decisions()? {
             found = self.those_hidden(&found)?;
         }
-        let found = Positions::from_sorted(found.into_iter());
+        let mut found = Positions::from_sorted(found.into_iter());
+        // Whether their states need these events is decided in the next application.
+        let entities = std::mem::take(&mut *self.newly_encrypted.lock());
+        found.remove(&self.store.events_of(entities, &found)?);
+        let subject = Subject::Query(self.filters.clone());
+        let mut hidden = 0;
+        for (takes, events) in self.divided(found)? {
+            if !events.is_empty() {
+                let hider = self.hider(takes).text();
+                hidden += self.expire(&subject, &hider, &events)?;
+            }
+        }
+        // The node stops collecting.
+        self.newly_encrypted = Arc::default();
+        Ok(hidden)
+    }
+
+    /// Divides events into those that the rule takes whatever their facts, and those that it takes for their facts.
+    fn divided(&self, found: Positions) -> Result<[(Takes, Positions); 2]> {
         let (whole, named): (Vec<Filter>, Vec<Filter>) =
             self.filters.iter().cloned().partition(|filter| filter.fact.is_none());
         let histories = match (whole.is_empty(), named.is_empty()) {
@@ -231,17 +314,12 @@ impl Expiry {
         };
         let mut facts = found;
         facts.remove(&histories);
-        let subject = Subject::Query(self.filters.clone());
-        let mut hidden = 0;
-        for (filters, events) in [(whole, histories), (named, facts)] {
-            if !events.is_empty() {
-                let Retention { name, behind_snapshot, .. } = &self.rule;
-                let (takes, snapshot) = (Some(Takes::by(&filters)), behind_snapshot.as_deref());
-                let hider = Hider { name, takes, snapshot }.text();
-                hidden += self.expire(&subject, &hider, &events)?;
-            }
-        }
-        Ok(hidden)
+        Ok([(Takes::by(&whole), histories), (Takes::by(&named), facts)])
+    }
+
+    fn hider(&self, takes: Takes) -> Hider<'_> {
+        let Retention { name, behind_snapshot, .. } = &self.rule;
+        Hider { name, takes: Some(takes), snapshot: behind_snapshot.as_deref() }
     }
 
     /// Selects the events that the rule hides.

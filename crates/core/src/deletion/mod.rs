@@ -30,7 +30,7 @@ pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
 pub(crate) use emptied::Emptied;
 pub(crate) use expired::newest_needed;
-pub use expiry::{Age, Expiry, Found, Retention};
+pub use expiry::{Age, Expiry, Found, NeededEvents, Retention};
 use hider::Hider;
 pub use hider::StateNeeds;
 pub(crate) use lost::newest_lost;

@@ -15,13 +15,15 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::change::{Command, Commit, FencingToken, NodePart, Precondition};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
+use crate::filter::{Filter, Pattern};
 use crate::format::tombstone::Tombstone;
 use crate::index::Part;
 use crate::log::{DeletionCopy, Reached, Shared, View};
 use crate::maintenance;
 use crate::outcome::{OutcomeSink, Receipt};
+use crate::positions::Positions;
 use crate::progress::OpenProgress;
-use crate::query::{Read, ReadSpec, Source, Subject, Verification};
+use crate::query::{Read, ReadSpec, Source, Subject, Verification, matching};
 use crate::recovery::{Lock, Recovery};
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tailer::Tailer;
@@ -190,6 +192,16 @@ impl RawStore {
             _ => {}
         }
         Ok(Read::new(Arc::clone(&self.shared), self.tailer.clone(), spec))
+    }
+
+    /// Those of some events that belong to any of some entities.
+    pub(crate) fn events_of(&self, entities: Vec<String>, events: &Positions) -> Result<Positions> {
+        if entities.is_empty() {
+            return Ok(Positions::default());
+        }
+        let entity = Some(entities.into_iter().map(Pattern::Exact).collect());
+        let filters = [Filter { entity, ..Filter::default() }];
+        self.with_view(|view| matching(view, &filters, events))
     }
 
     pub(crate) fn source(&self) -> Source {

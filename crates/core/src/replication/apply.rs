@@ -8,6 +8,7 @@ use crate::change::{COMPLETE, Change, Commit, Extent, bytes_of, complete_value};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
 use crate::format::state::{StateKind, StateValue};
+use crate::state::entity_of_encrypted;
 
 /// Bytes of values of several changes that are written together.
 const TOGETHER_BYTES: usize = 4 << 20;
@@ -145,7 +146,16 @@ impl Node<'_> {
     }
 
     pub(super) fn write(self, values: &[StateValue<'_>]) -> Result<()> {
-        if values.is_empty() { Ok(()) } else { self.state.set_here(values) }
+        if values.is_empty() {
+            return Ok(());
+        }
+        self.state.set_here(values)?;
+        if let Some(entities) = self.part.newly_encrypted.lock().upgrade() {
+            let snapshots = values.iter().filter(|one| one.kind == StateKind::Snapshot);
+            let encrypted = snapshots.filter_map(|one| entity_of_encrypted(one.name));
+            entities.lock().extend(encrypted.map(str::to_owned));
+        }
+        Ok(())
     }
 
     fn commit(self, commit: &Commit<'_>) -> Result<()> {

@@ -4,7 +4,7 @@ use super::{CHANGE_BYTES, EXPIRY, Node};
 use crate::change::{self, Command, FencingToken, OwnedValue, Precondition};
 use crate::error::{Error, JournalFault, Result};
 use crate::format::state::{StateKind, StateValue};
-use crate::format::tombstone::Removal;
+use crate::format::tombstone::{Removal, Tombstone};
 use crate::outcome::Receipt;
 use crate::writer::{Lanes, Task};
 
@@ -70,7 +70,8 @@ impl Node<'_> {
                 }) => {
                     let holds = self
                         .check(Some(*precondition))
-                        .and_then(|()| self.check_all(fencing_tokens, &[]));
+                        .and_then(|()| self.check_all(fencing_tokens, &[]))
+                        .and_then(|()| self.check_encrypted_snapshots(tombstone));
                     let append = holds.map(|()| append.as_slice());
                     deletion = Some((*serial, append, tombstone));
                     break;
@@ -119,6 +120,17 @@ impl Node<'_> {
                 && precondition.changes.or(now.changes) == now.changes
         };
         if precondition.is_none_or(holds) { Ok(()) } else { Err(Error::Outdated) }
+    }
+
+    /// Fails if a rule would hide events of an entity that got an encrypted snapshot after the rule had looked.
+    fn check_encrypted_snapshots(self, tombstone: &Tombstone) -> Result<()> {
+        let entities = self.part.newly_encrypted.lock().upgrade();
+        let (Removal::Expire(_), Some(entities)) = (&tombstone.removal, entities) else {
+            return Ok(());
+        };
+        let entities = entities.lock().clone();
+        let events = self.store.events_of(entities, &tombstone.positions)?;
+        if events.is_empty() { Ok(()) } else { Err(Error::Outdated) }
     }
 
     /// Fails unless all fencing tokens are current, after the values that the change has so far.

@@ -27,6 +27,27 @@ pub(crate) fn snapshots_of(entity: &str) -> String {
     format!("entity\0{entity}\0")
 }
 
+/// Follows [`snapshot_name`] in the name of a snapshot that is made of decrypted payloads.
+const ENCRYPTED: &str = "encrypted\0";
+/// The end of the entity of such a name, unless it is cut.
+const ENCRYPTED_END: &str = "\u{1}\u{2}encrypted\u{1}\u{2}\u{1}";
+
+/// The entity of the encrypted snapshot with a name. `None` for any other name.
+pub(crate) fn entity_of_encrypted(name: &str) -> Option<&str> {
+    let (entity, rest) = name.strip_prefix("entity\0")?.split_once('\0')?;
+    (rest.split_once('\0')?.1 == ENCRYPTED).then_some(entity)
+}
+
+/// Whether an entity of the state log may represent an encrypted snapshot.
+pub(super) fn may_be_encrypted(entity: &str) -> bool {
+    entity.ends_with(ENCRYPTED_END) || is_cut(entity)
+}
+
+/// Whether an entity has only the beginning of its name.
+pub(super) fn is_cut(entity: &str) -> bool {
+    !entity.ends_with(MARK)
+}
+
 /// Whether a name is one that [`snapshot_name`] returns.
 pub(super) fn is_newest_snapshot(name: &str) -> bool {
     name.starts_with("entity\0") && name.ends_with('\0')

@@ -242,6 +242,15 @@ impl StateStore {
         }
     }
 
+    /// The name of the value that an entity represents, even if the entity has only its beginning. `None` if the
+    /// value is lost.
+    pub(super) fn whole_name(&self, entity: &str) -> Result<Option<String>> {
+        match self.store.latest(entity).and_then(|batch| self.unpack(batch)) {
+            Err(Error::Corrupt { .. }) => Ok(None),
+            event => Ok(event?.and_then(Stored::of).map(|stored| stored.name)),
+        }
+    }
+
     /// Whether a value with this name was ever set, even if it cannot be read.
     pub(super) fn knows(&self, kind: StateKind, name: &str) -> Result<bool> {
         match self.store.latest(&entity_of(kind, name)) {

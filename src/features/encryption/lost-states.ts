@@ -1,0 +1,103 @@
+// What an erasure means for the encrypted snapshots of entities. The writer has no vault, so only the erasing store can tell.
+
+import type { StoreContext } from '../../log/context.js'
+import { streamReading } from '../../log/read/plain-readings.js'
+import { readHead } from '../../log/read/single-events.js'
+import { DELETE_SNAPSHOTS } from '../../log/state/calls.js'
+import { ruleRecords } from '../../log/state/rule-records.js'
+import {
+  listSavedStates,
+  type SavedHead,
+  STATES_OF_ENTITIES,
+  type StateKey,
+  wholeCopy,
+} from '../../log/state/saved-states.js'
+import { hasErased, partsOfEncrypted } from '../folds/encrypted-states.js'
+import { fallbackOf, isEncryptedSnapshot, newestHeldAlone } from '../snapshots/encrypted.js'
+import { isOutdated } from '../snapshots/outdated.js'
+
+/** An encrypted snapshot that an erasure makes unreadable. */
+interface ErasedSnapshot {
+  readonly name: string
+  readonly entity: string
+  readonly head: SavedHead
+  /** Its subjects that are not part of this erasure. */
+  readonly others: readonly string[]
+}
+
+/**
+ * Returns the entities, other than the subjects themselves, that cannot be loaded because of their erasure. Only earlier releases
+ * let events expire that an encrypted snapshot alone has. A limited token cannot read snapshots, and gets an empty list.
+ */
+export async function statesLostWith(
+  context: StoreContext,
+  subjects: readonly string[],
+): Promise<string[]> {
+  const { session } = context
+  if (context.isLimited || subjects.length === 0) return []
+  // A rule of another process may have hidden events a moment ago.
+  await readHead(session)
+  if (!session.native.hasExpired) return []
+  const erased = new Set(subjects)
+  const lost = new Set<string>()
+  for await (const { name, entity, head, others } of snapshotsWith(context, erased)) {
+    if (erased.has(entity) || (await newestHeldAlone(context, name, head)) < 0) continue
+    if (!hasErased(await session.keys?.fetch(others))) lost.add(entity)
+  }
+  return [...lost]
+}
+
+/**
+ * Removes the unreadable snapshots that hold up retention rules for nobody's sake: those of the subjects' own entities, and those
+ * with erased events only. The others stay until a load replaces them, because rules keep for them the events that it needs.
+ * Call it after the keys are destroyed, and not within `order.run()`.
+ */
+export async function removeErasedSnapshots(
+  context: StoreContext,
+  subjects: readonly string[],
+): Promise<void> {
+  const { session, state, order, writer } = context
+  if (!context.maySaveState || subjects.length === 0) return
+  if ((await ruleRecords(session, state).readable()).length === 0) return
+  const erased = new Set(subjects)
+  for await (const { entity, head } of snapshotsWith(context, erased)) {
+    const { version, name } = head
+    const { plain, missing } = await fallbackOf(context, entity, head)
+    // No rule waits for it.
+    if (missing >= 0 || (plain !== undefined && plain.version >= version)) continue
+    if (erased.has(entity) || (plain === undefined && (await hasOnlyErased(context, entity, head))))
+      await order.run(() => writer.call(DELETE_SNAPSHOTS, { entity, version, name }))
+  }
+}
+
+/** Whether all events in a snapshot are erased. */
+async function hasOnlyErased(
+  { session }: StoreContext,
+  entity: string,
+  { version: last, facts }: SavedHead,
+): Promise<boolean> {
+  for await (const { version, fact, erased } of streamReading(session, entity, {})) {
+    if (version > last) break
+    if (!erased && facts?.includes(fact) !== false) return false
+  }
+  return true
+}
+
+/** Lists the encrypted snapshots that have any of some subjects, and that no deletion has outdated. */
+async function* snapshotsWith(
+  { session, state }: StoreContext,
+  erased: ReadonlySet<string>,
+): AsyncGenerator<ErasedSnapshot> {
+  // Folds save theirs in the background.
+  await state.settled()
+  for await (const page of listSavedStates(state, STATES_OF_ENTITIES)) {
+    for (const { name, value, head, entity } of page) {
+      if (!value || !head || !entity || !isEncryptedSnapshot(name)) continue
+      const copy = await wholeCopy(state, name as StateKey, value)
+      const { subjects = [] } = (copy && partsOfEncrypted(copy.state)) ?? {}
+      const others = subjects.filter((subject) => !erased.has(subject))
+      if (others.length < subjects.length && !(await isOutdated(session, head, entity)))
+        yield { name, entity, head, others }
+    }
+  }
+}
