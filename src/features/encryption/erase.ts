@@ -11,7 +11,7 @@ import { checkSubject, encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Erased, NewEvent, Receipt } from '../../types/index.js'
 import { KeyCache } from './key-cache.js'
-import { statesLostWith } from './lost-states.js'
+import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
 import { inVault } from './vault.js'
 
 const ERASE = 'erase()'
@@ -47,6 +47,8 @@ export async function erase(
       recording,
       statesLostWith(store, subjects),
     ]).catch(throwAfterErasure)
+    // They are unreadable, and only hold up retention rules. A load replaces one that stays.
+    await removeErasedSnapshots(store, subjects).catch(() => {})
     return { keys, ...(receipt && { receipt }), ...(lostStates.length > 0 && { lostStates }) }
   })
 }
