@@ -151,5 +151,6 @@ export type {
   VerifyOptions,
   VerifyReport,
   Where,
+  WithPersonal,
   WorkerInfo,
 } from './src/types/index.js'

@@ -69,6 +69,7 @@ import type {
   AppendOptions,
   Backup,
   BackupOptions,
+  CheckedPersonal,
   Compacted,
   CompactOptions,
   Connection,
@@ -80,6 +81,7 @@ import type {
   Deleted,
   DeleteOptions,
   Deletion,
+  Delivered,
   Delivery,
   EncryptionOptions,
   EntityInfo,
@@ -89,13 +91,16 @@ import type {
   EventsOf,
   EventType,
   Execute,
+  ExpectingErasures,
   ExportOptions,
   FactInfo,
   Filter,
   Fold,
   FoldAbout,
+  FoldOn,
   ImportSource,
   Indexes,
+  KnownFields,
   Lineage,
   Loaded,
   LoadedOver,
@@ -106,6 +111,7 @@ import type {
   NewEvent,
   OneOrMore,
   Own,
+  Personal,
   Picked,
   Projection,
   ProjectOptions,
@@ -198,27 +204,54 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await using store = await Store.open('./data', { durability: 'interval' })
    * console.log(await store.head()) // -1 in a new store
    * ```
+   * @example
+   * Every event of a fact in `encryption.personal` is encrypted. The compiler allows its encrypted fields only after a check of
+   * `erased`.
+   * ```ts
+   * import { generateKey, Store } from 'tetralog'
+   * import * as z from 'zod'
+   *
+   * await using vault = await Store.open('./vault')
+   * await using store = await Store.open('./users', {
+   *   schemas: { registered: z.object({ email: z.string(), plan: z.string() }) },
+   *   encryption: {
+   *     keys: generateKey(), // a real program keeps its key, and passes the same one at each start
+   *     vault,
+   *     personal: { registered: { subject: 'entity', except: ['plan'], searchable: ['email'] } },
+   *   },
+   * })
+   * await store.append({ entity: 'user:1', fact: 'registered', payload: { email: 'ada@example.org', plan: 'pro' } })
+   * for await (const event of store.stream('user:1')) {
+   *   console.log(event.payload.plan) // pro
+   *   if (!event.erased) console.log(event.payload.email) // ada@example.org
+   * }
+   * ```
    * @throws {TetralogError} ERR_LOCKED if another writer has it open; ERR_FORMAT if the directory
    * holds something else; ERR_KEY, ERR_CORRUPT, ERR_CHECKPOINT_DIVERGED, ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
    */
   // `_` is never passed. It keeps calls with one type argument out of this overload.
-  static open<S extends Schemas, _>(
+  static open<S extends Schemas, _, const P extends Personal = never>(
     path: string | URL,
-    options: StoreOptions & { readonly schemas: S },
-  ): Promise<Store<EventsOf<S>>>
+    options: StoreOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
+  ): Promise<Store<EventsOf<S, P>>>
   /**
-   * Opens the store in a directory, or creates one there. `Events` is the union of its event types.
+   * Opens the store in a directory, or creates one there. `Events` is the union of its event types. If the store declares
+   * personal data, pass `WithPersonal<Events, typeof personal>`.
    *
    * @param path The directory, as a path or a `file:` URL.
    * @param options Durability, read-only mode, payload schemas and more.
    */
-  static open<Events extends EventType = AnyEvents>(
+  static open<
+    Events extends EventType = AnyEvents,
+    S extends Schemas = Schemas,
+    const P extends Personal = Personal,
+  >(
     path: string | URL,
-    options?: StoreOptions,
+    options?: StoreOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
   ): Promise<Store<Events>>
   static async open<Events extends EventType>(
     path: string | URL,
-    options?: StoreOptions,
+    options?: StoreOptions<unknown>,
   ): Promise<Store<Events>> {
     const directory = directoryOf(path)
     const opening = openEncrypting(directory, storeOptions(options), Store.#find, (checked) =>
@@ -245,23 +278,27 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    * @throws {TetralogError} ERR_UNREACHABLE if nobody answers; ERR_FORBIDDEN, ERR_OVERLOADED, ERR_INVALID_ARGUMENT.
    */
-  static connect<S extends Schemas, _>(
+  static connect<S extends Schemas, _, const P extends Personal = never>(
     url: OneOrMore<string | URL>,
-    options: ConnectOptions & { readonly schemas: S },
-  ): Promise<Store<EventsOf<S>>>
+    options: ConnectOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
+  ): Promise<Store<EventsOf<S, P>>>
   /**
    * Connects to a server and returns a remote store. `Events` is the union of its event types.
    *
    * @param url The server's address, such as `http://localhost:2113`, or the addresses of some cluster nodes.
    * @param options The access token and the CA certificate.
    */
-  static connect<Events extends EventType = AnyEvents>(
+  static connect<
+    Events extends EventType = AnyEvents,
+    S extends Schemas = Schemas,
+    const P extends Personal = Personal,
+  >(
     url: OneOrMore<string | URL>,
-    options?: ConnectOptions,
+    options?: ConnectOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
   ): Promise<Store<Events>>
   static async connect<Events extends EventType>(
     url: OneOrMore<string | URL>,
-    options?: ConnectOptions,
+    options?: ConnectOptions<unknown>,
   ): Promise<Store<Events>> {
     const opening = openEncrypting(undefined, connectOptions(url, options), Store.#find, connectTo)
     return new Store<Events>(INTERNAL, await opening)
@@ -282,18 +319,24 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  static memory<S extends Schemas, _>(
-    options: MemoryOptions & { readonly schemas: S },
-  ): Promise<Store<EventsOf<S>>>
+  static memory<S extends Schemas, _, const P extends Personal = never>(
+    options: MemoryOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
+  ): Promise<Store<EventsOf<S, P>>>
   /**
    * Creates an in-memory store, which is discarded on close. `Events` is the union of its event types.
    *
    * @param options A fake clock, and limits.
    */
-  static memory<Events extends EventType = AnyEvents>(
-    options?: MemoryOptions,
+  static memory<
+    Events extends EventType = AnyEvents,
+    S extends Schemas = Schemas,
+    const P extends Personal = Personal,
+  >(
+    options?: MemoryOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
   ): Promise<Store<Events>>
-  static async memory<Events extends EventType>(options?: MemoryOptions): Promise<Store<Events>> {
+  static async memory<Events extends EventType>(
+    options?: MemoryOptions<unknown>,
+  ): Promise<Store<Events>> {
     const opening = openEncrypting(undefined, memoryOptions(options), Store.#find, (checked) =>
       openWithKeys(undefined, checked, openMemory),
     )
@@ -405,8 +448,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ERR_INVALID_ARGUMENT, ERR_LIMIT_EXCEEDED, ERR_OVERLOADED, ERR_READ_ONLY, ERR_DISK_FULL,
    * ERR_POISONED, ERR_CLOSED. `written` says whether it may be stored all the same.
    */
-  append<E extends EventType = Own<Events>>(
-    events: OneOrMore<NewEvent<E>>,
+  append<E extends EventType = Own<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions,
   ): Promise<Receipt> {
     return Store.#answer(this, 'append', ({ session, queue }) => {
@@ -422,8 +465,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param events One event or an array. Each needs an `entity` (stream id) and a `fact` (event type).
    * @param options `expect` and `unless` for optimistic concurrency; `durability` sets when the append returns.
    */
-  appendSync<E extends EventType = Own<Events>>(
-    events: OneOrMore<NewEvent<E>>,
+  appendSync<E extends EventType = Own<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions,
   ): Receipt {
     const { session, queue } = Store.#of(this, 'appendSync')
@@ -454,7 +497,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  latest<E extends EventType = Own<Events>>(
+  latest<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /**
@@ -471,7 +514,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  latest<E extends EventType = Own<Events>>(entity: string): Promise<RecordedEvent<E> | undefined>
+  latest<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+    entity: string,
+  ): Promise<RecordedEvent<E> | undefined>
   latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
     return Store.#answer<unknown>(this, 'latest', ({ session }) => {
       const named = entityNames(entity, 'latest')
@@ -486,7 +531,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @param position The global position, from 0.
    */
-  event<E extends EventType = Own<Events>>(
+  event<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
     position: number,
   ): Promise<RecordedEvent<E> | undefined> {
     return Store.#answer(this, 'event', (open) =>
@@ -560,7 +605,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  stream<E extends EventType = Own<Events>>(
+  stream<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
     entity: string,
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
@@ -574,7 +619,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options The start, limit and direction.
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  all<E extends EventType = Own<Events>>(options?: ReadOptions): Reading<RecordedEvent<E>> {
+  all<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+    options?: ReadOptions,
+  ): Reading<RecordedEvent<E>> {
     return allReading<E>(Store.#of(this, 'all').session, readWindow(options))
   }
 
@@ -613,7 +660,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter The coordinates, and the payload or metadata fields, that an event must have.
    * @param options The start, limit, direction and order.
    */
-  query<E extends EventType = Own<Events>>(
+  query<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: QueryOptions,
   ): Query<E>
@@ -637,7 +684,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param event Any event of the correlation.
    * @throws {TetralogError} ERR_LIMIT_EXCEEDED beyond 10,000 events; ERR_INVALID_ARGUMENT.
    */
-  async lineage<E extends EventType = Own<Events>>(event: {
+  async lineage<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(event: {
     readonly id: string
     readonly metadata?: unknown
   }): Promise<Lineage<E>> {
@@ -825,7 +872,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
    * @param options Where to start, and an abort signal.
    */
-  subscribe<E extends EventType = Own<Events>>(
+  subscribe<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E>
@@ -883,7 +930,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options `asOf` loads an earlier state.
    */
   load<S, E extends EventType = Own<Events>>(
-    fold: Fold<S, E>,
+    fold: FoldOn<Events, S, E>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
@@ -895,7 +942,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options `asOf` loads an earlier state.
    */
   load<S, E extends EventType = Own<Events>>(
-    fold: Fold<S, E>,
+    fold: FoldOn<Events, S, E>,
     over: Query<E> | readonly Filter<NoInfer<E>>[],
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
@@ -967,7 +1014,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options An abort signal that closes it, and a progress listener for the initial catch-up.
    */
   project<S, E extends EventType = Own<Events>>(
-    fold: Fold<S, E>,
+    fold: FoldOn<Events, S, E>,
     over?: Query<E> | OneOrMore<Filter<NoInfer<E>>>,
     options?: ProjectOptions,
   ): Projection<S>
@@ -1004,7 +1051,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   consume<E extends EventType = Own<Events>>(
     name: string,
     query: Query<E>,
-    handler: (event: RecordedEvent<E>, delivery: Delivery<Events>) => unknown,
+    handler: (event: Delivered<Events, E>, delivery: Delivery<Events>) => unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
@@ -1034,7 +1081,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   consume<E extends EventType = Own<Events>>(
     name: string,
     filter: OneOrMore<Filter<E>>,
-    handler: (event: RecordedEvent<E>, delivery: Delivery<Events>) => unknown,
+    handler: (event: Delivered<Events, E>, delivery: Delivery<Events>) => unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer>
   async consume(
@@ -1052,7 +1099,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /** The store's consumers, running or not: their checkpoints and their parked (dead-lettered) events. */
-  get consumers(): Consumers {
+  get consumers(): Consumers<Events> {
     return strictMethods(consumersOf(Store.#of(this, 'consumers')))
   }
 
@@ -1096,6 +1143,18 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * console.log(await store.export('./events.ndjson')) // { events: 1, skipped: 0 }
    * await store.close()
+   * ```
+   * @example
+   * Answers a person's request for their data.
+   * ```ts
+   * import { generateKey, Store } from 'tetralog'
+   *
+   * const personal = { registered: { subject: 'entity' } } as const
+   * await using vault = await Store.memory()
+   * await using store = await Store.memory({ encryption: { keys: generateKey(), vault, personal } })
+   * await store.append({ entity: 'user:1', fact: 'registered', payload: { name: 'Ada' } })
+   * await store.append({ entity: 'user:2', fact: 'registered', payload: { name: 'Grace' } })
+   * console.log(await store.export('./ada.ndjson', { subject: 'user:1' })) // { events: 1, skipped: 0 }
    * ```
    * @throws {TetralogError} ERR_IO, ERR_DISK_FULL, ERR_CORRUPT, ERR_CLOSED, ERR_INVALID_ARGUMENT.
    */
@@ -1203,12 +1262,12 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```ts
    * import { generateKey, Store } from 'tetralog'
    *
+   * const personal = { registered: { subject: 'entity', except: ['plan'] } } as const
    * await using vault = await Store.memory()
-   * await using store = await Store.memory({ encryption: { keys: generateKey(), vault } })
-   * const encrypt = { subject: 'customer:1' }
-   * await store.append({ entity: 'order:1', fact: 'placed', payload: { name: 'Ada' }, encrypt })
-   * await store.erase('customer:1')
-   * console.log((await store.latest('order:1'))?.payload) // undefined
+   * await using store = await Store.memory({ encryption: { keys: generateKey(), vault, personal } })
+   * await store.append({ entity: 'user:1', fact: 'registered', payload: { name: 'Ada', plan: 'pro' } })
+   * await store.erase('user:1', { append: { entity: 'erasures', fact: 'erased', payload: { subject: 'user:1' } } })
+   * console.log((await store.latest('user:1'))?.payload) // { plan: 'pro' }
    * ```
    * @throws {TetralogError} ERR_KEY without the option `encryption`; ERR_INVALID_ARGUMENT; what appending to the vault,
    * deleting there and compacting it throw.

@@ -61,7 +61,7 @@ export interface OpenOptions extends EngineOptions, ProgressOptions {
   readonly node?: NodeSettings | undefined
 }
 
-export function storeOptions(options: StoreOptions | undefined): OpenOptions {
+export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOptions {
   const fields = readFields(options ?? {}, 'options', [
     ...STORE_KEYS,
     ...PROGRESS_KEYS,
@@ -98,7 +98,7 @@ export function storeOptions(options: StoreOptions | undefined): OpenOptions {
 }
 
 export function memoryOptions(
-  options: MemoryOptions | undefined,
+  options: MemoryOptions<unknown> | undefined,
 ): EngineOptions & { readonly time: MovedTime | undefined } {
   const { time, ...sizes } = readFields(options ?? {}, 'options', [...MEMORY_KEYS, 'time'])
   return {

@@ -7,14 +7,16 @@ import { manualTime, Store } from '../../index.js'
 import { invalidArgument } from '../base/errors.js'
 import type {
   AnyEvents,
+  DeclarationOf,
   EventType,
   Filter,
-  Fold,
+  FoldOn,
   ManualTime,
   MemoryOptions,
   NewEvent,
   OneOrMore,
   Own,
+  Personal,
   RecordedEvent,
 } from '../types/index.js'
 import { WatchedConsumers } from './watched-consumers.js'
@@ -26,7 +28,7 @@ export type Action<Events extends EventType = AnyEvents> = (
 ) => unknown
 
 /** The options of `Store.memory()`. `start` starts consumers, which handle the given events before the test goes on. */
-export interface Setup<Events extends EventType = AnyEvents> extends MemoryOptions {
+export interface Setup<Events extends EventType = AnyEvents, P = never> extends MemoryOptions<P> {
   readonly start?: Action<Events> | undefined
 }
 
@@ -38,7 +40,7 @@ export type Expected<Events extends EventType = AnyEvents> = Partial<NewEvent<Ow
 
 /** Each step returns a new scenario. `appends`, `rejects` and `folds` run it in a new store, and reject with an `AssertionError`. */
 export interface Scenario<Events extends EventType = AnyEvents> {
-  with(setup: Setup<Events>): Scenario<Events>
+  with(setup: Setup<Events, DeclarationOf<Events>>): Scenario<Events>
   /** Advances the store's clock by some milliseconds. */
   after(ms: number): Scenario<Events>
   /** Calls the program. */
@@ -53,7 +55,7 @@ export interface Scenario<Events extends EventType = AnyEvents> {
   rejects(error?: RegExp | object): Promise<void>
   /** Expects the state of a fold over an entity, or over filters. */
   folds<S, E extends EventType>(
-    fold: Fold<S, E>,
+    fold: FoldOn<Events, S, E>,
     over: string | readonly Filter[],
     state: S,
   ): Promise<void>
@@ -74,7 +76,7 @@ interface Step {
 
 interface Plan {
   readonly history: readonly NewEvent[]
-  readonly setup: Setup
+  readonly setup: Setup<AnyEvents, Personal>
   readonly steps: readonly Step[]
 }
 
@@ -185,7 +187,7 @@ async function execute(
 async function withStoredValues(
   expected: Expected,
   actual: RecordedEvent | undefined,
-  { schemas, upcast }: Setup,
+  { schemas, upcast }: Plan['setup'],
 ): Promise<Expected> {
   if (actual === undefined) return expected
   const { entity, fact } = actual

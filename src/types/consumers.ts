@@ -2,6 +2,7 @@
 import type { AppendOptions, Receipt } from './appends.js'
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
 import type { Execute } from './folds.js'
+import type { KnownFields } from './personal.js'
 import type { Filter, Reading } from './reads.js'
 
 /** The second argument of a handler. Its functions can be destructured. */
@@ -15,8 +16,8 @@ export interface Delivery<Events extends EventType = AnyEvents> {
    * second time, and its receipt is returned with `duplicate: true`. A handler that appends more than once names its steps. The
    * events get their ids here, so they must have none.
    */
-  append<E extends EventType = Own<Events>>(
-    events: OneOrMore<NewEvent<E>>,
+  append<E extends EventType = Own<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**
@@ -108,8 +109,15 @@ export interface ReceiveOptions {
 }
 
 /** An event that no other worker gets until it is settled, or the lease expires. */
-export interface Lease {
-  readonly event: RecordedEvent
+export interface Lease<Events extends EventType = AnyEvents> {
+  /** It has the store's event type if that declares personal data. Otherwise its payload is `unknown`. */
+  readonly event: RecordedEvent<
+    0 extends 1 & Events
+      ? EventType
+      : [Extract<Events, { readonly '~erased': true }>] extends [never]
+        ? EventType
+        : Events
+  >
   /** Number of the attempt, from 1. */
   readonly attempt: number
   /** The id of this lease, for `settle()`. Unlike the event's position, it cannot affect a later lease of the same event. */
@@ -233,7 +241,7 @@ export interface Parked {
 }
 
 /** The consumers of a store, running or not. */
-export interface Consumers {
+export interface Consumers<Events extends EventType = AnyEvents> {
   /**
    * Creates a pull consumer. If it exists, this sets its filters and options, and keeps its checkpoint. While workers with
    * `distribute` are attached, their options stay, and another filter, `order` or `due` rejects with ERR_CONSUMER_RUNNING.
@@ -243,7 +251,7 @@ export interface Consumers {
    * Leases the next events of a pull consumer. Returns an empty list if there are none within `waitMs`. Rejects with
    * ERR_OVERLOADED if 1024 calls wait already.
    */
-  receive(name: string, options?: ReceiveOptions): Promise<Lease[]>
+  receive(name: string, options?: ReceiveOptions): Promise<Lease<Events>[]>
   /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if a lease is not of this consumer. */
   settle(name: string, settlement: Settlement<string>): Promise<SettleResult<string>>
   /** The same by positions. It rejects a position that has not been delivered. */

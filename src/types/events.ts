@@ -18,12 +18,26 @@ export type AnyEvents = any
 /** The events that the calls of a store have by default. */
 export type Own<Events extends EventType> = 0 extends 1 & Events ? EventType : Events
 
-type Value<E, K extends PropertyKey> = K extends keyof E ? E[K] : undefined
+/** Marks the member of a union of events that describes an erased event. It can be read, but not appended. */
+export type ErasedMember = { readonly '~erased': true }
+
+/** The type of `erased`. Only a declared fact has a member for each of its values. */
+type IsErased<E> = '~erased' extends keyof E
+  ? unknown extends E['~erased']
+    ? boolean
+    : E['~erased'] extends true
+      ? true
+      : false
+  : boolean
+
+export type Value<E, K extends PropertyKey> = K extends keyof E ? E[K] : undefined
 type Field<E, K extends string> = K extends keyof E ? Pick<E, K> : { readonly [P in K]?: undefined }
 /** The payload that `append()` takes. A schema may take another one than it yields. */
-type Payload<E> = '~input' extends keyof E
-  ? Given<E['~input'] extends readonly [infer I] | undefined ? I : never>
-  : Field<E, 'payload'>
+type Payload<E> = E extends ErasedMember
+  ? never
+  : '~input' extends keyof E
+    ? Given<E['~input'] extends readonly [infer I] | undefined ? I : never>
+    : Field<E, 'payload'>
 type Given<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
 
 /**
@@ -81,7 +95,7 @@ export type Checkpoint = string
  * Events can be compared as they are. To spread, clone or post one, use `toJSON()`, because its fields are getters of
  * the prototype. An event keeps its batch of about 1 MiB in memory; `detach()` copies it out.
  */
-export interface EventView<F extends string, P, M> {
+export interface EventView<F extends string, P, M, Erased = boolean> {
   /** The global position in the log, from 0, without gaps. */
   readonly position: number
   /** The revision within its entity's stream, from 0, without gaps. */
@@ -120,8 +134,11 @@ export interface EventView<F extends string, P, M> {
   readonly redacted: boolean
   /** The subject whose data key has encrypted the payload; `undefined` if it is not encrypted. */
   readonly subject: string | undefined
-  /** Whether its subject was erased. `payload` is then `undefined`, or has only the fields that were left clear. */
-  readonly erased: boolean
+  /**
+   * Whether its subject was erased. `payload` is then `undefined`, or has only the fields that were left clear. For a fact that
+   * is declared personal, checking it narrows the type of `payload`.
+   */
+  readonly erased: Erased
   /** Returns a copy of the stored bytes of the payload, for any content type. Never fails. */
   bytes(): Bytes
   /**
@@ -154,7 +171,7 @@ export interface EventView<F extends string, P, M> {
 }
 
 export type RecordedEvent<E extends EventType = EventType> = E extends EventType
-  ? EventView<E['fact'], Value<E, 'payload'>, Value<E, 'metadata'>>
+  ? EventView<E['fact'], Value<E, 'payload'>, Value<E, 'metadata'>, IsErased<E>>
   : never
 
 /** An event as a plain object, as `JSON.stringify(event)` writes it. */

@@ -1,6 +1,15 @@
 // Folds (reducers), command handlers and projections.
 import type { AppendCondition, AppendOptions, Receipt } from './appends.js'
-import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
+import type {
+  AnyEvents,
+  ErasedMember,
+  EventType,
+  NewEvent,
+  OneOrMore,
+  Own,
+  RecordedEvent,
+} from './events.js'
+import type { Delivered, ExceptIn, KnownFields } from './personal.js'
 import type { Apply, Filter, Picked, Query } from './reads.js'
 
 /**
@@ -59,6 +68,11 @@ export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
   Picked<E, { readonly fact: F }>
 > & { readonly facts: readonly F[] }
 
+/** A fold for a store. It may have events of its own, but must expect erasures of the facts that the store declares personal. */
+export type FoldOn<Events extends EventType, S, E extends EventType> = Fold<S, E> & {
+  readonly apply: Apply<S, Delivered<Events, E>>
+}
+
 export interface LoadOptions {
   /** Loads the state as if the log ended with this position, or with what was recorded by this time. Default: the head. */
   readonly asOf?: number | Date | undefined
@@ -86,7 +100,9 @@ export interface LoadedOver<S> {
 }
 
 type Without<E extends EventType, K extends string> = E extends EventType
-  ? Omit<NewEvent<E>, K>
+  ? E extends ErasedMember
+    ? never
+    : Omit<NewEvent<E>, K>
   : never
 
 /** The outcome of a decision: one event or several, or nothing. */
@@ -95,6 +111,13 @@ export type Decision<E extends EventType, K extends string = 'entity' | 'expect'
   | undefined
   // biome-ignore lint/suspicious/noConfusingVoidType: functions that only check the state return nothing
   | void
+
+/** A decision whose names in `encrypt.except` are checked. */
+type CheckedDecision<E extends EventType, Name, K extends string = 'entity' | 'expect' | 'id'> =
+  | OneOrMore<Without<E, K> & KnownFields<E, Name>>
+  | Decision<never>
+
+type Awaitable<T> = T | Promise<T>
 
 export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
   /**
@@ -141,7 +164,12 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *   errors propagate, and nothing is appended.
    * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
-  <S, const F extends Own<Events>['fact'], const D extends Decision<Own<Events>, 'id'>, _>(
+  <
+    S,
+    const F extends Own<Events>['fact'],
+    const D extends CheckedDecision<Own<Events>, ExceptIn<D>, 'id'>,
+    _,
+  >(
     fold: FoldAbout<S, Own<Events>, F>,
     over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
     decide: (state: S, head: number) => D | Promise<D>,
@@ -157,7 +185,12 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *   nothing. Its errors propagate, and nothing is appended.
    * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
-  <S, const F extends Own<Events>['fact'], const D extends Decision<Own<Events>>, _>(
+  <
+    S,
+    const F extends Own<Events>['fact'],
+    const D extends CheckedDecision<Own<Events>, ExceptIn<D>>,
+    _,
+  >(
     fold: FoldAbout<S, Own<Events>, F>,
     entity: string,
     decide: (state: S, version: number) => D | Promise<D>,
@@ -189,13 +222,10 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *   errors propagate, and nothing is appended.
    * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
-  <S>(
+  <S, Name extends string = string>(
     fold: Fold<S, Own<Events>>,
     over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
-    decide: (
-      state: S,
-      head: number,
-    ) => Decision<Own<Events>, 'id'> | Promise<Decision<Own<Events>, 'id'>>,
+    decide: (state: S, head: number) => Awaitable<CheckedDecision<Own<Events>, Name, 'id'>>,
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
@@ -224,10 +254,10 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *   nothing. Its errors propagate, and nothing is appended.
    * @param options `id` is an idempotency key, which makes the command safe to repeat.
    */
-  <S>(
+  <S, Name extends string = string>(
     fold: Fold<S, Own<Events>>,
     entity: string,
-    decide: (state: S, version: number) => Decision<Own<Events>> | Promise<Decision<Own<Events>>>,
+    decide: (state: S, version: number) => Awaitable<CheckedDecision<Own<Events>, Name>>,
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
 }

@@ -57,25 +57,14 @@ export interface VaultStore extends AsyncDisposable {
   readonly id: string
 }
 
-export interface EncryptionOptions {
+/** `P` is the type of the declaration, as in `EncryptionOptions<typeof personal>`. Without it there can be none. */
+export interface EncryptionOptions<P = never> {
   /** The master keys, from `generateKey()` and separated by white space. The first one wraps new data keys; all unwrap. */
   readonly keys: Secret
   /** Another store, which keeps a data key for each subject. Close it after this one. */
   readonly vault: VaultStore
   /** The facts that hold personal data. Every event of such a fact is encrypted. */
-  readonly personal?: Personal | undefined
-}
-
-/** Declares, for each fact that holds personal data, how its events are encrypted. */
-export type Personal = { readonly [fact: string]: PersonalFact }
-
-export interface PersonalFact {
-  /** Where an event names the person whom it is about: `'entity'`, or a path like `'payload.customer'` or `'metadata.user'`. */
-  readonly subject: string | readonly string[]
-  /** Top-level fields of the payload that stay clear, and outlive an erasure. */
-  readonly except?: readonly string[] | undefined
-  /** Encrypted top-level fields that filters and conditions can match by their exact value. */
-  readonly searchable?: readonly string[] | undefined
+  readonly personal?: P | undefined
 }
 
 /** How the payload of an event is encrypted. */

@@ -1,5 +1,6 @@
 // Schemas of payloads, and the types of the events that they describe.
-import type { Bytes } from './events.js'
+import type { AnyEvents, Bytes, EventType } from './events.js'
+import type { DeclarationOf, IfValid, Personal, WithPersonal } from './personal.js'
 
 /**
  * A schema of any library that follows Standard Schema, as zod, valibot and arktype do. The interface is copied from
@@ -38,7 +39,8 @@ type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>[
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
 
 /**
- * The events that schemas describe, for folds and functions that are defined outside the store.
+ * The events that schemas describe, for folds and functions that are defined outside the store. If the store declares personal
+ * data, pass that declaration too: `EventsOf<typeof schemas, typeof personal>`.
  *
  * @example
  * ```ts
@@ -56,17 +58,31 @@ type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>
  * await store.close()
  * ```
  */
-export type EventsOf<S extends Schemas> = {
-  [F in keyof S & string]: {
-    readonly fact: F
-    /** What is read. */
-    readonly payload: Stored<OutputOf<S[F]>>
-    // biome-ignore lint/suspicious/noExplicitAny: folds and functions for events with or without metadata fit then
-    readonly metadata?: any
-    /** What `append()` takes in place of `payload`, in a list. No event has this member. */
-    readonly '~input'?: readonly [InputOf<S[F]>]
-  }
+export type EventsOf<S extends Schemas, P extends Personal = never> = {
+  [F in keyof S & string]: WithPersonal<
+    {
+      readonly fact: F
+      /** What is read. */
+      readonly payload: Stored<OutputOf<S[F]>>
+      // biome-ignore lint/suspicious/noExplicitAny: folds and functions for events with or without metadata fit then
+      readonly metadata?: any
+      /** What `append()` takes in place of `payload`, in a list. No event has this member. */
+      readonly '~input'?: readonly [InputOf<S[F]>]
+    },
+    P
+  >
 }[keyof S & string]
+
+/** The type of `encryption.personal` when a store is opened. The store's event type decides it, or else its schemas. */
+export type CheckedPersonal<
+  P,
+  S extends Schemas,
+  Events extends EventType = AnyEvents,
+> = 0 extends 1 & Events
+  ? string extends keyof S
+    ? Personal
+    : IfValid<P, EventsOf<S>>
+  : DeclarationOf<Events>
 
 /** What is read of a value that was stored: of a Date, which JSON has as text, a string. */
 type Stored<T> = 0 extends 1 & T ? T : T extends Uint8Array ? Bytes : InJson<T>

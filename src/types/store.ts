@@ -13,7 +13,8 @@ import type { Schemas } from './schemas.js'
  */
 export type Upcast = (event: RecordedEvent) => unknown
 
-export interface MemoryOptions {
+/** The options of `Store.memory()`. With personal data, name the declaration: `MemoryOptions<typeof personal>`. */
+export interface MemoryOptions<P = never> {
   /** Default: 16 MiB. At most 48 MiB. */
   readonly maxPayloadBytes?: number | undefined
   /** Default: 256 MiB. From 1 MiB to 4 GiB - 1. */
@@ -25,8 +26,8 @@ export interface MemoryOptions {
    * Facts without a schema are rejected. Reads are not validated.
    */
   readonly schemas?: Schemas | undefined
-  /** Lets events be encrypted with `encrypt`, decrypts their payloads, and enables `erase()`. */
-  readonly encryption?: EncryptionOptions | undefined
+  /** Encrypts the facts in `personal` and events with `encrypt`, decrypts their payloads, and enables `erase()`. */
+  readonly encryption?: EncryptionOptions<P> | undefined
   /**
    * The keys of a protected store, whose bytes have MACs that every read checks. A store that is created with them is protected
    * for good. An existing one needs `Store.protect()` first.
@@ -46,7 +47,8 @@ export interface ManualTime {
   advance(ms: number): Promise<void>
 }
 
-export interface StoreOptions extends Omit<MemoryOptions, 'time'> {
+/** The options of `Store.open()`. With personal data, name the declaration: `StoreOptions<typeof personal>`. */
+export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> {
   /** Default: `'sync'`. With a journal it applies only to the node's local copy, and defaults to `'interval'`. */
   readonly durability?: Durability | undefined
   /** Opens the store read-only. Any number of read-only instances may follow a store that another process writes. */
@@ -113,7 +115,9 @@ export interface Connection {
   readonly problem: string | undefined
 }
 
-export interface ConnectOptions extends Pick<MemoryOptions, 'upcast' | 'schemas' | 'encryption'> {
+/** The options of `Store.connect()`. With personal data, name the declaration: `ConnectOptions<typeof personal>`. */
+export interface ConnectOptions<P = never>
+  extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'encryption'> {
   /**
    * The access token, which grants a permission on the server. On the server's own machine, reading and appending may need
    * none. A function is called for each connection, so it can return a renewed token.

@@ -1,5 +1,12 @@
 // Backups, exports and imports.
-import type { ClockInput, EventJson, EventType, NewEvent, RecordedEvent } from './events.js'
+import type {
+  ClockInput,
+  ErasedMember,
+  EventJson,
+  EventType,
+  NewEvent,
+  RecordedEvent,
+} from './events.js'
 import type { Match } from './reads.js'
 
 /** The progress of work on a whole store or file. */
@@ -50,12 +57,12 @@ type Importable<E extends EventType> =
   | EventJson
 
 /** An event as `append()` takes it, whose clock may also be a time in ISO 8601, and whose id any text or number. */
-type GivenEvent<E extends EventType> = E extends EventType
-  ? Omit<NewEvent<E>, 'clock' | 'expect' | 'id'> & {
+type GivenEvent<E extends EventType> = E extends ErasedMember
+  ? never
+  : Omit<NewEvent<E>, 'clock' | 'expect' | 'id'> & {
       readonly clock?: ClockInput | string | undefined
       readonly id?: NewEvent<E>['id'] | number
     }
-  : never
 
 export interface ExportOptions<E extends EventType = EventType> extends TransferOptions {
   /** Exports only the events that match. Default: all. */
