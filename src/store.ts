@@ -91,13 +91,13 @@ import type {
   EventsOf,
   EventType,
   Execute,
-  ExpectingErasures,
   ExportOptions,
   FactInfo,
   Filter,
   Fold,
   FoldAbout,
   FoldOn,
+  IgnoredErasure,
   ImportSource,
   Indexes,
   KnownFields,
@@ -497,7 +497,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  latest<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /**
@@ -514,7 +514,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * ```
    */
-  latest<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entity: string,
   ): Promise<RecordedEvent<E> | undefined>
   latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
@@ -531,7 +531,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @param position The global position, from 0.
    */
-  event<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  event<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     position: number,
   ): Promise<RecordedEvent<E> | undefined> {
     return Store.#answer(this, 'event', (open) =>
@@ -605,7 +605,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  stream<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  stream<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entity: string,
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
@@ -619,7 +619,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options The start, limit and direction.
    * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  all<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  all<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
     return allReading<E>(Store.#of(this, 'all').session, readWindow(options))
@@ -660,7 +660,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter The coordinates, and the payload or metadata fields, that an event must have.
    * @param options The start, limit, direction and order.
    */
-  query<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  query<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: QueryOptions,
   ): Query<E>
@@ -684,10 +684,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param event Any event of the correlation.
    * @throws {TetralogError} ERR_LIMIT_EXCEEDED beyond 10,000 events; ERR_INVALID_ARGUMENT.
    */
-  async lineage<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(event: {
-    readonly id: string
-    readonly metadata?: unknown
-  }): Promise<Lineage<E>> {
+  async lineage<
+    E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>,
+  >(event: { readonly id: string; readonly metadata?: unknown }): Promise<Lineage<E>> {
     return await lineageOf<E>(Store.#of(this, 'lineage').session, event)
   }
 
@@ -872,7 +871,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
    * @param options Where to start, and an abort signal.
    */
-  subscribe<E extends EventType & ExpectingErasures<Events, E> = Own<Events>>(
+  subscribe<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E>

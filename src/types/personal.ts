@@ -169,15 +169,12 @@ type ErasedViews<Erased, E extends EventType> = Erased extends EventType
   : never
 
 /**
- * Refuses `E` as the type argument of a read if it hides that the store's events of the same facts can be erased. The outer tuple
- * keeps this name, which is not exported, out of the declaration files of applications.
+ * A message if `E` hides that the store's events of the same facts can be erased, and else `never`. A read requires it as a key
+ * of its type argument.
  */
-export type ExpectingErasures<Events extends EventType, E extends EventType> = [
-  Record<
-    (Events extends unknown ? [Complaint<ErasedViews<ErasedIn<Events>, E>, E>] : never)[0],
-    unknown
-  >,
-][0]
+export type IgnoredErasure<Events extends EventType, E extends EventType> = (Events extends unknown
+  ? [Complaint<ErasedViews<ErasedIn<Events>, E>, E>]
+  : never)[0]
 
 type Complaint<Erased, E extends EventType> = Erased extends RecordedEvent<E> ? never : Undeclared
 
