@@ -28,7 +28,8 @@ test('an export that fails midway leaves no compressed file', async () => {
     throw new Error('unreadable')
   }
   const { signal } = new AbortController()
-  await expect(writeTo(join(folder, 'a.gz'), chunks(), signal)).rejects.toThrow('unreadable')
+  const place = { argument: 'target', isPrivate: false }
+  await expect(writeTo(join(folder, 'a.gz'), chunks(), signal, place)).rejects.toThrow('unreadable')
   expect(readdirSync(folder)).toEqual([])
 })
 
