@@ -3,7 +3,13 @@ import { randomUUID } from 'node:crypto'
 import { describe, expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent } from '../../index.js'
 import { filesWith } from '../cluster/nodes.js'
-import { declaringStore, keys, personal, registered } from '../helpers/encryption.js'
+import {
+  declaringStore,
+  encryptingStore,
+  keys,
+  personal,
+  registered,
+} from '../helpers/encryption.js'
 import { openStore, testWithFiles } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
@@ -48,6 +54,17 @@ describe('the option append of erase()', () => {
         written: false,
       })
     expect((await store.event(0))?.erased).toBe(false)
+  })
+
+  test('may have a schema that answers later', async () => {
+    const validate = async (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
+    const schemas = { erased: { '~standard': { version: 1, vendor: 'test', validate } } } as const
+    const { store, vault } = await encryptingStore({ schemas })
+    await expect(store.erase('ada', { append: ERASED })).rejects.toThrow(/does not fit/)
+    expect(await vault.head()).toBe(-1)
+    expect(await store.erase('ada', { append: { ...ERASED, payload: 1 } })).toHaveProperty(
+      'receipt',
+    )
   })
 
   testWithFiles('is refused by a store that only reads', async () => {

@@ -93,7 +93,7 @@ describe('a filter on a searchable field', () => {
     await store.append([registered('a', ADA), registered('b', ADA)])
     const view = store.project({ ...owners, name: 'view' }, withEmail(ADA))
     const fold = { ...owners, facts: ['registered'] }
-    const over = [{ payload: { email: ADA } }]
+    const over = [{ payload: { email: ADA } }, { fact: 'moved', payload: { email: ADA } }]
     expect([await view.upTo(), (await store.load(fold, over)).state]).toEqual(['ab', 'ab'])
     await store.erase('a')
     expect([await view.upTo(), (await store.load(fold, over)).state]).toEqual(['b', 'b'])
@@ -147,6 +147,15 @@ describe('a condition on a searchable field', () => {
       { position: 2 },
     ])
     expect(await (await open()).append(event, { unless })).toMatchObject({ duplicate: true })
+  })
+
+  test('sees what an earlier call undeletes', async () => {
+    const { store } = await declaringStore()
+    await store.append([registered('a', ADA), registered('b', 'b')])
+    const { id } = await store.delete('a')
+    const earlier = [store.delete('x'), store.delete('y'), store.undelete(id as string)]
+    await expect(register(store, 'b', ADA)).rejects.toMatchObject(TAKEN)
+    await Promise.all(earlier)
   })
 
   test('works in a command on an entity, and with the result of load() and boundary()', async () => {
@@ -294,6 +303,7 @@ describe('a search that could be wrong is refused', () => {
     await store.delete({ id: (await store.event(1))?.id as string })
     await register(store, 'b', 'b')
     await expectRefused([() => store.redact('a', { tags: true })], /erase its subject first/)
+    await expectRefused([() => store.redact('a', { members: ['email'] })], /would stay/)
     await store.erase('b')
     await store.redact('b', { tags: true })
     await store.close()
@@ -318,7 +328,10 @@ describe('a search that could be wrong is refused', () => {
     )
     await append({ ...byEmail, fact: 'invited' })
     await append({ payload: { other: 1 } })
-    const beside = () => append([byEmail, { tags: { all: ['own hash'] } }])
+    const beside = async () => {
+      await append([byEmail, { tags: { all: ['own hash'] } }])
+      await append({ payload: { plan: 'cancelled' } })
+    }
     expect(await warningsOf('TETRALOG_CONDITION_ENCRYPTED', beside)).toHaveLength(1)
     await append(byEmail, ['email'])
     await expect(append(byEmail, ['email'])).rejects.toMatchObject(TAKEN)

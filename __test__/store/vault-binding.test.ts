@@ -228,8 +228,13 @@ describe('a limited token', () => {
     await expect(register(acme, 'acme/3', 'same')).rejects.toMatchObject({
       code: 'ERR_CONDITION_FAILED',
     })
+    const beforeErasure = await openStore(await backupOf(vault))
     await acme.erase('acme/2')
+    await expect(
+      connect(url, { token: signed(), encryption: { keys, vault: beforeErasure } }),
+    ).rejects.toMatchObject(OLDER)
     await register(acme, 'acme/3', 'same')
+    await beta.append(Array(21_000).fill({ entity: 'beta/2', fact: 'plain' }))
     await expect(client('acme', older)).rejects.toMatchObject(OLDER)
     await expect(client('beta', await memoryVault())).rejects.toMatchObject({ reason: 'vault' })
   })
@@ -270,6 +275,17 @@ test('a caller without the permission admin erases and rewraps nothing', async (
       written: false,
     })
   expect(await served.head()).toBe(0)
+})
+
+test('an erasure destroys the key even if the store is unreachable', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const [server, vault] = [await (await memoryVault()).serve({ port: 0 }), await memoryVault()]
+  const options = { token: server.token, timeoutMs: 1000, connectTimeoutMs: 20_000 }
+  const store = await connect(server.url, { ...options, encryption: { keys, vault } })
+  await store.append(secretOf('a'))
+  await server.close()
+  await expect(store.erase('a')).rejects.toThrow(/^The subjects are erased, but/)
+  expect(await vault.query({ fact: 'key' }).count()).toBe(0)
 })
 
 test('a node of the vault that has lost its journal decrypts nothing until it is back', async () => {

@@ -4,10 +4,13 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, hasCode, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
 import { packing } from '../base/loop/turn-budget.js'
 import { EventPacker } from '../log/append/event-packer.js'
+import { checkEnvelope } from '../log/append/given-envelopes.js'
 import { endsOf, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
+import { BEFORE_TAGS } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
+import { isEnvelopeType } from '../log/codec/envelope.js'
 import { Packer } from '../log/codec/packer.js'
 import { BYTES_TYPE, JSON_TYPE, TEXT_TYPE } from '../log/codec/payload.js'
 import type { StoreContext } from '../log/context.js'
@@ -168,7 +171,12 @@ async function validateEvents(
   }
   const results = [...packed]
   for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
-    const { payload, contentType } = events[nth] as Unchecked
+    const event = events[nth] as Unchecked
+    const { fact, payload, contentType } = event
+    if (isEnvelopeType(contentType)) {
+      const envelope = { ...event, tags: tagsOf(packed[nth] as Buffer) }
+      checkEnvelope(envelope, schemas.personal?.facts.get(fact), schemas, `events[${nth}]`)
+    }
     if (output === payload) continue
     results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)
     if (packing.isSpentSampled()) await packing.nextTurn()
@@ -191,6 +199,18 @@ function unpack(event: Buffer): Unchecked {
   const bytes = event.subarray(payloadAt(event))
   const hasPayload = contentType !== undefined || bytes.length > 0
   return { entity, fact, contentType, payload: hasPayload ? bytes : undefined }
+}
+
+function tagsOf(event: Buffer): string[] {
+  let at = BEFORE_TAGS.reduce(
+    (sum, field) => sum + event.readUInt32LE(field),
+    EVENT.bytes as number,
+  )
+  return Array.from({ length: event.readUInt32LE(EVENT.tagCount) }, () => {
+    const start = at + 4
+    at = start + event.readUInt32LE(at)
+    return event.toString('utf8', start, at)
+  })
 }
 
 const packer = new Packer()

@@ -52,7 +52,7 @@ export function dueTimeOf({ at, afterMs }: CheckedDue, event: RecordedEvent): nu
   if (typeof time === 'number') return time + afterMs
   const isEncrypted = at[0] === 'payload' && value === undefined && event.subject !== undefined
   const problem = isEncrypted
-    ? 'is missing or encrypted. due.at reads the stored payload, so list the field in encrypt.except'
+    ? 'is missing or encrypted. due.at reads the stored payload, so list the field in except, in the declaration of its fact or in encrypt'
     : time
   return `The event has no due time, because ${at.join('.')} ${problem}.`
 }

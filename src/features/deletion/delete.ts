@@ -38,7 +38,7 @@ import {
 import type { DeletionContext } from './context.js'
 import { modelsAtRisk, withLostModels } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
-import { refuseLosingEntries, withoutSearches } from './searchable.js'
+import { checkRedaction, withoutSearches } from './personal.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
 const UUID_BYTES = 16
@@ -139,8 +139,8 @@ async function hide(
   ): Promise<Deleted> => {
     const append = await packing
     const window = asOf === undefined ? {} : { asOf }
-    if (parts.tags !== undefined)
-      await refuseLosingEntries(session, filters, parts, { ...window, signal })
+    if (session.personal !== undefined)
+      await checkRedaction(session, filters, parts, { ...window, signal })
     const spec =
       entity === undefined
         ? querySpec(resolved ?? (await resolve(asOf)), window, undefined)

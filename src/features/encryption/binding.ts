@@ -5,8 +5,9 @@
 // without that record, such as one from an earlier release, is compared with the vault by its newest encrypted events.
 
 import { isUnknownCall } from '../../base/error-data.js'
-import { hasCode, keyError } from '../../base/errors.js'
+import { hasCode, isWriterUnavailable, keyError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
+import { isVaultError } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -44,9 +45,17 @@ export class VaultBinding {
     if (!this.#isVerified) await this.#mutex.run(() => this.#verify())
   }
 
-  /** Makes the next check read the binding again. Another process may have accepted another vault since the last one. */
-  forget(): void {
-    if (this.#binding !== undefined) this.#guards = undefined
+  /** Reads the binding again, because another process may have accepted another vault. A store that is unreachable keeps the last one. */
+  async refresh(): Promise<void> {
+    await this.#mutex.run(async () => {
+      if (!this.#isVerified || this.#binding === undefined) return
+      const guards = this.#guards
+      this.#guards = undefined
+      await this.#verify().catch((error: unknown) => {
+        if (!isWriterUnavailable(error) || isVaultError(error)) throw error
+        this.#guards = guards
+      })
+    })
   }
 
   /** Like `verify()`, before a change of the vault. It binds a store that is not bound yet. */
@@ -75,7 +84,10 @@ export class VaultBinding {
   }
 
   get #mayRecord(): boolean {
-    return this.#isSupported && this.#store.maySaveState && !this.#store.info.readOnly
+    const { info, permission, isLimited } = this.#store
+    if (!this.#isSupported || info.readOnly || permission?.() === 'read') return false
+    // A tenant may have a vault of its own, so it cannot choose the store's.
+    return !isLimited || this.#binding !== undefined
   }
 
   get #isVerified(): boolean {
@@ -140,17 +152,18 @@ export class VaultBinding {
   async #record(position: number): Promise<void> {
     const { session, info } = this.#vault.store
     const next = { vault: info.id, checkpoint: await inVault(session.checkpointAt(position)) }
-    do {
-      const stored = await this.#store.writer.call(BIND_VAULT, { previous: this.#binding, next })
-      if (isSameBinding(stored, next)) this.#binding = next
-      else {
+    try {
+      do {
+        const change = { previous: this.#binding, next }
+        const stored = await this.#store.writer.call(BIND_VAULT, change)
+        if (isSameBinding(stored, next)) this.#binding = next
         // Another process was faster, and may know of more than this vault has.
-        await this.#adopt(stored).catch((error: unknown) => {
-          this.#guards = undefined
-          throw error
-        })
-      }
-    } while (!this.#covers(position))
+        else await this.#adopt(stored)
+      } while (!this.#covers(position))
+    } catch (error) {
+      if (!isWriterUnavailable(error)) this.#guards = undefined
+      throw error
+    }
   }
 
   async #compareWithEvents(): Promise<void> {
@@ -172,8 +185,8 @@ export class VaultBinding {
         const { subject } = event
         if (subject !== undefined && !newest.has(subject)) newest.set(subject, event.detach())
       }
-      // A bound promises an encrypted event, so the events after that one do not count.
-      if (newest.size > 0 || asOf === undefined) count += events.length
+      // Counted from the newest encrypted event, however far back that is.
+      if (newest.size > 0) count += events.length
       if (newest.size >= SAMPLE.subjects || count >= SAMPLE.events) break
     }
     return [...newest.values()]

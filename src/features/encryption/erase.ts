@@ -32,9 +32,10 @@ export async function erase(
     'append',
   ])
   const cache = keysOf(store, ERASE)
-  const events = append === undefined ? [] : checkRecord(store, append, subjects)
+  const events = (append === undefined ? [] : [append].flat()) as NewEvent[]
   // It may take long, so later calls do not wait, but `close()` does.
   return await store.order.runBeside('\0vault', async () => {
+    if (append !== undefined) await checkRecord(store, events, subjects)
     if (subjects.length === 0) return { keys: 0 }
     const vault = await cache.gate.forDestroying(ERASE)
     const marking = vault.markErased(subjects, (subject) => cache.noteErased(subject))
@@ -74,15 +75,18 @@ function checkSubjects(given: unknown): string[] {
 }
 
 /** Refuses what could not be appended, before anybody is erased. */
-function checkRecord(store: StoreContext, given: unknown, subjects: readonly string[]): NewEvent[] {
+async function checkRecord(
+  store: StoreContext,
+  events: readonly NewEvent[],
+  subjects: readonly string[],
+): Promise<void> {
   demand(store.permission?.() ?? 'admin', 'append', 'erase() with the option append')
   if (store.info.readOnly) {
     const message = 'The store is read-only, so erase() cannot append: open it for writing.'
     throw fromData({ code: 'ERR_READ_ONLY', message })
   }
-  const events: NewEvent[] = Array.isArray(given) ? [...given] : [given]
-  const erased = store.queue.validate(events).find((subject) => subjects.includes(subject))
-  if (erased === undefined) return events
+  const erased = (await store.queue.validate(events)).find((subject) => subjects.includes(subject))
+  if (erased === undefined) return
   throw invalidArgument(
     'options.append',
     `would be encrypted for '${erased}', whose key this call destroys: use a fact without personal data`,

@@ -62,7 +62,7 @@ export class VaultGate {
   async forDestroying(call: string): Promise<Pick<Vault, 'markErased' | 'destroyKeys' | 'rewrap'>> {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())
-    this.#binding.forget()
+    await this.#binding.refresh()
     await this.forNewKeys()
     return this.#vault
   }

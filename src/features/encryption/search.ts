@@ -111,15 +111,23 @@ export class Search implements BlindIndex {
     return kept
   }
 
-  async skipErased(filters: readonly CheckedFilter[], after: number): Promise<number> {
+  async skipErased(filters: readonly CheckedFilter[], given: number): Promise<number> {
     const { session } = this.#store
-    const spec = (limit: number | undefined) => querySpec(filters, { after }, limit)
-    const cursor = new Cursor(eventRequest(session, { decrypt: false }, spec, filters), 1)
-    const finding = cursor.pull()
-    // `select` needs this check too. Begun now, it shares the round trip to a server.
-    const checking = session.isRemote && this.#refuseUncovered(filters, undefined)
-    const [[match] = []] = await Promise.all([finding, checking])
-    return Math.max(after, match === undefined ? cursor.head : match.position - 1)
+    const spec = () => querySpec(filters, { after: given }, undefined)
+    const cursor = new Cursor(eventRequest(session, { decrypt: false }, spec))
+    try {
+      // `select` needs this check too. Begun now, it shares the round trip to a server.
+      const checking = () => session.isRemote && this.#refuseUncovered(filters, undefined)
+      let [events = []] = await Promise.all([cursor.pull(), checking()])
+      for (let after = given; ; events = (await cursor.pull()) ?? []) {
+        const [kept] = await this.select(filters, events, cursor.head)
+        const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
+        after = dropped.at(-1)?.position ?? after
+        if (kept !== undefined || cursor.hasEnded) return after
+      }
+    } finally {
+      cursor.cancel()
+    }
   }
 
   async #matches(filters: readonly CheckedFilter[], position: number): Promise<boolean> {

@@ -13,7 +13,7 @@ export async function asPersonal(incoming: Incoming, personal: PersonalData): Pr
   const { event, isRedacted, isIdDerived } = incoming
   if (isEnvelopeType(event.contentType)) return incoming
   const clear = personal.facts.get(event.fact)?.except ?? []
-  // Its subject may be gone, or erased.
+  // There is nothing left to encrypt, and it might not be possible: the subject may be redacted too, or erased.
   if (isRedacted && hasOnly(event.payload, clear))
     return { ...incoming, event: { ...event, encrypt: NOTHING_PERSONAL as never } }
   if (!isIdDerived) return incoming

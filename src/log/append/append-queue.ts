@@ -354,20 +354,19 @@ export class AppendQueue {
     return envelopes?.hasUnsealed ? envelopes.sealAll().then(finish) : finish()
   }
 
-  /** Throws if events would be refused before they reach the engine. Returns the subjects for which they would be encrypted. */
-  validate(events: unknown): string[] {
+  /** Rejects if events would be refused before they reach the engine. Returns the subjects for which they would be encrypted. */
+  async validate(events: unknown): Promise<string[]> {
     const subjects: string[] = []
-    const provided = (subject: string): undefined => void subjects.push(subject)
-    const encryption = this.#encryption && {
-      ...this.#encryption,
-      keys: { provided, provide: async () => [] },
+    const keys = {
+      provided: (subject: string) => void subjects.push(subject),
+      provide: async () => [],
     }
-    new Submission(this.#maxPayloadBytes, this.schemas, encryption).append(
-      { entities: '' },
-      0,
-      events,
-      undefined,
-    )
+    const pack = async (checked: unknown): Promise<void> => {
+      const encryption = this.#encryption && { ...this.#encryption, keys }
+      const submission = new Submission(this.#maxPayloadBytes, this.schemas, encryption)
+      submission.append({ entities: '' }, 0, checked, undefined)
+    }
+    await (this.schemas?.append(events, pack) ?? pack(events))
     return subjects
   }
 

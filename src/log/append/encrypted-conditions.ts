@@ -1,6 +1,7 @@
 // Conditions of appends in a store that encrypts. The engine sees only what is clear, so a condition on an encrypted field would
 // always pass. One on a searchable field becomes a search of the blind index, and others are refused.
 
+import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import type { Bound } from '../codec/envelope.js'
@@ -9,6 +10,7 @@ import type { Packer } from '../codec/packer.js'
 import type { CheckedFilter } from '../read/filter.js'
 import { admits } from '../read/patterns.js'
 import type { PersonalData } from '../read/personal.js'
+import { type PayloadField, parsedValue } from './payload-fields.js'
 
 /** The append that a condition or an envelope belongs to. */
 export interface Owner {
@@ -77,23 +79,23 @@ export class EncryptedConditions {
   }
 
   /**
-   * Refuses an append whose conditions ask for a field that it encrypts itself, because they would let every duplicate in. If
-   * another filter can still match such an event, this one may be meant for older events, and only gets a warning.
+   * Refuses an append whose conditions ask for a value that it encrypts itself, because they would let every duplicate in. A filter
+   * with another value, or beside one that can match, may be meant for unencrypted events, and only gets a warning.
    */
-  refuseBlind({ entity, fact }: Bound, encrypted: readonly string[]): void {
-    const hiddenOf = ({ payload }: CheckedFilter) =>
-      Object.keys(payload ?? {}).find((name) => encrypted.includes(name))
+  refuseBlind({ entity, fact }: Bound, encrypted: readonly PayloadField[]): void {
+    const hiddenOf = ({ payload = {} }: CheckedFilter) =>
+      encrypted.find(({ name }) => Object.hasOwn(payload, name))
     if (this.#filters.every(({ filter }) => hiddenOf(filter) === undefined)) return
-    const own = this.#filters.filter(
-      ({ filter }) => admits(filter, 'fact', fact) && admits(filter, 'entity', entity),
-    )
-    const blind = own.filter(({ filter }) => hiddenOf(filter) !== undefined)
-    const [first] = blind
-    if (first === undefined) return
-    const argument = memberPath(`${first.argument}.payload`, [hiddenOf(first.filter) as string])
+    const own = this.#filters
+      .filter(({ filter }) => admits(filter, 'fact', fact) && admits(filter, 'entity', entity))
+      .map(({ filter, argument }) => ({ filter, argument, field: hiddenOf(filter) }))
+    const repeating = own.find(({ filter, field }) => field && asksForValueOf(filter, field))
+    const { argument, field } = repeating ?? own.find(({ field }) => field) ?? {}
+    if (field === undefined) return
+    const path = memberPath(`${argument}.payload`, [field.name])
     const problem = `can never match '${fact}' events like this one, because the append encrypts that field: declare it as searchable in encryption.personal`
-    if (blind.length === own.length) throw invalidArgument(argument, problem)
-    if (!hasWarned) warn('TETRALOG_CONDITION_ENCRYPTED', `${argument} ${problem}.`)
+    if (repeating && own.every(({ field }) => field)) throw invalidArgument(path, problem)
+    if (!hasWarned) warn('TETRALOG_CONDITION_ENCRYPTED', `${path} ${problem}.`)
     hasWarned = true
   }
 
@@ -113,4 +115,10 @@ export class EncryptedConditions {
     }
     await Promise.all(this.#searches.splice(0).map(skip))
   }
+}
+
+/** Whether a filter asks for a value that a field has. Objects are not compared, and count as equal. */
+function asksForValueOf({ payload }: CheckedFilter, field: PayloadField): boolean {
+  const values: unknown[] = [parsedValue(field)].flat()
+  return [payload?.[field.name]].flat().some((one) => isRecord(one) || values.includes(one))
 }

@@ -182,7 +182,7 @@ export class EnvelopePacker {
     if (except !== undefined)
       refuseMistypedNames(except, except, fields, () => `${event.argument}.encrypt.except`, false)
     if (!this.conditions.asksForFields) return
-    const encrypted = fields.map(({ name }) => name).filter((name) => !except?.includes(name))
+    const encrypted = fields.filter(({ name }) => !except?.includes(name))
     this.conditions.refuseBlind(plain, encrypted)
   }
 

@@ -18,7 +18,7 @@ import { type DeclaredFact, isIndexTag } from '../read/personal.js'
 import { NOTHING_PERSONAL } from './encrypted-event.js'
 import type { EnvelopePacker, PlainEvent } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
-import { refuseFalseEnvelope } from './given-envelopes.js'
+import { checkEnvelope } from './given-envelopes.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 // A payload of more bytes is not copied at the call, if the append may go on later.
@@ -161,7 +161,11 @@ export class EventPacker {
             this.argument,
             encrypts,
           )
-    if (isEnvelope) refuseFalseEnvelope(payload, contentType, declared, this.argument)
+    if (isEnvelope) {
+      const envelope = { fact: fact as string, contentType, payload, tags }
+      const known = declared ?? this.#schemas?.personal?.facts.get(envelope.fact)
+      checkEnvelope(envelope, known, this.#schemas, this.argument)
+    }
     let kind: number
     if (encrypts) {
       const plain = { entity, fact, encrypt, contentType, payload, metadata } as PlainEvent

@@ -7,6 +7,7 @@ import { isUint8 } from '../../base/validate/bytes.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE, splitJson, subjectOf } from '../codec/envelope.js'
 import { isRawJson } from '../codec/json.js'
 import type { DeclaredFact } from '../read/personal.js'
+import type { PayloadSchemas } from './payload-schemas.js'
 
 const bufferOf = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -21,11 +22,18 @@ function partsOf(payload: unknown, contentType: unknown): ReturnType<typeof spli
   return typeof text === 'string' ? { clear, envelope: Buffer.from(text, 'base64') } : undefined
 }
 
+export interface GivenEnvelope {
+  readonly fact: string
+  readonly contentType?: unknown
+  readonly payload?: unknown
+  readonly tags?: unknown
+}
+
 /** `event` is what messages call the event. */
-export function refuseFalseEnvelope(
-  payload: unknown,
-  contentType: unknown,
+export function checkEnvelope(
+  { fact, contentType, payload, tags }: GivenEnvelope,
   declared: DeclaredFact | undefined,
+  schemas: PayloadSchemas | undefined,
   event: string,
 ): void {
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}
@@ -40,4 +48,5 @@ export function refuseFalseEnvelope(
     const problem = `has the field '${exposed}' in the clear, but the declaration of its fact does not list that in except`
     throw invalidArgument(`${event}.payload`, problem)
   }
+  schemas?.refuseWithoutEntries(fact, tags, event)
 }

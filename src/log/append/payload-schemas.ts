@@ -17,8 +17,7 @@ import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../type
 import { isEnvelopeType } from '../codec/envelope.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
-import type { PersonalData } from '../read/personal.js'
-import { refuseFalseEnvelope } from './given-envelopes.js'
+import { MARKER_PREFIX, type PersonalData } from '../read/personal.js'
 import { withOriginalDigits } from './schema-digits.js'
 
 /** What a schema has given for a payload, after a time. */
@@ -115,7 +114,7 @@ export class PayloadSchemas {
     isEncrypted: boolean,
   ): unknown {
     if (given instanceof Answer) return given.payload
-    if (this.#isPersonalEnvelope(fact, given, contentType, event)) return plain(given)
+    if (this.#isPersonalEnvelope(fact, contentType, event)) return plain(given)
     const schema = this.#byFact?.get(fact)
     if (schema === undefined) {
       if (this.#byFact === undefined || isSystemEvent(entity, fact)) return plain(given)
@@ -142,27 +141,27 @@ export class PayloadSchemas {
   }
 
   /** Whether this is a server, and the fact is declared. Throws unless the payload is an envelope then. */
-  #isPersonalEnvelope(fact: string, given: unknown, contentType: unknown, event: string): boolean {
-    const declared = this.#rules?.personal?.facts.get(fact)
-    if (declared === undefined) return false
-    if (!isEnvelopeType(contentType)) {
-      throw invalidArgument(
-        `${event}.payload`,
-        `is not encrypted, but '${fact}' events hold personal data: append them from a program that declares the fact in encryption.personal`,
-      )
+  #isPersonalEnvelope(fact: string, contentType: unknown, event: string): boolean {
+    if (!this.#rules?.personal?.facts.has(fact)) return false
+    if (isEnvelopeType(contentType)) return true
+    const problem = `is not encrypted, but '${fact}' events hold personal data: ${DECLARE}`
+    throw invalidArgument(`${event}.payload`, problem)
+  }
+
+  /** Throws if a server knows that an envelope lacks entries in the blind index. It would stop every search of its fact. */
+  refuseWithoutEntries(fact: string, tags: unknown, event: string): void {
+    for (const field of this.#rules?.personal?.facts.get(fact)?.searchable ?? []) {
+      const isMarker = (tag: unknown) => String(tag).startsWith(`${MARKER_PREFIX}${field}:`)
+      if (Array.isArray(tags) && tags.some(isMarker)) continue
+      const problem = `lack the entries for '${field}', which is searchable in '${fact}' events: ${DECLARE}`
+      throw invalidArgument(`${event}.tags`, problem)
     }
-    refuseFalseEnvelope(plain(given), contentType, declared, event)
-    return true
   }
 
   /** Whether a payload is stored as it is, because no schema can read it. */
   #isOpaque(fact: string, given: unknown, contentType: unknown, argument: string): boolean {
     if (!isEnvelopeType(contentType)) return given instanceof Exported && given.isOpaque
-    if (this.#rules === undefined) return true
-    if (this.#rules.encrypted.has(fact)) {
-      refuseFalseEnvelope(plain(given), contentType, undefined, argument.replace(/\.payload$/, ''))
-      return true
-    }
+    if (this.#rules?.encrypted.has(fact) !== false) return true
     throw invalidArgument(
       argument,
       "is encrypted, so the server cannot validate it: list its fact in the export 'encrypted' of the server's schemas",
@@ -221,8 +220,7 @@ export class PayloadSchemas {
   async #answered(event: unknown, index: number): Promise<unknown> {
     if (!isRecord(event)) return event
     const { fact, payload, contentType, encrypt } = event as { [member: string]: unknown }
-    if (this.#isPersonalEnvelope(fact as string, payload, contentType, `events[${index}]`))
-      return event
+    if (this.#isPersonalEnvelope(fact as string, contentType, `events[${index}]`)) return event
     const schema = this.#byFact?.get(fact as string)
     const argument = `events[${index}].payload`
     if (schema === undefined || this.#isOpaque(fact as string, payload, contentType, argument))
@@ -269,6 +267,7 @@ function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): E
   return invalidArgument(argument, `made its schema throw: ${reason}`, undefined, { cause: error })
 }
 
+const DECLARE = 'append them from a program that declares the fact in encryption.personal'
 const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
 
 /** Returns the payload to store, or throws what the schema has found. */

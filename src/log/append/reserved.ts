@@ -7,7 +7,8 @@ import { endsOf, viewOf } from './packed.js'
 export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
 
 const PREFIX_BYTES = Buffer.from(RESERVED_PREFIX)
-const BEFORE_TAGS = [
+/** The lengths of the texts that precede the tags of a packed event. */
+export const BEFORE_TAGS = [
   EVENT.entityLength,
   EVENT.factLength,
   EVENT.scopeLength,

@@ -167,6 +167,8 @@ export class PersonalData {
 
   #blind(filter: CheckedFilter, argument: string): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
+    // A fold's `facts` can leave none. The filter is still saved and sent, so it must not keep its values.
+    if (filter.fact?.length === 0) return [{ fact: [] }]
     const { payload, ...others } = filter
     const declared = [...this.facts].filter(([fact]) => admitsFact(filter, fact))
     const clear: [string, JsonMatch[string]][] = []

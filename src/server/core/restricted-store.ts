@@ -3,7 +3,12 @@
 import { forbiddenIfLimited, overloaded, RESTRICTION_ENTRY } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
 import { withAuthor } from '../../features/deletion/authors.js'
-import { READ_BINDING } from '../../features/encryption/calls.js'
+import {
+  BIND_VAULT,
+  type Binding,
+  type BindingChange,
+  READ_BINDING,
+} from '../../features/encryption/calls.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
@@ -135,18 +140,24 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
       addedBytes -= bytes
     }
   }
+  // Only a tenant that uses the store's vault knows its id. Others may have vaults of their own, and learn nothing of it.
+  const bindingTo = async (vault: string): Promise<Binding | undefined> => {
+    const binding = await whole.call(READ_BINDING, vault)
+    return binding?.vault === vault ? binding : undefined
+  }
   const allowed = new Map<object, (args: never, call: never) => Promise<unknown>>([
     [APPEND_CALL, append],
     [LOCK, (key, call) => whole.call(LOCK, ownKey(restriction, key), call)],
     [JOIN_LOCK, (key, call) => whole.call(JOIN_LOCK, ownKey(restriction, key), call)],
     [SYNC, (_, call) => whole.call(SYNC, undefined, call)],
     [CATCH_UP, (_, call) => whole.call(CATCH_UP, undefined, call)],
+    [READ_BINDING, bindingTo],
     [
-      READ_BINDING,
-      // A tenant may have a vault of its own, and must not learn of the store's.
-      async (vault, call) => {
-        const binding = await whole.call(READ_BINDING, vault, call)
-        return binding?.vault === vault ? binding : undefined
+      BIND_VAULT,
+      async (change: BindingChange) => {
+        if (change?.previous === undefined || !(await bindingTo(change.next?.vault)))
+          throw forbiddenIfLimited('Binding the store to a vault', 'append')
+        return whole.call(BIND_VAULT, change)
       },
     ],
     // It has saved no state, so it has lost none.

@@ -1,4 +1,5 @@
-// What deletions and redactions have to do about the blind index. The caller does it, because the writer has no keys.
+// What deletions and redactions have to do about declared facts. The caller does it, because the writer has no keys.
+import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { ENVELOPE_MEMBER } from '../../log/codec/envelope.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
@@ -27,20 +28,32 @@ export async function withoutSearches(
   ]
 }
 
-/** Refuses to redact the entries of a value that stays. Every search of its fact would be refused from then on. */
-export async function refuseLosingEntries(
+/**
+ * Refuses to redact an encrypted field, which would silently stay. Also refuses to redact the entries of a value that stays, because
+ * every search of its fact would be refused from then on.
+ */
+export async function checkRedaction(
   session: Session,
   filters: readonly CheckedFilter[],
   { members, tags }: Pick<Removal, 'members' | 'tags'>,
   window: Pick<Window, 'asOf' | 'signal'>,
 ): Promise<void> {
   const { personal } = session
-  const mayBeEntries = tags === true || tags?.some(isIndexTag)
-  if (personal === undefined || !mayBeEntries || members?.includes(ENVELOPE_MEMBER)) return
+  if (personal === undefined || members === null || members.includes(ENVELOPE_MEMBER)) return
+  if (members.length === 0 && tags !== true && !tags?.some(isIndexTag)) return
   const isLost = (tag: string) => isIndexTag(tag) && (tags === true || tags?.includes(tag))
   for await (const event of new LogQuery(session, filters, window, personal)) {
-    if (event.subject === undefined || event.erased || !event.tags.some(isLost)) continue
-    const problem = `would remove the tags by which the event at position ${event.position} is searched: list the other tags, or erase its subject first`
-    throw invalidArgument('options.tags', problem)
+    const { position, subject, erased, fact } = event
+    const declared = personal.facts.get(fact)
+    if (declared === undefined || subject === undefined || erased) continue
+    if (event.tags.some(isLost)) {
+      const problem = `would remove the tags by which the event at position ${position} is searched: list the other tags, or erase its subject first`
+      throw invalidArgument('options.tags', problem)
+    }
+    const has = (name: string) => isRecord(event.payload) && Object.hasOwn(event.payload, name)
+    const hidden = members.find((name) => !declared.except.includes(name) && has(name))
+    if (hidden === undefined) continue
+    const problem = `has '${hidden}', which is encrypted in the event at position ${position}, and would stay: erase its subject, redact the whole payload, or match only older events`
+    throw invalidArgument('options.members', problem)
   }
 }
