@@ -1288,7 +1288,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: AcceptVaultOptions,
   ): Promise<AcceptedVault> {
     const open = Store.#of(this, 'acceptVault')
-    return await acceptVault(open, await vaultOf(encryption, open.path, Store.#find), options)
+    const vault = await vaultOf(encryption, open.path, Store.#find, 'encryption')
+    return await acceptVault(open, vault, options)
   }
 
   /**

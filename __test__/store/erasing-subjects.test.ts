@@ -145,3 +145,16 @@ describe('the message of a failure with an encrypted event', () => {
     },
   )
 })
+
+test('a message about the events of several people is not saved', async () => {
+  const { store, path } = await declaringStore()
+  await store.append([registered('ada', ADA), registered('bob', 'bob'), { entity: 'x', fact: 'f' }])
+  await store.consumers.create('mails', {})
+  const leases = await store.consumers.receive('mails', { limit: 3, waitMs: 20_000 })
+  expect(leases).toHaveLength(3)
+  await store.consumers.settle('mails', { park: leases.map(({ lease }) => lease), error: ADA })
+  const withheld = { error: expect.stringMatching(/several people/) }
+  expect(await store.consumers.parked('mails').toArray()).toMatchObject(Array(3).fill(withheld))
+  await store.close()
+  expect(filesWith(path, ADA)).toEqual([])
+})

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { PassThrough } from 'node:stream'
 import { inspect } from 'node:util'
 import { describe, expect, test } from 'vitest'
+import * as z from 'zod'
 import { randomNumbers } from '../../benchmark/workload.js'
 import type { Filter, Reading, RecordedEvent, Store } from '../../index.js'
 import { filesWith } from '../cluster/nodes.js'
@@ -147,6 +148,18 @@ describe('a condition on a searchable field', () => {
       { position: 2 },
     ])
     expect(await (await open()).append(event, { unless })).toMatchObject({ duplicate: true })
+  })
+
+  test('is refused if a schema changes the value that it searches for', async () => {
+    const schema = z.looseObject({ email: z.string().toLowerCase() })
+    const schemas = { registered: schema, moved: schema, shipped: schema, noted: schema }
+    const { store } = await declaringStore({ schemas })
+    await register(store, 'a', ADA)
+    await expect(register(store, 'b', ADA.toUpperCase())).rejects.toThrow(/normalise the value/)
+    const unless = { match: withEmail(ADA) }
+    await expect(
+      store.append(registered('b', ADA.toUpperCase()), { unless }),
+    ).rejects.toMatchObject(TAKEN)
   })
 
   test('sees what an earlier call undeletes', async () => {

@@ -152,6 +152,53 @@ describe('a store', () => {
   })
 })
 
+describe('an unbound store refuses', () => {
+  const REFUSED = { code: 'ERR_KEY', reason: 'vault' }
+  const declaring = (path: string, vault: Store) =>
+    openStore(path, { encryption: { keys, vault, personal } } as never)
+
+  test('the vault that it was opened with before an import, also with searchable fields', async () => {
+    const source = await declaring(temporaryFolder(), await memoryVault())
+    await register(source, 'a', 'a')
+    const copy = await declaring(temporaryFolder(), await memoryVault())
+    await copy.import(source.all())
+    await expect(copy.erase('a')).rejects.toMatchObject(REFUSED)
+  })
+
+  test('an empty vault if its encrypted events are deleted', async () => {
+    const source = await open(temporaryFolder(), await memoryVault())
+    await source.append(secretOf('a'))
+    const copy = await open(temporaryFolder(), await memoryVault())
+    await copy.import(source.all())
+    await copy.delete('e')
+    await expect(copy.erase('a')).rejects.toMatchObject(REFUSED)
+  })
+
+  test('a vault that is a store with a vault, as when the two are swapped', async () => {
+    const [path, vaultPath] = [temporaryFolder(), temporaryFolder()]
+    {
+      await using vault = await openStore(vaultPath)
+      await using store = await open(path, vault)
+      await store.append(secretOf('a'))
+    }
+    const log = await openStore(path)
+    await expect(declaring(vaultPath, log)).rejects.toThrow(/swapped/)
+    await expect((await open(vaultPath, log)).erase('a')).rejects.toThrow(/swapped/)
+    expect(await log.head()).toBe(0)
+  })
+})
+
+test('a store that has reused an erased value refuses a vault without that erasure', async () => {
+  const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
+  const store = await openStore(path, { encryption: { keys, vault, personal } } as never)
+  await Promise.all([register(store, 'a', 'same'), register(store, 'b', 'other')])
+  const older = await openStore(await backupOf(vault))
+  await (await open(temporaryFolder(), vault)).erase('a')
+  await vi.waitFor(() => register(store, 'b', 'same'), 20_000)
+  await store.close()
+  await expect(open(path, older)).rejects.toMatchObject(OLDER)
+})
+
 describe('acceptVault()', () => {
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]

@@ -42,7 +42,10 @@ export function openEncrypting<O extends Given>(
     const declared =
       personal === undefined ? new Map() : checkDeclarations(personal, `${ARGUMENT}.personal`)
     const verified = verifiedFacts(declared, options.schemas)
-    const vault = await unlessAborted(vaultOf(encryption, path, contextOf), options.signal)
+    const vault = await unlessAborted(
+      vaultOf(encryption, path, contextOf, ARGUMENT),
+      options.signal,
+    )
     const store = await open(others as O)
     try {
       await unlessAborted(attach(store, vault, declared, verified), options.signal)
@@ -60,18 +63,19 @@ export async function vaultOf(
   options: unknown,
   path: string | undefined,
   contextOf: ContextOf,
+  argument: string,
 ): Promise<Vault> {
   // Anything else may be the keys themselves, which a message must not quote.
-  if (!isRecord(options)) throw invalidArgument(ARGUMENT, 'must be an object like { keys, vault }')
-  const given = readFields(options, ARGUMENT, ['keys', 'vault', 'personal'])
-  const secret = checkSecret(given.keys, `${ARGUMENT}.keys`)
+  if (!isRecord(options)) throw invalidArgument(argument, 'must be an object like { keys, vault }')
+  const given = readFields(options, argument, ['keys', 'vault', 'personal'])
+  const secret = checkSecret(given.keys, `${argument}.keys`)
   const store = contextOf(given.vault)
   if (store === undefined) {
     const problem = 'must be another Store: await Store.open() or Store.connect() first'
-    throw invalidArgument(`${ARGUMENT}.vault`, problem)
+    throw invalidArgument(`${argument}.vault`, problem)
   }
-  const text = await readSecret(secret, `${ARGUMENT}.keys`, [path, store.path])
-  return await Vault.open(store, keyRing(text, `${ARGUMENT}.keys`))
+  const text = await readSecret(secret, `${argument}.keys`, [path, store.path])
+  return await Vault.open(store, keyRing(text, `${argument}.keys`))
 }
 
 /** Refuses declared facts and fields that the schemas do not have. Returns the facts whose schemas list their fields. */

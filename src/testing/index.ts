@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isDate } from 'node:util/types'
 import { manualTime, Store } from '../../index.js'
 import { invalidArgument } from '../base/errors.js'
+import { isIndexTag } from '../base/index-tags.js'
 import type {
   AnyEvents,
   DeclarationOf,
@@ -242,11 +243,15 @@ function comparable({
   }
 }
 
+/** The store adds the entries of the blind index, which no test can know. */
+const ownTagsOf = ({ tags, subject }: RecordedEvent): string[] =>
+  tags.filter((tag) => subject === undefined || !isIndexTag(tag)).sort()
+
 function fieldsOf(event: RecordedEvent, like: object | undefined): object {
   const names = (
     like ? Object.keys(like) : ['entity', 'fact', 'payload']
   ) as (keyof RecordedEvent)[]
   return Object.fromEntries(
-    names.map((name) => [name, name === 'tags' ? event.tags.toSorted() : event[name]]),
+    names.map((name) => [name, name === 'tags' ? ownTagsOf(event) : event[name]]),
   )
 }

@@ -10,6 +10,8 @@ import type { RecordedEvent } from '../../types/index.js'
 /** All that is shown of such a message where the data key is missing. */
 const ENCRYPTED = 'The message is encrypted, because it may quote personal data.'
 const ERASED = 'The message was erased with the personal data of its event.'
+export const WITHHELD =
+  'The message was not saved, because it may quote the personal data of several people. Settle their events one by one to keep it.'
 const ASSOCIATED = 'error message'
 /** Bytes of the message and the subject together, so that the saved text stays within the limit for messages. */
 const MAX_BYTES = 660

@@ -1,9 +1,9 @@
 // What deletions and redactions have to do about declared facts. The caller does it, because the writer has no keys.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { isIndexTag } from '../../base/index-tags.js'
 import { ENVELOPE_MEMBER } from '../../log/codec/envelope.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import { isIndexTag } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'

@@ -71,6 +71,12 @@ export class VaultBinding {
     })
   }
 
+  /** Makes the checks of `establish()`, but leaves the store unbound, so that events which are imported later are compared too. */
+  async compare(): Promise<void> {
+    await this.verify()
+    if (this.#binding === undefined) await this.#compareWithEvents()
+  }
+
   /** Records that the store relies on the vault up to a position. */
   async advance(position: number): Promise<void> {
     if (!this.#mayRecord || this.#covers(position)) return
@@ -167,16 +173,24 @@ export class VaultBinding {
   }
 
   async #compareWithEvents(): Promise<void> {
-    const [subject] = await inVault(this.#vault.subjectsWithoutKeys(await this.#sample()))
-    if (subject === undefined) return
-    const problem = `The vault has no key for the events of '${subject}' in this store, so it is another vault or an older copy: open the store with its own.`
+    const vault = this.#vault
+    if (await inVault(vault.hasOwnVault())) {
+      const problem = 'The vault is itself a store with encrypted events: are the two swapped?'
+      throw keyError('vault', problem)
+    }
+    const bound = await newestEnvelopeBound(this.#store)
+    if (bound === -1) return
+    const [subject] = await inVault(vault.subjectsWithoutKeys(await this.#sample(bound)))
+    // Encrypted events that are deleted cannot be compared, but they can come back.
+    const isEmpty = bound !== undefined && (await inVault(newestPosition(vault.store.session))) < 0
+    if (subject === undefined && !isEmpty) return
+    const events = subject === undefined ? 'the encrypted events' : `the events of '${subject}'`
+    const problem = `The vault has no key for ${events} in this store, so it is another vault or an older copy: open the store with its own.`
     throw keyError('vault', `${problem} ${ADVICE}`, subject)
   }
 
   /** Returns the newest encrypted event of the subjects that were written last. */
-  async #sample(): Promise<RecordedEvent[]> {
-    const asOf = await newestEnvelopeBound(this.#store)
-    if (asOf === -1) return []
+  async #sample(asOf: number | undefined): Promise<RecordedEvent[]> {
     const newest = new Map<string, RecordedEvent>()
     const window = { asOf, backwards: true, decrypt: false }
     let count = 0

@@ -1,6 +1,7 @@
 // The one way to the vault. Before a call may use it, the gate checks that this copy of the vault is current, that it belongs to the
 // store, and for a change, that the master keys are current and that the caller has the permission for every step.
 
+import { fromData } from '../../base/error-data.js'
 import { demand } from '../../base/permissions.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEachLatest } from '../../log/read/single-events.js'
@@ -58,10 +59,21 @@ export class VaultGate {
     return this.#vault
   }
 
+  /** The index key is made at the opening, when a new store has no events yet by which the vault could be judged. */
+  async forIndexKey(): Promise<Pick<Vault, 'put'>> {
+    await this.forReading()
+    await Promise.all([inVault(this.#vault.checkRing()), this.#binding.compare()])
+    return this.#vault
+  }
+
   /** `call` is named if the permission is missing. Its first step needs only `append`, and could not be undone. */
   async forDestroying(call: string): Promise<Pick<Vault, 'markErased' | 'destroyKeys' | 'rewrap'>> {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())
+    if (this.store.info.readOnly) {
+      const message = `The vault is read-only, and ${call} changes it: open the vault for writing.`
+      throw fromData({ code: 'ERR_READ_ONLY', message })
+    }
     await this.#binding.refresh()
     await this.forNewKeys()
     return this.#vault

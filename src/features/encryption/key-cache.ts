@@ -5,7 +5,7 @@ import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { DataKey, type DataKeys, INDEX_KEY } from '../../log/codec/envelope.js'
 import { Follower } from '../../log/subscribe/follower.js'
-import type { EventType } from '../../types/index.js'
+import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { VaultGate } from './gate.js'
 import { allOf, ERASED, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
 
@@ -29,8 +29,8 @@ export class KeyCache implements DataKeys {
   #follower: Follower<EventType> | undefined
   /** Where the next follower begins. After a failure that is the start, because the vault may have been restored. */
   #start: number
-  /** The position in the vault of the newest key that was read or made. */
-  #newestKey = -1
+  /** The position in the vault of the newest key or erasure that was read or made. */
+  #newestSeen = -1
   /** The gate has let appends use the keys up to this position. */
   #reliedOn = -1
   #refuseOtherLog = (): void => {}
@@ -74,12 +74,24 @@ export class KeyCache implements DataKeys {
       await inVault(allOf(missing.map((key) => this.#create(vault, writable, key))))
     }
     // Another store may have made the keys, so this one has to record them too.
-    if (keys.some(({ isUsable }) => isUsable)) {
-      const [position, follower] = [this.#newestKey, this.#follower]
-      await this.gate.relyOn(position)
-      if (follower === this.#follower) this.#reliedOn = Math.max(this.#reliedOn, position)
-    }
+    if (keys.some(({ isUsable }) => isUsable)) await this.relyOnAll()
     return keys
+  }
+
+  /** Returns the key of the blind index. The first store that needs one, and may write to the vault, creates it. */
+  async indexKey(): Promise<DataKey> {
+    const [key] = (await this.fetch([INDEX_KEY])) as [DataKey]
+    if (key.isUsable || !this.gate.mayWrite || this.gate.store.isLimited) return key
+    const [vault, writable] = [await this.gate.forReading(), await this.gate.forIndexKey()]
+    await inVault(this.#create(vault, writable, key))
+    return key
+  }
+
+  /** Records in the store's binding all keys and erasures that this cache has seen. */
+  async relyOnAll(): Promise<void> {
+    const [position, follower] = [this.#newestSeen, this.#follower]
+    await this.gate.relyOn(position)
+    if (follower === this.#follower) this.#reliedOn = Math.max(this.#reliedOn, position)
   }
 
   /** Returns the keys of subjects, and those of which the vault has no event. */
@@ -123,7 +135,7 @@ export class KeyCache implements DataKeys {
       if (event === undefined) return true
       const bytes = vault.unwrap(event)
       if (bytes !== undefined) this.#use(key, bytes, event.position)
-      else if (event.fact === ERASED) this.noteErased(key.subject)
+      else if (event.fact === ERASED) this.#seeErasure(event)
       else key.problem = UNKNOWN_MASTER_KEY
       this.#cache(key, follower)
       return false
@@ -133,7 +145,7 @@ export class KeyCache implements DataKeys {
   #use(key: DataKey, bytes: Uint8Array, position: number): void {
     key.set(bytes)
     key.position = position
-    this.#newestKey = Math.max(this.#newestKey, position)
+    this.#newestSeen = Math.max(this.#newestSeen, position)
   }
 
   /** A node may not have applied what another one has just written. */
@@ -151,6 +163,11 @@ export class KeyCache implements DataKeys {
     if (position === undefined) return this.#readAgain(vault, [key])
     this.#use(key, bytes, position)
     this.#cache(key, follower)
+  }
+
+  #seeErasure({ entity, position }: RecordedEvent): void {
+    this.#newestSeen = Math.max(this.#newestSeen, position)
+    this.noteErased(entity)
   }
 
   noteErased(subject: string): void {
@@ -179,7 +196,7 @@ export class KeyCache implements DataKeys {
     // The next call that needs a key reports what is wrong with the vault.
     const next = () => follower.next(IDLE_EVENTS).catch(() => undefined)
     for (let batch = await next(); batch !== undefined; batch = await next()) {
-      for (const { entity } of batch.events) this.noteErased(entity)
+      for (const event of batch.events) this.#seeErasure(event)
     }
     if (follower === this.#follower) this.#unfollow()
     // A projection that is idle needs no key, but has to be notified of erasures.
@@ -193,7 +210,7 @@ export class KeyCache implements DataKeys {
     this.#follower = undefined
     this.#refuseOtherLog = () => {}
     this.#start = -1
-    this.#newestKey = -1
+    this.#newestSeen = -1
     this.#reliedOn = -1
     this.#cached.clear()
   }

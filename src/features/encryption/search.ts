@@ -7,17 +7,12 @@
 import { createHmac, createSecretKey, type KeyObject } from 'node:crypto'
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument, keyError } from '../../base/errors.js'
+import { ENTRY_PREFIX, MARKER_PREFIX } from '../../base/index-tags.js'
 import { stringifyJson } from '../../base/platform.js'
-import { type DataKey, INDEX_KEY } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import {
-  type BlindIndex,
-  ENTRY_PREFIX,
-  MARKER_PREFIX,
-  type PersonalData,
-} from '../../log/read/personal.js'
+import type { BlindIndex, PersonalData } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import { Cursor } from '../../log/read/reading.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -55,13 +50,9 @@ export class Search implements BlindIndex {
     return this.#store.session.personal as PersonalData
   }
 
-  /** Gets the index key. The first store that needs one, and may write to the vault, creates it. */
   async loadKey(): Promise<void> {
-    const keys = this.#keys
     if (this.#key !== undefined) return
-    let [key] = (await keys.fetch([INDEX_KEY])) as [DataKey]
-    if (!key.isUsable && keys.gate.mayWrite && !keys.gate.store.isLimited)
-      [key] = (await keys.provide([INDEX_KEY])) as [DataKey]
+    const key = await this.#keys.indexKey()
     if (key.isUsable) this.#key = createSecretKey(key.bytes)
   }
 
@@ -123,7 +114,10 @@ export class Search implements BlindIndex {
         const [kept] = await this.select(filters, events, cursor.head)
         const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
         after = dropped.at(-1)?.position ?? after
-        if (kept !== undefined || cursor.hasEnded) return after
+        if (kept === undefined && !cursor.hasEnded) continue
+        // The erasure may have gone through another store. A vault without it would give the value two owners.
+        if (after > given) await this.#keys.relyOnAll()
+        return after
       }
     } finally {
       cursor.cancel()
@@ -253,5 +247,5 @@ function hasClearField(event: RecordedEvent, field: string): boolean {
 const uncovered = (fact: string, field: string, position: number): Error =>
   invalidArgument(
     `payload.${field}`,
-    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. If it is older than the declaration, copy the values into events of a new searchable fact, and search that. Otherwise delete it, or undo the redaction of its tags`,
+    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. A process without the declaration has stored it, or redacted its tags. Delete it, or redact the field from its plaintext. To keep older events, import them into a new store, or copy their values into events of a new searchable fact`,
   )

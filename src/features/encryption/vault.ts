@@ -2,6 +2,7 @@
 // subject is erased. Features reach it only through `gate.ts`.
 
 import { isDeepStrictEqual } from 'node:util'
+import { isUnknownCall } from '../../base/error-data.js'
 import { CodedError, hasCode, invalidArgument, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { syncStore } from '../../log/close.js'
@@ -16,6 +17,7 @@ import { readEachLatest } from '../../log/read/single-events.js'
 import type { ExpectedVersion, Receipt, RecordedEvent } from '../../types/index.js'
 import { compactStore } from '../deletion/compact.js'
 import { deleteEvents } from '../deletion/delete.js'
+import { READ_BINDING } from './calls.js'
 import { NO_ROTATION, nextRotation, REWRAPPED, type Rotation, wrappingKey } from './master-keys.js'
 
 const KEY = 'key'
@@ -117,6 +119,14 @@ export class Vault {
       key.set(bytes)
       return bySubject.get(subject)?.some((event) => !opensWith(event, key))
     })
+  }
+
+  /** Whether this store is bound to a vault itself, which no vault is. */
+  async hasOwnVault(): Promise<boolean> {
+    const binding = await this.store.writer.call(READ_BINDING, '').catch((error: unknown) => {
+      if (!isUnknownCall(error)) throw error
+    })
+    return binding !== undefined
   }
 
   /** Syncs the vault, and returns the position up to which that has made it durable. */
@@ -265,7 +275,8 @@ export function ofVault(error: unknown, call?: string): unknown {
     call === undefined
       ? ''
       : ` ${call} may have taken effect in part: call it again when that is resolved.`
-  const message = `The vault has failed. ${error.message}${advice}`
+  const isRefusal = code === 'ERR_FORBIDDEN' || code === 'ERR_INVALID_ARGUMENT'
+  const message = `The vault has ${isRefusal ? 'refused a call' : 'failed'}. ${error.message}${advice}`
   const written = call === undefined ? false : 'unknown'
   const fields = { code, message, written, retryable: error.retryable } as const
   const told = new CodedError(fields, details, { cause: error })

@@ -115,7 +115,9 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       open.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
     }
     this.#end = (error) => {
-      running.abort(error === undefined ? undefined : messageOf(error))
+      // The writer puts the reason into a warning, where a message that quotes a payload must not go.
+      const reason = () => (input.hasPlaintext ? 'it has stopped with an error' : messageOf(error))
+      running.abort(error === undefined ? undefined : reason())
       open.ownModels.delete(this)
       this.#alive?.cancel()
     }

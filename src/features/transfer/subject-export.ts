@@ -1,11 +1,12 @@
 // The export of one person's data, as for a request under Article 15 of the GDPR.
 
+import { isIndexTag } from '../../base/index-tags.js'
 import { subjectAtPath } from '../../log/append/encrypted-event.js'
 import type { DataKeys } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { plaintextOf, type StoredFields, storedFields } from '../../log/read/event.js'
 import { giveKeys } from '../../log/read/event-keys.js'
-import { isIndexTag, type PersonalData } from '../../log/read/personal.js'
+import type { PersonalData } from '../../log/read/personal.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
 
 /** Returns the events of a subject, with their data key. Events that are older than the declaration of their fact count too. */

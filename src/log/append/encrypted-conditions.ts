@@ -99,6 +99,13 @@ export class EncryptedConditions {
     hasWarned = true
   }
 
+  /** Whether a condition of this append searches for an entry of the blind index. */
+  searchesFor(entry: string): boolean {
+    return this.#filters.some(
+      ({ filter: { tags } }) => tags?.all?.includes(entry) || tags?.any?.includes(entry),
+    )
+  }
+
   /** Moves the `after` of each search past the matches of erased subjects, which the engine cannot tell from others. */
   async skipErased(): Promise<void> {
     const skip = async ({ filters, afterAt, owner }: Search): Promise<void> => {

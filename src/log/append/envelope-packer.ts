@@ -20,7 +20,7 @@ import { memberPath } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../codec/payload.js'
 import type { CheckedFilter } from '../read/filter.js'
-import type { DeclaredFact, PersonalData } from '../read/personal.js'
+import type { BlindIndex, DeclaredFact, PersonalData } from '../read/personal.js'
 import { EncryptedConditions, type Owner } from './encrypted-conditions.js'
 import {
   declaredSubject,
@@ -52,6 +52,8 @@ export interface PlainEvent extends Bound {
   readonly encrypt: unknown
   readonly contentType: unknown
   readonly payload: unknown
+  /** The payload before its schema. */
+  readonly given: unknown
   readonly metadata: unknown
 }
 
@@ -207,6 +209,21 @@ export class EnvelopePacker {
     this.#except = except.length === 0 ? undefined : except
     const { index } = this.#encryption.personal as PersonalData
     this.#indexTags = indexTagsOf(declared, fields, index, event)
+    if (plain.given !== plain.payload && this.conditions.hasSearches) {
+      for (const name of searchable) this.#refuseStaleSearch(name, plain, index, event)
+    }
+  }
+
+  /** A schema may normalise a value. A condition on what it was before would then let a duplicate in. */
+  #refuseStaleSearch(name: string, plain: PlainEvent, index: BlindIndex, event: Named): void {
+    const [before, after] = [plain.given, plain.payload].map((payload) => Object(payload)[name])
+    if (typeof before !== 'string' || typeof after !== 'string' || before === after) return
+    const isSearched = (value: string) => this.conditions.searchesFor(index.entryOf(name, value))
+    if (!isSearched(before) || isSearched(after)) return
+    throw invalidArgument(
+      memberPath(`${event.argument}.payload`, [name]),
+      'is changed by its schema, but the condition searches for it as it was before: normalise the value before you build the filter',
+    )
   }
 
   #readType(given: unknown, payload: unknown, event: Named): number {

@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
+import { isIndexTag } from '../../base/index-tags.js'
 import { parseJson } from '../../base/platform.js'
 import { isUint8, refuseDetached } from '../../base/validate/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.js'
@@ -14,7 +15,7 @@ import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
 import { notUuid, parseUuid } from '../codec/uuid.js'
-import { type DeclaredFact, isIndexTag } from '../read/personal.js'
+import type { DeclaredFact } from '../read/personal.js'
 import { NOTHING_PERSONAL } from './encrypted-event.js'
 import type { EnvelopePacker, PlainEvent } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
@@ -168,7 +169,7 @@ export class EventPacker {
     }
     let kind: number
     if (encrypts) {
-      const plain = { entity, fact, encrypt, contentType, payload, metadata } as PlainEvent
+      const plain = { entity, fact, encrypt, contentType, payload, given, metadata } as PlainEvent
       kind = this.#envelopeType(plain, declared, header)
       this.#tagsOfEnvelope(tags, header + EVENT.tagCount)
     } else {

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { describe, isRecord } from '../../base/describe.js'
 import { CodedError, invalidArgument, payloadRefused } from '../../base/errors.js'
+import { MARKER_PREFIX } from '../../base/index-tags.js'
 import { packing } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
@@ -17,7 +18,7 @@ import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../type
 import { isEnvelopeType } from '../codec/envelope.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
-import { MARKER_PREFIX, type PersonalData } from '../read/personal.js'
+import type { PersonalData } from '../read/personal.js'
 import { withOriginalDigits } from './schema-digits.js'
 
 /** What a schema has given for a payload, after a time. */

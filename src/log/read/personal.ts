@@ -3,6 +3,7 @@
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, keyError, limitExceeded } from '../../base/errors.js'
+import { ENTRY_PREFIX } from '../../base/index-tags.js'
 import { readFields } from '../../base/validate/options.js'
 import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../types/index.js'
 import { ENVELOPE_MEMBER } from '../codec/envelope.js'
@@ -43,12 +44,6 @@ export interface BlindIndex {
   /** Returns the `after` for a condition, moved past the matches that `select` would drop. */
   skipErased(filters: readonly CheckedFilter[], after: number): Promise<number>
 }
-
-export const ENTRY_PREFIX = '$search:'
-export const MARKER_PREFIX = '$searchable:'
-
-export const isIndexTag = (tag: unknown): boolean =>
-  typeof tag === 'string' && (tag.startsWith(ENTRY_PREFIX) || tag.startsWith(MARKER_PREFIX))
 
 /** Leaves room in a tag for the prefix and the hash. */
 const SEARCHABLE_MAX_BYTES = 200

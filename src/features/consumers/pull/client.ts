@@ -14,7 +14,7 @@ import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
 import { warnOfRules } from '../due.js'
-import { savedMessage } from '../encrypted-errors.js'
+import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
 import type { Entry } from './calls.js'
 import {
@@ -161,9 +161,12 @@ async function withSavedMessages(
     failed.map(({ position }) => position),
   )
   const byPosition = new Map(failed.map(({ position }, nth) => [position, events[nth]]))
+  // All entries have the same message. Under one person's key, or under none, it would outlive the erasure of another.
+  const isOfSeveral = new Set(events.map((event) => event?.subject)).size > 1
   return entries.map(({ error, ...entry }) => {
     const event = byPosition.get(entry.position)
-    return error === undefined || !event ? entry : { ...entry, error: savedMessage(event, error) }
+    if (error === undefined || event === undefined) return entry
+    return { ...entry, error: isOfSeveral ? WITHHELD : savedMessage(event, error) }
   })
 }
 
