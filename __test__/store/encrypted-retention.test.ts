@@ -1,9 +1,12 @@
 // Retention rules beside encrypted snapshots of entities: erasing one person never costs the state of another.
 import { expect, test, vi } from 'vitest'
-import { type Fold, type RetentionRule, Store } from '../../index.js'
+import { type Fold, Store } from '../../index.js'
 import { removeErasedSnapshots, statesLostWith } from '../../src/features/encryption/lost-states.js'
+import { EVERYTHING } from '../../src/log/read/filter.js'
+import { querySpec } from '../../src/log/read/spec.js'
 import { encryptedKeyOf, keyOfEntity } from '../../src/log/state/saved-states.js'
 import { contextOf } from '../../src/store.js'
+import type { RetentionRule } from '../../src/types/index.js'
 import { gate } from '../cluster/nodes.js'
 import { encryptingStore, keys, memoryVault } from '../helpers/encryption.js'
 import { embeddedContextOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
@@ -194,6 +197,19 @@ testOfWriter('a rule waits for a snapshot that is being written', async () => {
   await vi.waitFor(async () => expect(await store.retention.list().toArray()).toHaveLength(1))
   slow.resolve()
   expect(await left).toBe(20)
+})
+
+testOfWriter('a rule goes on if events are purged while they wait', async () => {
+  const { store } = await withSnapshot()
+  await store.append(credits(20, undefined, 'purged'))
+  const { addon, models } = embeddedContextOf(store)
+  const rule = { name: 'few', maxCount: 5, byClock: false }
+  const expiry = await addon.expire(querySpec(EVERYTHING, {}, undefined), rule)
+  expect(await expiry.search()).toBe(30)
+  await store.delete({ entity: 'purged' })
+  await store.compact()
+  expect(await models.hide('few', expiry)).toBe(0)
+  expect(await store.all().count()).toBe(20)
 })
 
 test('an encrypted state in memory does not stand in for expired events', async () => {

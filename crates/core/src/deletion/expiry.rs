@@ -229,8 +229,15 @@ impl Expiry {
         }
         let mut names = BTreeSet::new();
         for step in self.found.chunks(STEP_EVENTS) {
-            let events = self.store.with_view(|view| looked_up(view, step))?;
-            let entities = events.into_iter().map(|event| event.entity).collect();
+            let entities = self.store.with_view(|view| {
+                // Some may have been hidden and purged while they waited.
+                let entity = |position: &u64| {
+                    view.with_record_left(*position, |segment, record| {
+                        Ok(segment.string(record.entity)?.into_owned())
+                    })
+                };
+                step.iter().map(entity).filter_map(Result::transpose).collect()
+            })?;
             names.extend(state.encrypted_snapshots(&entities)?);
         }
         Ok(names.into_iter().collect())
@@ -251,7 +258,7 @@ impl Expiry {
         let own = own.visible_positions()?.into_iter();
         let waiting = Positions::from_sorted(own.filter(|at| self.found.binary_search(at).is_ok()));
         let is_needed = |view: &View, position: u64| {
-            view.with_record(position, |segment, record| {
+            view.with_record_left(position, |segment, record| {
                 let fact = segment.string(record.fact)?;
                 let is_about = |facts: &Vec<String>| facts.iter().any(|own| *own == fact);
                 Ok(versions.contains(&record.version) && needs.facts.as_ref().is_none_or(is_about))
@@ -261,7 +268,9 @@ impl Expiry {
         for (takes, events) in self.divided(waiting)? {
             if needs.concern(&self.hider(takes)) {
                 needed.extend(self.store.with_view(|view| {
-                    let checked = events.iter().map(|at| Ok(is_needed(view, at)?.then_some(at)));
+                    let checked = events
+                        .iter()
+                        .map(|at| Ok((is_needed(view, at)? == Some(true)).then_some(at)));
                     checked.filter_map(Result::transpose).collect::<Result<Vec<_>>>()
                 })?);
             }
