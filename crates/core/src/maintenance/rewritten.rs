@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Argument, Error, Result};
 use crate::format::manifest::Manifest;
 use crate::fs::{OpenMode, wait_policy};
 use crate::index::{IndexFile, Part};
@@ -124,9 +124,16 @@ pub(crate) fn was_replaced(shared: &Shared, view: &View, error: &Error) -> Resul
         Error::Io { errno, .. } => errno == "ENOENT",
         _ => false,
     };
-    let may_be = shared.options.read_only && is_missing;
+    // A reader learns of compacted files and of deletions in separate steps, so for a moment it may meet a purged
+    // event that it does not hide yet.
+    let is_purged = matches!(error, Error::InvalidArgument { argument: Argument::Position, .. });
+    let may_be = shared.options.read_only && (is_missing || is_purged);
     if may_be && wait_policy::must_not_wait() {
         return Err(Error::WouldWait);
     }
-    Ok(may_be && (catch_up(shared)? || !view.has_segments_of(&shared.layout())))
+    if !may_be || catch_up(shared)? {
+        return Ok(may_be);
+    }
+    let newer = shared.layout();
+    Ok(!view.has_segments_of(&newer) || (is_purged && !view.has_tombstones_of(&newer)))
 }
