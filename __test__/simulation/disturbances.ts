@@ -21,7 +21,13 @@ const restart = async (run: Run, slot: Slot, folder = slot.folder): Promise<void
 }
 
 const DISTURBANCES = {
-  kill: restart,
+  /** For all other work, this is a kill at a random moment. A server is killed while one of its clients erases. */
+  async 'kill during an erasure'(run, slot) {
+    const eraser = slot.lanes.length > 0 ? slot : (run.slots.at(-1) as Slot)
+    await run.in(eraser, 'await work.nextErasure()')
+    await sleep(run.random(2 ** run.random(8)))
+    await restart(run, slot)
+  },
 
   async 'kill during a compaction or backup'(run, slot) {
     await run.in(slot, 'await work.nextWriting()')
@@ -80,7 +86,11 @@ const DISTURBANCES = {
 
 type Kind = keyof typeof DISTURBANCES
 
-const EVERYWHERE: Kind[] = ['kill', 'intruding tenant', 'kill during a compaction or backup']
+const EVERYWHERE: Kind[] = [
+  'kill during an erasure',
+  'intruding tenant',
+  'kill during a compaction or backup',
+]
 const KINDS: Record<Way, Kind[]> = {
   embedded: [...EVERYWHERE, 'close'],
   shared: [...EVERYWHERE, 'freeze', 'close'],

@@ -11,6 +11,8 @@ export const laneOf = (entity) => entity.split('/', 2).join('/')
 export const secret = (lane, step, part) => `secret-${lane.split('/')[1]}-${step}-${part}.`
 /** Marks a value that is encrypted, and must never be in a file. */
 export const plaintext = (lane, step) => secret(lane, step, 'plaintext')
+/** The end of every such value. */
+export const PLAINTEXT = '-plaintext.'
 export const secretsIn = (text) => text.match(/secret-\d+-\d+-[a-z]+\./g) ?? []
 
 /** Saved for each entity. Retention rules expire deposits behind its snapshots. */
@@ -45,6 +47,19 @@ export const people = {
   },
 }
 export const PEOPLE = { entity: { glob: '*/person:*' }, fact: ['registered', 'moved'] }
+
+/** The number of e-mail addresses for which members compete. */
+export const ADDRESSES = 6
+export const emailOf = (address) => `member-${address}${PLAINTEXT}`
+/** The facts by which a member gets an address. */
+export const CLAIMS = ['joined', 'readdressed']
+export const withEmail = (email) => ({ fact: CLAIMS, payload: { email } })
+export const withTag = (address) => ({ fact: CLAIMS, tags: { all: [`address:${address}`] } })
+/** The consumers that fail for every new member, with a message that quotes the address. */
+export const GREETERS = ['greeting', 'greeting workers']
+
+/** It has no id, so the store has to recognise a repeated erasure by itself. */
+export const erasureRecord = (entity, payload) => ({ entity, fact: 'forgotten', payload })
 
 /** Signs a tenant's token. Its limits are spelled in one of several ways, as different issuers would. */
 export function tokenOf(tenant, key, spelling) {

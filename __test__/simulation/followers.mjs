@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { PermanentError, RetryLater } from '../../dist/index.js'
-import { PEOPLE, people, SAMPLES, samples, tenantOf } from './domain.mjs'
+import { GREETERS, PEOPLE, people, SAMPLES, samples, tenantOf } from './domain.mjs'
 import schemas from './schemas.mjs'
 
 const ASKED = { fact: 'asked' }
@@ -50,6 +50,10 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     if (position % 3 === 0) throw new Error(`cannot welcome ${payload?.name}`)
   }
 
+  function greet({ payload }) {
+    throw new Error(`cannot greet ${payload?.email}`)
+  }
+
   /** Leaves thousands of keys waiting or parked, which must hold up no others. */
   function refuse(event, delivery) {
     const { fate } = event.payload
@@ -86,6 +90,11 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     }),
     await consume('lapsing', { fact: 'lapsing' }, effectOf('lapsing'), { ...PATIENT, ...DUE }),
   )
+  const greeters = []
+  for (const [nth, name] of GREETERS.entries()) {
+    const options = { ...PATIENT, attempts: 2, ...(nth > 0 && { distribute: true, leaseMs: 2000 }) }
+    greeters.push(await consume(name, { fact: 'joined' }, greet, options))
+  }
   const refusing = await consume('refusing', SET, refuse, PATIENT)
   const failing = await consume('welcome', { fact: 'registered' }, welcome, {
     ...PATIENT,
@@ -99,7 +108,7 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     ...Object.entries(tenants).map(([name, tenant]) =>
       follow(tenant.subscribe({}), ({ entity }) => assert.equal(tenantOf(entity), name)),
     ),
-    ...[...projections, ...consumers, failing, refusing].map(({ stopped }) => stopped),
+    ...[...projections, ...consumers, ...greeters, failing, refusing].map(({ stopped }) => stopped),
   ]
 
   /** Handles some events as a worker in another language would. Returns their number. */
@@ -121,6 +130,9 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     /** Resolves with whether all jobs are done. */
     async catchUp() {
       await Promise.all([...consumers, ...projections].map((one) => one.upTo()))
+      const members = await store.query({ fact: 'joined' }).count()
+      for (const name of GREETERS)
+        if ((await store.consumers.get(name)).parked < members) return false
       const { unfinished, position } = await store.consumers.get('refusing')
       const newest = await store.query(SET, { backwards: true }).first()
       const deferred = await store.query({ ...SET, payload: { fate: 'deferred' } }).count()

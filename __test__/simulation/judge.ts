@@ -6,12 +6,18 @@ import { expect, vi } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
 import { verifyConsistency, verifyHead } from '../../src/proof/index.js'
 import { copyOf, logOf } from '../cluster/nodes.js'
+import { folders } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { secretsIn } from './domain.mjs'
 import { historyOf } from './lanes.mjs'
+import { memberNotesIn } from './members.mjs'
+import { checkMembers, checkSearches, type MemberNote } from './members-check.js'
 import { checkCounts, expected, observe, project } from './model.mjs'
+import { readNotes } from './notes.mjs'
+import { assertNoPlaintext, assertNoPlaintextBelow } from './plaintext.mjs'
 import type { Run } from './run.js'
+import { personal } from './schemas.mjs'
 import { checkTimers } from './timers-check.js'
 import { checkCalls, checkEffects } from './traffic-check.js'
 
@@ -55,8 +61,8 @@ function secretsInFiles(folder: string): Map<string, string> {
 
 function expectNoOthers(folder: string, allowed: Iterable<string>): void {
   const found = secretsInFiles(folder)
-  for (const secret of allowed) if (!secret.endsWith('plaintext.')) found.delete(secret)
-  expect([...found], 'deleted or encrypted values in the files').toEqual([])
+  for (const secret of allowed) found.delete(secret)
+  expect([...found], 'deleted values in the files').toEqual([])
 }
 
 export class Judge {
@@ -64,6 +70,7 @@ export class Judge {
   readonly #vault: Store
   readonly #histories: History[]
   readonly #notes: ReturnType<Run['allNotes']>
+  readonly #memberNotes: MemberNote[]
 
   /** `vault` is the restored backup of the final vault. So erasures must have reached every copy, however old. */
   constructor(run: Run, vault: Store) {
@@ -73,23 +80,34 @@ export class Judge {
       lanes.map((one) => historyOf(run.notes, one)),
     )
     this.#notes = run.allNotes()
+    this.#memberNotes = readNotes(memberNotesIn(run.notes))
   }
 
   async checkAll(finalBackup: string): Promise<void> {
     const run = this.#run
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
+    this.#checkNoPlaintext(warnings)
     expect(warnings.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
     if (run.way === 'nodes') await this.#checkNodesAgree()
     for (const backup of this.#notes.filter(({ is }) => is === 'backup'))
       await this.#checkBackup(backup)
     for (const { steps } of this.#histories) for (const { kind } of steps) run.count(kind)
-    for (const { is } of this.#notes) run.count(is)
+    for (const { is } of [...this.#notes, ...this.#memberNotes]) run.count(is)
+  }
+
+  /** The files are those of stores, vaults, backups, archives and abandoned disks: all but the simulation's own notes. */
+  #checkNoPlaintext(warnings: readonly object[]): void {
+    const { notes, journal, outputs } = this.#run
+    for (const folder of folders) if (folder !== notes) assertNoPlaintextBelow(folder)
+    for (const entry of journal.offered) assertNoPlaintext(entry, 'the journal')
+    for (const output of outputs) assertNoPlaintext(output, 'the output of a process')
+    assertNoPlaintext(JSON.stringify(warnings), 'a warning')
   }
 
   async #opened<T>(folder: string, options: StoreOptions, work: (store: Store) => Promise<T>) {
     const { keys, masterKeys } = this.#run
-    const encryption = { keys: masterKeys[0] as string, vault: this.#vault }
+    const encryption = { keys: masterKeys[0] as string, vault: this.#vault, personal }
     const store = await Store.open(folder, {
       integrity: { keys: keys.join(' ') },
       encryption,
@@ -131,6 +149,9 @@ export class Judge {
       await checkCounts(store)
       await checkCalls(store, this.#notes)
       await checkEffects(store)
+      await checkSearches(store)
+      const freed = await checkMembers(store, this.#memberNotes)
+      if (folder === this.#run.folders[0]) this.#run.count('claimed after an erasure', freed)
       await checkTimers(store, this.#notes, this.#run.way !== 'nodes')
       const heads = this.#notes.filter(({ is }) => is === 'head').map(({ head }) => head)
       const sizeOf = (head: string): number => verifyHead(head, signing.verifier).size
@@ -161,6 +182,7 @@ export class Judge {
         expect((await store.verify({ since })).damage).toEqual([])
         if (readOnly) await checkCounts(store)
         await this.#checkLanes(store, backup)
+        await checkSearches(store)
       },
     )
   }

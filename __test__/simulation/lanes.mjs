@@ -2,6 +2,7 @@
 // process that runs it: the next one replays the record, and repeats the operation that was under way.
 import { join } from 'node:path'
 import { randomOf } from '../rpc/random.mjs'
+import { PLAINTEXT } from './domain.mjs'
 import { EMPTY } from './model.mjs'
 import { readNotes, writeNote } from './notes.mjs'
 import { OPERATIONS } from './operations.mjs'
@@ -67,7 +68,7 @@ export function resumeLane(notes, name, seed, calls) {
       ;[state, operation] = [nextState(state, operation, outcome), undefined]
       step++
     } catch (error) {
-      error.operation = `${name}, step ${step}: ${JSON.stringify(operation)}`
+      error.operation = `${name}, step ${step}: ${JSON.stringify(operation).replaceAll(PLAINTEXT, '')}`
       throw error
     }
   }

@@ -45,7 +45,9 @@ export function describe(event) {
   const { entity, fact, scope, version, tags, metadata, subject } = event
   const [number] = fact === 'registered' ? (event.text().match(/(?<="number":)\d+/) ?? []) : []
   const payload = number === undefined ? event.payload : { ...event.payload, number }
-  return { entity, fact, scope, version, tags: [...tags], payload, metadata, subject }
+  // The entries of the blind index are judged by what searches find.
+  const own = tags.filter((tag) => !tag.startsWith('$search'))
+  return { entity, fact, scope, version, tags: own, payload, metadata, subject }
 }
 
 export const withoutErased = (events, erased) =>

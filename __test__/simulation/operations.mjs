@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { uuidFrom } from '../../dist/index.js'
-import { balance, mails, plaintext, secret } from './domain.mjs'
+import { balance, erasureRecord, mails, plaintext, secret } from './domain.mjs'
 import { ofFact, withEvents, withRules } from './model.mjs'
 
 const ROUTES = ['store', 'tenant', 'http', 'import', 'blocking']
@@ -20,6 +20,9 @@ const without = (object, key) =>
 /** Returns the first event of a person who has not been deleted. */
 const anyPerson = (state, lane, isFit = () => true) =>
   lane.pick(ofFact(state.events, 'registered').filter(isFit))
+
+/** Returns a subject that is not erased. A lane erases its subjects in the order of their numbers. */
+const anySubject = (state, lane) => `${lane.name}/subject:${state.erased.length + lane.random(3)}`
 
 /** JSON whose long numbers have all their digits. */
 const jsonOf = (value) => JSON.stringify(value).replaceAll(/(?<="number":)"(\d+)"/g, '$1')
@@ -94,8 +97,8 @@ export const OPERATIONS = {
     weight: 3,
     draw(state, lane) {
       const person = anyPerson(state, lane)
-      const subject = `${lane.name}/subject:${state.erased.length + lane.random(3)}`
-      if (person === undefined || state.erased.includes(subject)) return undefined
+      if (person === undefined) return undefined
+      const subject = anySubject(state, lane)
       const payload = { floor: lane.step, address: plaintext(lane.name, lane.step) }
       const route = lane.pick(['store', 'tenant', 'import'])
       return { route, subject, event: { entity: person.entity, fact: 'moved', payload } }
@@ -105,11 +108,30 @@ export const OPERATIONS = {
     apply: (state, { subject, event }) => withEvents(state, { ...event, subject }),
   },
 
+  /** Its fact is declared as personal. A lane has few addresses, so that a search finds several events. */
+  bill: {
+    weight: 4,
+    draw(state, lane) {
+      const { entity } = anyPerson(state, lane) ?? {}
+      const payload = { floor: lane.step, address: plaintext(lane.name, lane.random(3)) }
+      const metadata = { customer: anySubject(state, lane) }
+      const route = lane.pick(['store', 'tenant', 'import'])
+      return entity && { route, event: { entity, fact: 'billed', payload, metadata } }
+    },
+    run: ({ route, event }, lane) => append(lane, route, [event]),
+    apply: (state, { event }) => withEvents(state, { ...event, subject: event.metadata.customer }),
+  },
+
   erase: {
     weight: 1,
-    draw: (state, lane) => ({ subject: `${lane.name}/subject:${state.erased.length}` }),
-    run: async ({ subject }, lane) => void (await lane.store.erase(subject)),
-    apply: (state, { subject }) => ({ ...state, erased: [...state.erased, subject] }),
+    draw(state, lane) {
+      const subject = `${lane.name}/subject:${state.erased.length}`
+      const isRecorded = lane.random(3) > 0
+      return { subject, ...(isRecorded && { append: erasureRecord(subject, { subject }) }) }
+    },
+    run: async ({ subject, append }, lane) => void (await lane.store.erase(subject, { append })),
+    apply: (state, { subject, append = [] }) =>
+      withEvents({ ...state, erased: [...state.erased, subject] }, ...[append].flat()),
   },
 
   decideOverQuery: {
@@ -256,7 +278,7 @@ export const OPERATIONS = {
       return entity && { entity, number: payload.number }
     },
     async run({ number }, lane) {
-      const match = { entity: `${lane.name}/*`, payload: { number } }
+      const match = { entity: `${lane.name}/*`, fact: 'registered', payload: { number } }
       await lane.post('/deletions', jsonOf({ match }), lane.asAdmin)
     },
     apply: (state, args) =>
@@ -272,7 +294,10 @@ export const OPERATIONS = {
     weight: 2,
     draw(state, lane) {
       const { entity, tags } = anyPerson(state, lane, isWhole) ?? {}
-      const options = [{}, { members: ['name', '$encrypted'] }, { tags }, { tags: true }]
+      const options = [{}, { members: ['name', '$encrypted'] }, { tags }]
+      // Without its entries in the blind index, an encrypted event would make the searches of all lanes fail.
+      if (!ofFact(state.events, 'billed').some((event) => event.entity === entity))
+        options.push({ tags: true })
       return entity && { entity, lane: lane.name, options: lane.pick(options) }
     },
     run: ({ entity, options }, lane) => hide(lane, 'redact', entity, options),

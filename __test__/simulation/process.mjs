@@ -11,17 +11,26 @@ import { randomOf } from '../rpc/random.mjs'
 import { TENANTS, tenantOf, tokenOf } from './domain.mjs'
 import { startFollowers } from './followers.mjs'
 import { resumeLane } from './lanes.mjs'
+import { membersOf } from './members.mjs'
 import { writeNote } from './notes.mjs'
 import { operatorOf } from './operator.mjs'
-import schemas from './schemas.mjs'
+import { assertNoPlaintextInError } from './plaintext.mjs'
+import schemas, { personal } from './schemas.mjs'
 import { trafficOf } from './traffic.mjs'
 
 export { heldFiles, resources } from './resources.mjs'
 
 const SCHEMAS = fileURLToPath(new URL('./schemas.mjs', import.meta.url))
 
-/** The errors that an outage may cause. Any other fails the simulation. */
-const isOutage = ({ code }) => ['ERR_JOURNAL', 'ERR_UNREACHABLE'].includes(code)
+// The parent looks for plaintext in the output, and reads only this stream.
+process.stdout.write = process.stderr.write.bind(process.stderr)
+
+/** Whether an outage may have caused an error. Any other fails the simulation, as does one that quotes a plaintext. */
+function isOutage(error) {
+  if (!['ERR_JOURNAL', 'ERR_UNREACHABLE'].includes(error.code)) return false
+  assertNoPlaintextInError(error)
+  return true
+}
 
 async function despiteOutages(call) {
   for (;;) {
@@ -64,7 +73,8 @@ async function request(url, { body, ...options }) {
 
 async function open(given, journal) {
   const vault = await Store.open(given.vault, given.vaultOptions)
-  const encryption = { keys: given.masterRing, vault }
+  // A process that is only a server has the declaration from its schemas alone.
+  const encryption = { keys: given.masterRing, vault, ...(given.lanes.length > 0 && { personal }) }
   if (given.folder === undefined) {
     const options = { token: given.adminToken, encryption, schemas }
     const store = await despiteOutages(() => Store.connect(given.url, options))
@@ -97,6 +107,7 @@ export async function simulate(given, journal) {
   let working
   let isEnding = false
   let onWriting = () => {}
+  let onErasure = () => {}
 
   async function repeat(step, pauseMs, mustGoOn = () => false) {
     while (!isEnding || mustGoOn()) {
@@ -146,11 +157,16 @@ export async function simulate(given, journal) {
       }
       followers = await startFollowers(store, tenants, random, despiteOutages)
       const traffic = trafficOf(store, given, { random, note, isOutage })
+      const headers = { authorization: `Bearer ${given.adminToken}` }
+      const members = membersOf(store, encryption.vault, given, {
+        ...{ random, isOutage, onErasure: () => onErasure() },
+        post: (path, body) => request(url + path, { method: 'POST', body, headers }),
+      })
       working = Promise.all([
         operate(),
         repeat(followers.pull, 400),
         ...given.lanes.map(runLane),
-        ...traffic.map(([step, pauseMs]) => repeat(step, pauseMs)),
+        ...[...traffic, ...members].map((step) => repeat(...step)),
       ])
     },
 
@@ -158,6 +174,12 @@ export async function simulate(given, journal) {
     nextWriting: () =>
       new Promise((resolve) => {
         onWriting = resolve
+      }),
+
+    /** Resolves when the next erasure of a member begins. */
+    nextErasure: () =>
+      new Promise((resolve) => {
+        onErasure = resolve
       }),
 
     /** Lets the operations under way finish, and starts no more. The followers keep running. */

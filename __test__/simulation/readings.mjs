@@ -3,9 +3,20 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { Store, verifyLinks } from '../../dist/index.js'
-import { TENANTS, tenantOf } from './domain.mjs'
-import { expected, expectedEvents, observe, ofFact, readEvents, withoutErased } from './model.mjs'
+import { plaintext, TENANTS, tenantOf } from './domain.mjs'
+import {
+  describe,
+  expected,
+  expectedEvents,
+  observe,
+  ofFact,
+  readEvents,
+  withoutErased,
+} from './model.mjs'
+import { assertNoPlaintextInFile } from './plaintext.mjs'
 
 const reading = (weight, run) => ({
   weight,
@@ -54,15 +65,46 @@ export const READINGS = {
     const { name, number } = person.payload
     const store = lane.pick([lane.store, lane.tenant])
     const first = await store.stream(person.entity).first()
-    for (const filter of [{ payload: { name } }, { id: first.id }])
+    for (const filter of [{ fact: 'registered', payload: { name } }, { id: first.id }])
       assert.deepEqual(positionsOf(await store.query(filter).toArray()), [first.position])
-    const byNumber = await lane.get(`/events?entity=${lane.name}/*&payload={"number":${number}}`)
+    const byNumber = await lane.get(
+      `/events?entity=${lane.name}/*&fact=registered&payload={"number":${number}}`,
+    )
     assert.deepEqual(positionsOf(byNumber), [first.position])
 
     const related = state.events.filter(
       ({ metadata }) => metadata?.correlationId === person.metadata.correlationId,
     )
     assert.equal((await store.lineage(first)).events.length, related.length)
+  }),
+
+  search: reading(3, async (lane, state) => {
+    const addresses = [0, 1, 2].slice(lane.random(3)).map((nth) => plaintext(lane.name, nth))
+    const store = lane.pick([lane.store, lane.tenant])
+    const events = await store.query({ fact: 'billed', payload: { address: addresses } }).toArray()
+    const isKept = ({ subject }) => !state.erased.includes(subject)
+    // Another store may take a second to hear of an erasure.
+    const found = store === lane.store ? events : events.filter(isKept)
+    const isWanted = (event) => addresses.includes(event.payload?.address) && isKept(event)
+    assert.deepEqual(found.map(describe), ofFact(state.events, 'billed').filter(isWanted))
+  }),
+
+  /** The result is plaintext, so it goes to no file. */
+  exportSubject: reading(2, async (lane, state) => {
+    // After a redaction of the envelope, only the declaration tells whose event it is.
+    const subjectOf = ({ subject, metadata }) => subject ?? metadata?.customer
+    const subject = lane.pick(state.events.flatMap((event) => subjectOf(event) ?? []))
+    if (subject === undefined) return
+    const stream = new PassThrough()
+    const exported = lane.store.export(stream, { subject }).finally(() => stream.end())
+    const [lines] = await Promise.all([text(stream), exported])
+    const found = lines
+      .split('\n')
+      .slice(0, -1)
+      .map((line) => JSON.parse(line))
+    const own = state.events.filter((event) => subjectOf(event) === subject)
+    const essence = ({ entity, fact, tags = [], payload }) => ({ entity, fact, tags, payload })
+    assert.deepEqual(found.map(essence), withoutErased(own, state.erased).map(essence))
   }),
 
   /** The events of a person never expire, so each way to read them has one right result. */
@@ -107,6 +149,7 @@ export const READINGS = {
     const format = lane.pick(['ndjson', 'cloudevents'])
     const file = join(lane.scratch, `${randomUUID()}${lane.pick(['', '.gz'])}`)
     await lane.store.export(file, { format, match: { entity: `${lane.name}/*` } })
+    assertNoPlaintextInFile(file)
     await using(await Store.memory({ encryption: lane.encryption }), async (copy) => {
       await copy.import(file, { format })
       const found = await readEvents(copy, lane.name)

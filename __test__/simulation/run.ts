@@ -51,6 +51,16 @@ interface Running {
   isEnded?: true
 }
 
+/** Keeps every entry for the judge, also those that are pruned or refused. */
+class RememberingJournal extends MemoryJournal {
+  readonly offered: Buffer[] = []
+
+  override put(n: number, item: Uint8Array, hashBefore: Uint8Array): boolean {
+    this.offered.push(Buffer.from(item.buffer, item.byteOffset, item.length))
+    return super.put(n, item, hashBefore)
+  }
+}
+
 export class Run {
   readonly way: Way
   readonly seed: number
@@ -58,13 +68,15 @@ export class Run {
   readonly slots: Slot[]
   readonly notes = temporaryFolder()
   readonly vault = temporaryFolder()
-  readonly journal = new MemoryJournal()
+  readonly journal = new RememberingJournal()
   readonly counts: Record<string, number>
   readonly jwtKey = generateKey()
   readonly signing = generateSigner('example.com/simulation')
   /** The newest key is first. */
   readonly keys = [generateKey()]
   readonly masterKeys = [generateKey()]
+  /** What each process has printed by its end. */
+  readonly outputs: string[] = []
   hasFaults = true
   readonly #scratch = temporaryFolder()
   readonly #tokens = tokensFile()
@@ -194,7 +206,10 @@ export class Run {
       if (!running.isEnded) this.#fail(new Error(`${name} has failed: ${text}`))
     }
     running.ready = begin().catch(({ stack }) => fail(stack))
-    void child.ended.then(({ stderr }) => fail(stderr))
+    void child.ended.then(({ stderr }) => {
+      this.outputs.push(stderr)
+      fail(stderr)
+    })
     slot.process = running
   }
 

@@ -3,6 +3,7 @@ import * as z from 'zod'
 
 const anything = z.unknown()
 const text = z.string().optional()
+const quoting = z.string({ error: ({ input }) => `${input} is no address` })
 
 // biome-ignore lint/style/noDefaultExport: a server reads this export
 export default {
@@ -11,16 +12,26 @@ export default {
     .object({ number: z.number(), name: text, plan: z.string().default('free') })
     .optional(),
   moved: z.object({ floor: z.number(), address: text }).optional(),
+  billed: z.object({ floor: z.number(), address: text }).optional(),
+  joined: z.object({ email: quoting, name: z.string() }),
+  readdressed: z.object({ member: z.string(), email: quoting, previous: z.string() }),
   mailed: z.object({ before: z.number() }).optional(),
   deposited: z.object({ before: z.number(), cents: z.number() }),
   sampled: z.object({ place: z.string() }),
   removed: z.undefined(),
   ...Object.fromEntries(
-    ['noted', 'counted', 'reserved', 'asked', 'set', 'lapsing', 'done'].map((fact) => [
+    ['noted', 'counted', 'reserved', 'asked', 'set', 'lapsing', 'done', 'forgotten'].map((fact) => [
       fact,
       anything,
     ]),
   ),
 }
 
+/** Lanes encrypt these events one by one, with the option `encrypt`. */
 export const encrypted = ['moved']
+
+export const personal = {
+  billed: { subject: 'metadata.customer', except: ['floor'], searchable: ['address'] },
+  joined: { subject: 'entity', searchable: ['email'] },
+  readdressed: { subject: 'payload.member', except: ['member'], searchable: ['email', 'previous'] },
+}

@@ -92,6 +92,7 @@ test.runIf(IS_LINUX).each(WAYS)(
     }
     if (IS_FULL) console.log(way, counts)
     expect(counts.register, 'the lanes have worked').toBeGreaterThan(0)
+    expect(counts.erased, 'members were erased').toBeGreaterThan(0)
   },
   WAY_MS + 600_000 * SCALE,
 )

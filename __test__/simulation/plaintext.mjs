@@ -1,0 +1,43 @@
+// Looks for the values that are encrypted, in everything that leaves a process: files, journal entries, output and errors.
+import assert from 'node:assert/strict'
+import { lstatSync, readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { inspect } from 'node:util'
+import { constants, gunzipSync } from 'node:zlib'
+import { PLAINTEXT } from './domain.mjs'
+
+/** Envelopes, exports and saved errors use base64, in which a text has three spellings, depending on its offset. */
+const SPELLINGS = [
+  PLAINTEXT,
+  ...[0, 1, 2].map((skipped) => btoa(PLAINTEXT.slice(skipped, skipped + 9))),
+]
+
+/** Throws if a string or a buffer has a plaintext. */
+export function assertNoPlaintext(content, where) {
+  for (const spelling of SPELLINGS) {
+    const at = content.indexOf(spelling)
+    if (at === -1) continue
+    assert.fail(`A plaintext is in ${where}: ${content.slice(Math.max(0, at - 200), at + 50)}`)
+  }
+}
+
+/** Looks at all that a logger could print: the message, the stack, the members and the causes. */
+export function assertNoPlaintextInError(error) {
+  const all = { depth: null, maxArrayLength: null, maxStringLength: null, showHidden: true }
+  assertNoPlaintext(inspect(error, all), `an error with the code ${error.code}`)
+}
+
+export function assertNoPlaintextInFile(path) {
+  const content = readFileSync(path)
+  // A kill may have cut off an export.
+  const partial = { finishFlush: constants.Z_SYNC_FLUSH }
+  assertNoPlaintext(path.endsWith('.gz') ? gunzipSync(content, partial) : content, path)
+}
+
+export function assertNoPlaintextBelow(folder) {
+  for (const name of readdirSync(folder, { recursive: true })) {
+    const path = join(folder, name)
+    assertNoPlaintext(path, 'the name of a file')
+    if (lstatSync(path).isFile()) assertNoPlaintextInFile(path)
+  }
+}
