@@ -1,4 +1,5 @@
-// The program behind `npm run bench trust`. It measures protected stores and encrypted payloads beside a plain store.
+// The program behind `npm run bench trust`. It measures protected stores and encrypted payloads beside a plain store,
+// and unique encrypted values beside unique tags.
 import { join } from 'node:path'
 import { generateKey, generateSigner, Store, type StoreOptions } from 'tetralog'
 import { appendAhead, batchSize, inFreshStore } from '../contenders/subjects.js'
@@ -13,6 +14,7 @@ import {
   randomEntities,
   type WorkloadEvent,
 } from '../workload.js'
+import { uniqueValues } from './unique.js'
 
 /** A round lasts about a second, so a head every second would hardly fall into it. */
 const headMs = 250
@@ -35,7 +37,7 @@ const orderOf = (nth: number) => ({
 
 await runProgram({
   name: 'trust',
-  events: 'events of each store',
+  events: 'events of each store; those with unique values have five times as many',
   usual: { events: 200_000, rounds: 15, smoke: 5000 },
   work: async (settings, measure) => {
     const { events: count, folder } = settings
@@ -139,5 +141,6 @@ await runProgram({
       }
     })
     for (const store of stores.values()) await store.close()
+    await uniqueValues(settings, measure)
   },
 })
