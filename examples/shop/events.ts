@@ -1,4 +1,5 @@
-// Everything that can happen in the shop. An item and an order are entities, called `item:NAME` and `order:ID`.
+// Everything that can happen in the shop. Its entities are called `item:NAME`, `order:ID` and `customer:NAME`.
+import type { Personal } from 'tetralog'
 
 /** Events of an item. */
 export type ItemEvent =
@@ -18,4 +19,15 @@ export type OrderEvent =
   | { fact: 'cancelled' }
   | { fact: 'shipped' }
 
-export type ShopEvent = ItemEvent | OrderEvent
+/** Events of a customer. */
+export type CustomerEvent = { fact: 'forgotten' }
+
+export type ShopEvent = ItemEvent | OrderEvent | CustomerEvent
+
+/**
+ * The facts with personal data. Every order is encrypted with its customer's key, so a field that is added later is safe too. The
+ * listed fields stay clear, so the stock is right after an erasure. A real shop would know its customers by opaque ids.
+ */
+export const personal = {
+  placed: { subject: 'payload.customer', except: ['customer', 'item', 'quantity'] },
+} as const satisfies Personal

@@ -1,7 +1,7 @@
 // One node of the shop, with a copy of the store of its own. All are alike, and each could be on another machine.
 import { type Journal, Store } from 'tetralog'
 import { directoryJournal } from './directory-journal.js'
-import type { ShopEvent } from './events.js'
+import { personal, type ShopEvent } from './events.js'
 import { mailAnswers } from './mails.js'
 import { openShop } from './service.js'
 
@@ -33,7 +33,7 @@ const settings = JSON.parse(process.env.SHOP_NODE as string) as NodeSettings
 const vault = await Store.open(settings.vault, { shared: true })
 const store = await Store.open<ShopEvent>(settings.path, {
   journal: await journalOf(settings),
-  encryption: { keys: { env: 'SHOP_KEYS' }, vault },
+  encryption: { keys: { env: 'SHOP_KEYS' }, vault, personal },
 })
 await mailAnswers(store, settings.outbox)
 const shop = await openShop(store, settings.port)

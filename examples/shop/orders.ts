@@ -9,7 +9,9 @@ export const status: Fold<OrderStatus, ShopEvent> = {
   decrypt: false,
   initial: () => 'unknown',
   apply: (before, { fact }) =>
-    fact === 'delivered' || fact === 'reserved' || fact === 'released' ? before : fact,
+    fact === 'delivered' || fact === 'reserved' || fact === 'released' || fact === 'forgotten'
+      ? before
+      : fact,
 }
 
 /** The error for a command that a rule of the shop forbids. */
@@ -23,15 +25,9 @@ export interface NewOrder {
   readonly address?: string
 }
 
-/**
- * Places an order. Its id is the command's, so a repeated command places one order.
- *
- * The address is encrypted with the customer's key. The other fields stay clear, so the stock is right after an erasure too. A
- * real shop would know its customers by opaque ids.
- */
+/** Places an order. Its id is the command's, so a repeated command places one order. */
 export async function place(store: Store<ShopEvent>, id: string, payload: NewOrder): Promise<void> {
-  const encrypt = { subject: payload.customer, except: ['customer', 'item', 'quantity'] }
-  await store.append({ entity: `order:${id}`, fact: 'placed', payload, id, encrypt })
+  await store.append({ entity: `order:${id}`, fact: 'placed', payload, id })
 }
 
 /** Records the payment of an order that is confirmed, and not yet cancelled. */

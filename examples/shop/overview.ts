@@ -19,6 +19,10 @@ export const overview: Fold<Overview, ShopEvent> = {
       items.set(name, (items.get(name) ?? 0) + change)
     } else if (event.fact === 'placed') {
       orders.set(name, { ...event.payload, status: 'placed' })
+    } else if (event.fact === 'forgotten') {
+      // The store rebuilds this state after an erasure, but another process may take a second to hear of that from the vault.
+      for (const [id, { address: _, ...order }] of orders)
+        if (order.customer === name) orders.set(id, order)
     } else {
       const order = orders.get(name)
       if (order !== undefined) order.status = event.fact

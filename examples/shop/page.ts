@@ -57,7 +57,7 @@ export const page = `<!doctype html>
   function address({ customer, address }) {
     if (address === undefined) return ''
     const button = Object.assign(document.createElement('button'), { textContent: 'Erase' })
-    button.onclick = () => fetch('/customers/' + encodeURIComponent(customer), { method: 'DELETE' }).then(draw)
+    button.onclick = () => fetch('/customers/' + encodeURIComponent(customer), { method: 'DELETE' })
     const cell = document.createElement('span')
     cell.append(address + ' ', button)
     return cell

@@ -66,7 +66,8 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
       return send(response, 200, { item: name })
     }
     case 'DELETE customers':
-      await store.erase(name)
+      // The event tells read models and browsers. A repeated request does not append it again.
+      await store.erase(name, { append: { entity: `customer:${name}`, fact: 'forgotten' } })
       return send(response, 200, { customer: name })
     default:
       return send(response, 404, { error: 'There is nothing here.' })

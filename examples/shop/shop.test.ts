@@ -144,12 +144,11 @@ test('an address is in no file, and every worker forgets it when its customer is
     )
   expect(await addresses()).toEqual(['12 Harbour Lane', '7 Mill Road'])
 
-  expect((await fetch(`${shop.url}/customers/ada`, { method: 'DELETE' })).status).toBe(200)
+  for (let i = 0; i < 2; i++)
+    expect((await fetch(`${shop.url}/customers/ada`, { method: 'DELETE' })).status).toBe(200)
   // Requests at the same time take connections of their own, which go to the workers in turn.
-  await vi.waitFor(async () => {
-    const all = await Promise.all(Array.from({ length: 9 }, addresses))
-    expect(all).toEqual(all.map(() => [undefined, '7 Mill Road']))
-  }, LONG_MS)
+  const all = await Promise.all(Array.from({ length: 9 }, addresses))
+  expect(all).toEqual(all.map(() => [undefined, '7 Mill Road']))
   expect((await answered(2)).items).toEqual({ apple: 3 })
   expect((await post('/orders', apples(1))).status).toBe(409)
 
@@ -157,6 +156,8 @@ test('an address is in no file, and every worker forgets it when its customer is
   await once(shop.process, 'close')
   expect(filesWith(folder, 'Mill Road')).toEqual([])
   expect(filesWith(folder, 'apple')).not.toEqual([])
+  await using store = await Store.open(join(folder, 'store'), { readOnly: true })
+  expect(await store.stream('customer:ada').toArray()).toMatchObject([{ fact: 'forgotten' }])
 })
 
 test('a browser that connects again gets each event once', async () => {
