@@ -50,8 +50,9 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     if (position % 3 === 0) throw new Error(`cannot welcome ${payload?.name}`)
   }
 
-  function greet({ payload }) {
-    throw new Error(`cannot greet ${payload?.email}`)
+  /** Its messages quote a plaintext, and are saved for a retry and for a dead letter. */
+  function greet({ payload }, { attempt }) {
+    throw new (attempt === 1 ? Error : PermanentError)(`cannot greet ${payload?.email}`)
   }
 
   /** Leaves thousands of keys waiting or parked, which must hold up no others. */
@@ -92,7 +93,7 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
   )
   const greeters = []
   for (const [nth, name] of GREETERS.entries()) {
-    const options = { ...PATIENT, attempts: 2, ...(nth > 0 && { distribute: true, leaseMs: 2000 }) }
+    const options = { ...PATIENT, ...(nth > 0 && { distribute: true, leaseMs: 2000 }) }
     greeters.push(await consume(name, { fact: 'joined' }, greet, options))
   }
   const refusing = await consume('refusing', SET, refuse, PATIENT)

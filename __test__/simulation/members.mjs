@@ -35,14 +35,16 @@ function unfinishedErasures(path) {
   return [...begun.values()]
 }
 
-/** `onErasure` is called when an erasure begins. `post` calls the store's server as an administrator. */
-export function membersOf(store, vault, { by, notes }, { random, post, isOutage, onErasure }) {
+/** `post` calls the store's server as an administrator. */
+export function membersOf(store, vault, { by, notes }, { random, post, isOutage }) {
   const note = (is, fields) => writeNote(memberNotesIn(notes), is, { by, ...fields })
   const erasures = unfinishedErasures(memberNotesIn(notes))
   for (const { subject } of erasures) note('erasure resumed', { subject })
   const records = store.subscribe({ fact: 'forgotten' }, { from: 'now' })[Symbol.asyncIterator]()
   let nextRecord
+  let onErasure
   let calls = 0
+  let mistakesMade = 0
 
   /** Each way to claim an address resolves with the receipt, or with the reason why nothing was stored. */
   const WAYS = {
@@ -60,7 +62,7 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage,
     command: (event) => decideOn(event.payload.email, [], () => event),
 
     async change(event) {
-      const [{ entity } = {}] = await holdersOf(random(ADDRESSES))
+      const { subject: entity } = (await anyMember()) ?? {}
       if (entity === undefined) return 'no member'
       const { email } = event.payload
       return decideOn(email, [{ entity, fact: CLAIMS }], ({ [entity]: previous }) => {
@@ -80,6 +82,16 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage,
 
   async function holdersOf(address) {
     return store.query(withEmail(emailOf(address))).toArray()
+  }
+
+  /** Returns a member who is not erased, with an address that they have or had. */
+  async function anyMember() {
+    const first = random(ADDRESSES)
+    for (let nth = 0; nth < ADDRESSES; nth++) {
+      const address = (first + nth) % ADDRESSES
+      const [holder] = await holdersOf(address)
+      if (holder !== undefined) return { subject: holder.entity, address }
+    }
   }
 
   async function claim(address) {
@@ -121,20 +133,17 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage,
 
   async function erase() {
     if (erasures.length === 0) {
-      const first = random(ADDRESSES)
-      for (let nth = 0; nth < ADDRESSES && erasures.length === 0; nth++) {
-        const address = (first + nth) % ADDRESSES
-        const [holder] = await holdersOf(address)
-        if (holder !== undefined) erasures.push({ subject: holder.entity, address })
-      }
-      if (erasures.length === 0) return
+      const member = (onErasure !== undefined || random(6) === 0) && (await anyMember())
+      if (!member) return
+      erasures.push(member)
     }
     const [{ subject, address }] = erasures
     if ((await store.query({ entity: subject, fact: 'forgotten' }).count()) > 0)
       await assertErased(subject)
     const options = { append: erasureRecord(subject, { subject, address }) }
     note('erasing', { subject, address })
-    onErasure()
+    onErasure?.()
+    onErasure = undefined
     const { receipt } = await store.erase(subject, options)
     note('erased', { subject, position: receipt.position })
     erasures.shift()
@@ -159,8 +168,8 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage,
     note('searched')
   }
 
-  /** Calls that must be refused, with an error that does not quote their personal data. */
-  async function makeMistakes() {
+  /** Makes a call that must be refused, with an error that does not quote its personal data. */
+  async function makeMistake() {
     const email = emailOf(random(ADDRESSES))
     const event = { entity: 'member:mistaken', fact: 'joined', payload: { email, name: email } }
     const mistakes = {
@@ -173,21 +182,28 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage,
       'search without facts': () => store.query({ payload: { email } }).count(),
       'consumer of a search': () => store.consumers.create('mistaken', withEmail(email)),
     }
-    for (const [name, call] of Object.entries(mistakes)) {
-      const attempt = async () => void (await call())
-      const error = await attempt().catch((error) => error)
-      assert.ok(error, `${name} is accepted`)
-      assertNoPlaintextInError(error)
-      if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
-    }
-    note('mistakes')
+    const names = Object.keys(mistakes)
+    const name = names[(by + mistakesMade++) % names.length]
+    const attempt = async () => void (await mistakes[name]())
+    const error = await attempt().catch((error) => error)
+    assert.ok(error, `${name} is accepted`)
+    assertNoPlaintextInError(error)
+    if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
+    note(`refused: ${name}`)
   }
 
-  // Each step comes with the longest pause between two calls, and may say that it has unfinished work.
-  return [
-    [compete, 10],
-    [erase, 1500, () => erasures.length > 0],
-    [search, 700],
-    [makeMistakes, 1500],
-  ]
+  return {
+    /** Each step comes with the longest pause between two calls, and may say that it has unfinished work. */
+    steps: [
+      [compete, 10],
+      [erase, 400, () => erasures.length > 0],
+      [search, 700],
+      [makeMistake, 700],
+    ],
+    /** Asks for an erasure, and resolves when it begins. */
+    nextErasure: () =>
+      new Promise((resolve) => {
+        onErasure = resolve
+      }),
+  }
 }

@@ -295,7 +295,7 @@ export const OPERATIONS = {
     draw(state, lane) {
       const { entity, tags } = anyPerson(state, lane, isWhole) ?? {}
       const options = [{}, { members: ['name', '$encrypted'] }, { tags }]
-      // Without its entries in the blind index, an encrypted event would make the searches of all lanes fail.
+      // The store refuses to take an encrypted event out of the blind index.
       if (!ofFact(state.events, 'billed').some((event) => event.entity === entity))
         options.push({ tags: true })
       return entity && { entity, lane: lane.name, options: lane.pick(options) }

@@ -104,10 +104,10 @@ export async function simulate(given, journal) {
   const token = (tenant) => tokenOf(tenant, given.jwtKey, random(3))
   const tenants = {}
   let followers
+  let members
   let working
   let isEnding = false
   let onWriting = () => {}
-  let onErasure = () => {}
 
   async function repeat(step, pauseMs, mustGoOn = () => false) {
     while (!isEnding || mustGoOn()) {
@@ -158,15 +158,16 @@ export async function simulate(given, journal) {
       followers = await startFollowers(store, tenants, random, despiteOutages)
       const traffic = trafficOf(store, given, { random, note, isOutage })
       const headers = { authorization: `Bearer ${given.adminToken}` }
-      const members = membersOf(store, encryption.vault, given, {
-        ...{ random, isOutage, onErasure: () => onErasure() },
+      members = membersOf(store, encryption.vault, given, {
+        random,
+        isOutage,
         post: (path, body) => request(url + path, { method: 'POST', body, headers }),
       })
       working = Promise.all([
         operate(),
         repeat(followers.pull, 400),
         ...given.lanes.map(runLane),
-        ...[...traffic, ...members].map((step) => repeat(...step)),
+        ...[...traffic, ...members.steps].map((step) => repeat(...step)),
       ])
     },
 
@@ -176,11 +177,7 @@ export async function simulate(given, journal) {
         onWriting = resolve
       }),
 
-    /** Resolves when the next erasure of a member begins. */
-    nextErasure: () =>
-      new Promise((resolve) => {
-        onErasure = resolve
-      }),
+    nextErasure: () => members.nextErasure(),
 
     /** Lets the operations under way finish, and starts no more. The followers keep running. */
     async endWork() {
