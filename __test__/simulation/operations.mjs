@@ -110,7 +110,7 @@ export const OPERATIONS = {
 
   /** Its fact is declared as personal. A lane has few addresses, so that a search finds several events. */
   bill: {
-    weight: 4,
+    weight: 6,
     draw(state, lane) {
       const { entity } = anyPerson(state, lane) ?? {}
       const payload = { floor: lane.step, address: plaintext(lane.name, lane.random(3)) }
