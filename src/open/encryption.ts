@@ -115,7 +115,7 @@ async function attach(
   session.keys = keys
   session.personal = personal
   queue.encryptWith({ keys, personal, isVerified: (fact) => verified.has(fact) })
-  keys.onErased(() => recentStates.clear())
+  keys.onErased((key) => recentStates.deleteWith(key))
   await gate.verify()
   if ([...declared.values()].some(({ searchable }) => searchable.length > 0)) await search.loadKey()
 }
