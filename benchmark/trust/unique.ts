@@ -1,6 +1,6 @@
 // What it costs to keep an encrypted value unique through the blind index, beside a clear tag that is unique.
 import { join } from 'node:path'
-import { type EncryptionOptions, generateKey, type NewEvent, Store } from 'tetralog'
+import { generateKey, type NewEvent, type Personal, Store } from 'tetralog'
 import { appendAhead, batchSize } from '../contenders/subjects.js'
 import { Server } from '../link/processes.js'
 import { type Contender, type Kind, rate, type Settings } from '../measurement.js'
@@ -15,7 +15,7 @@ const fact = 'registered'
 interface Way {
   readonly name: string
   readonly kind: Kind
-  readonly declared: Pick<EncryptionOptions, 'personal'>
+  readonly declared: { readonly personal?: Personal }
   eventOf(entity: string, email: string): NewEvent
   appendIfFree(store: Store, event: NewEvent, email: string): Promise<unknown>
 }

@@ -1,5 +1,5 @@
 // Everything that can happen in the shop. Its entities are called `item:NAME`, `order:ID` and `customer:NAME`.
-import type { Personal } from 'tetralog'
+import type { Personal, WithPersonal } from 'tetralog'
 
 /** Events of an item. */
 export type ItemEvent =
@@ -22,8 +22,6 @@ export type OrderEvent =
 /** Events of a customer. */
 export type CustomerEvent = { fact: 'forgotten' }
 
-export type ShopEvent = ItemEvent | OrderEvent | CustomerEvent
-
 /**
  * The facts with personal data. Every order is encrypted with its customer's key, so a field that is added later is safe too. The
  * listed fields stay clear, so the stock is right after an erasure. A real shop would know its customers by opaque ids.
@@ -31,3 +29,6 @@ export type ShopEvent = ItemEvent | OrderEvent | CustomerEvent
 export const personal = {
   placed: { subject: 'payload.customer', except: ['customer', 'item', 'quantity'] },
 } as const satisfies Personal
+
+/** With the declaration in the type, code that reads an address without checking `erased` does not compile. */
+export type ShopEvent = WithPersonal<ItemEvent | OrderEvent | CustomerEvent, typeof personal>
