@@ -6,7 +6,16 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ADDRESSES, CLAIMS, emailOf, erasureRecord, withEmail, withTag } from './domain.mjs'
+import {
+  ADDRESSES,
+  CLAIMS,
+  emailOf,
+  erasureRecord,
+  PLAINTEXT,
+  withEmail,
+  withTag,
+} from './domain.mjs'
+import { exportOf } from './model.mjs'
 import { readNotes, writeNote } from './notes.mjs'
 import { assertNoPlaintextInError } from './plaintext.mjs'
 
@@ -43,6 +52,7 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
   const records = store.subscribe({ fact: 'forgotten' }, { from: 'now' })[Symbol.asyncIterator]()
   let nextRecord
   let onErasure
+  let hasBegun = false
   let calls = 0
   let mistakesMade = 0
 
@@ -94,14 +104,14 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
     }
   }
 
-  async function claim(address) {
-    const [call, way] = [`${by}-${calls++}`, Object.keys(WAYS)[random(3)]]
+  async function claim(address, way = Object.keys(WAYS)[random(3)]) {
+    const call = `${by}-${calls++}`
     note('claiming', { call, address, way })
     const outcome = await WAYS[way]({
       entity: `member:${call}`,
       fact: 'joined',
       tags: [`address:${address}`],
-      payload: { email: emailOf(address), name: emailOf(ADDRESSES) },
+      payload: { email: emailOf(address), name: `name${PLAINTEXT}` },
       metadata: { call },
     }).catch((error) => {
       assertNoPlaintextInError(error)
@@ -125,15 +135,29 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
       nextRecord = undefined
       await assertErased(record.payload.subject)
     }
-    const address = record?.payload.address ?? random(ADDRESSES)
+    const address = (record?.payload.address ?? random(ADDRESSES)) % ADDRESSES
     const outcomes = await Promise.allSettled([claim(address), claim(address)])
     const failures = outcomes.flatMap(({ reason }) => reason ?? [])
     if (failures.length > 0) throw failures.find((error) => !isOutage(error)) ?? failures[0]
   }
 
+  /** Each process begins with a member whose address nobody else wants, so even a short run sees an erasure free one. */
+  async function firstMember() {
+    const address = ADDRESSES + by
+    await claim(address, 'unless')
+    const [{ entity: subject } = {}] = await holdersOf(address)
+    // A node may not have the event of an interrupted claim yet.
+    if (subject === undefined) return
+    const exported = (await exportOf(store, subject)).map(({ payload }) => payload?.email)
+    assert.deepEqual(exported, [emailOf(address)], `the export for ${subject}`)
+    hasBegun = true
+    return { subject, address }
+  }
+
   async function erase() {
     if (erasures.length === 0) {
-      const member = (onErasure !== undefined || random(6) === 0) && (await anyMember())
+      if (hasBegun && onErasure === undefined && random(8) > 0) return
+      const member = await (hasBegun ? anyMember() : firstMember())
       if (!member) return
       erasures.push(member)
     }
@@ -149,7 +173,8 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
     erasures.shift()
     const found = (await holdersOf(address)).map(({ entity }) => entity)
     assert.ok(!found.includes(subject), `${subject} is found after its erasure`)
-    if (random(3) > 0) return
+    if (address >= ADDRESSES) await claim(address, 'unless')
+    else if (random(3) > 0) return
     const again = await store.erase(subject, options)
     assert.deepEqual([again.receipt.duplicate, again.receipt.position], [true, receipt.position])
     note('erasure repeated', { subject })

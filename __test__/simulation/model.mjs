@@ -1,6 +1,8 @@
 // The model of one lane, and its comparison with a store. A lane makes one call at a time, on names of its own. So at any moment,
 // the store must show the lane exactly as it was after some number of its operations: events, values and states together.
 import assert from 'node:assert/strict'
+import { PassThrough } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { balance, laneOf, PEOPLE, people, SAMPLES, samples } from './domain.mjs'
 
 /** The state of a lane before its first operation. States are never changed in place. */
@@ -57,6 +59,14 @@ export const withoutErased = (events, erased) =>
 
 export async function readEvents(store, lane) {
   return (await store.query({ entity: `${lane}/*` }).toArray()).map(describe)
+}
+
+/** Returns the events in the export for a subject. They are decrypted, so they go to no file. */
+export async function exportOf(store, subject) {
+  const stream = new PassThrough()
+  const exported = store.export(stream, { subject }).finally(() => stream.end())
+  const [lines] = await Promise.all([text(stream), exported])
+  return (lines.match(/.+/g) ?? []).map((line) => JSON.parse(line))
 }
 
 /** Returns the events that the store must have. How many have expired by now is up to the store, within the rules' limits. */

@@ -3,14 +3,13 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { PassThrough } from 'node:stream'
-import { text } from 'node:stream/consumers'
 import { Store, verifyLinks } from '../../dist/index.js'
 import { plaintext, TENANTS, tenantOf } from './domain.mjs'
 import {
   describe,
   expected,
   expectedEvents,
+  exportOf,
   observe,
   ofFact,
   readEvents,
@@ -89,19 +88,12 @@ export const READINGS = {
     assert.deepEqual(found.map(describe), ofFact(state.events, 'billed').filter(isWanted))
   }),
 
-  /** The result is plaintext, so it goes to no file. */
   exportSubject: reading(2, async (lane, state) => {
     // After a redaction of the envelope, only the declaration tells whose event it is.
     const subjectOf = ({ subject, metadata }) => subject ?? metadata?.customer
     const subject = lane.pick(state.events.flatMap((event) => subjectOf(event) ?? []))
     if (subject === undefined) return
-    const stream = new PassThrough()
-    const exported = lane.store.export(stream, { subject }).finally(() => stream.end())
-    const [lines] = await Promise.all([text(stream), exported])
-    const found = lines
-      .split('\n')
-      .slice(0, -1)
-      .map((line) => JSON.parse(line))
+    const found = await exportOf(lane.store, subject)
     const own = state.events.filter((event) => subjectOf(event) === subject)
     const essence = ({ entity, fact, tags = [], payload }) => ({ entity, fact, tags, payload })
     assert.deepEqual(found.map(essence), withoutErased(own, state.erased).map(essence))
