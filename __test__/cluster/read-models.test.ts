@@ -132,3 +132,20 @@ test('deletions that are made and undone during a compaction do not make it begi
   expect(attempts).toBe(1)
   for (const { store } of [a, b]) expect((await store.latest('other'))?.payload).toBe(OTHER.payload)
 })
+
+test('a read model goes on while its state is saved, because the node may be waiting for it', async () => {
+  const { a, b } = await twoNodes()
+  const model = a.store.project({ ...count, snapshotEvery: 1 }, OVER)
+  await model.upTo()
+  const time = vi.spyOn(embeddedContextOf(a.store).time, 'now').mockReturnValue(Date.now() + 60_000)
+  const held = holdCall(a.store, 'saveModel')
+  await b.store.append(EVENT)
+  const release = await held
+  time.mockRestore()
+  try {
+    await b.store.append(EVENT)
+    await eventually(() => expect(model.state).toBe(2))
+  } finally {
+    release()
+  }
+})

@@ -83,6 +83,7 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   readonly #load = inPresentContext(loadState<S, E>)
   /** One state is saved after the other. */
   readonly #saving = new Mutex()
+  #periodicSave: Promise<void> | undefined
 
   constructor(
     open: StoreContext,
@@ -128,12 +129,20 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     return this.#input.filters
   }
 
-  /** Counts events that were applied, and saves the state if it is time. It must not change meanwhile. */
-  async add(events: number): Promise<void> {
+  /**
+   * Counts events that were applied, and starts to save the state if it is time. The projection must not wait for the save: that
+   * needs the node, which may itself be waiting for the projection before it applies a retention rule.
+   */
+  add(events: number): void {
     this.#unsaved += events
     const isTime = this.#open.time.now() - this.#savedAt >= SAVE_MS && now() >= this.#restsUntil
-    // Retention rules report it if a state cannot be saved, and else only time is lost.
-    if (isTime && isDue(this.#fold, this.#unsaved)) await this.#save(false).catch(() => {})
+    if (!isTime || !isDue(this.#fold, this.#unsaved)) return
+    this.#periodicSave ??= this.#save(false)
+      // Retention rules report it if a state cannot be saved, and else only time is lost.
+      .catch(() => {})
+      .then(() => {
+        this.#periodicSave = undefined
+      })
   }
 
   /** Makes the state again, up to the head, without what was erased. */

@@ -198,7 +198,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         while (this.#remaking !== undefined) await this.#remaking
         this.#take(batch)
         progress?.tell(batch.events.length, batch.upTo)
-        await this.#saved.add(batch.events.length)
+        this.#saved.add(batch.events.length)
       }
       await this.#remaking
       const isStoreClosed = session.closed || this.#open.shutdown.isClosing
