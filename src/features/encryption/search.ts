@@ -102,6 +102,15 @@ export class Search implements BlindIndex {
     return kept
   }
 
+  async hasEntries(filters: readonly CheckedFilter[], after: number): Promise<boolean> {
+    const searches = filters.filter((filter) => this.#personal.hasSearch([filter]))
+    const [count] = await Promise.all([
+      new LogQuery(this.#store.session, searches, { after }).count(),
+      this.#refuseUncovered(searches, undefined),
+    ])
+    return count > 0
+  }
+
   async skipErased(filters: readonly CheckedFilter[], given: number): Promise<number> {
     const { session } = this.#store
     const spec = () => querySpec(filters, { after: given }, undefined)

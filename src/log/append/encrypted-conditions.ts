@@ -120,7 +120,21 @@ export class EncryptedConditions {
       }
       view.setFloat64(afterAt, after, true)
     }
-    await Promise.all(this.#searches.splice(0).map(skip))
+    const searches = this.#searches.splice(0)
+    if (searches.length < 2 || (await this.#mayMatch(searches)))
+      await Promise.all(searches.map(skip))
+  }
+
+  /** Most values are new, which one query can show for all searches. After an error each search finds out for itself. */
+  #mayMatch(searches: readonly Search[]): Promise<boolean> {
+    const { index } = this.#personal as PersonalData
+    const { view } = this.#packer
+    const after = searches.reduce(
+      (lowest, { afterAt }) => Math.min(lowest, view.getFloat64(afterAt, true)),
+      Number.POSITIVE_INFINITY,
+    )
+    const filters = searches.flatMap((search) => search.filters)
+    return index.hasEntries(filters, after).catch(() => true)
   }
 }
 

@@ -41,6 +41,8 @@ export interface BlindIndex {
     events: readonly E[],
     head: number,
   ): Promise<E[]>
+  /** Whether any event has the entries that filters search for, even one of an erased subject. Rejects as `select` does. */
+  hasEntries(filters: readonly CheckedFilter[], after: number): Promise<boolean>
   /** Returns the `after` for a condition, moved past the matches that `select` would drop. */
   skipErased(filters: readonly CheckedFilter[], after: number): Promise<number>
 }
