@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { z } from 'zod'
 import { type Delivery, RetryLater, type Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
+import { keys, personal, registered } from '../helpers/encryption.js'
 
 const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
 const paid = { entity: 'order:1', fact: 'paid' }
@@ -147,3 +148,19 @@ test.each([false, true])(
     await scenario.after(1000).after(500).appends(invoiced)
   },
 )
+
+test('the tags of a declared event are compared without its entries in the blind index', async () => {
+  const event = { ...registered('a', 'ada@example.com'), tags: ['vip'] }
+  // The vault has to be of the kit's own class, which is the bundled one when the tests run from dist/.
+  let KitStore!: typeof Store
+  await given()
+    .when((store) => {
+      KitStore = store.constructor as typeof Store
+    })
+    .appends()
+  await using vault = await KitStore.memory()
+  await given()
+    .with({ encryption: { keys, vault, personal } })
+    .when((store) => store.append(event))
+    .appends(event)
+})

@@ -6,7 +6,6 @@ import { inspect } from 'node:util'
 import { describe, expect, test } from 'vitest'
 import * as z from 'zod'
 import { emmettStore } from '../../src/emmett/index.js'
-import { given } from '../../src/testing/index.js'
 import { filesWith } from '../cluster/nodes.js'
 import {
   declaringStore,
@@ -136,15 +135,6 @@ describe('an event of a declared fact', () => {
     expect(error).toMatchObject(refusal('events[0].payload'))
     expect(inspect(error, { depth: 5 })).not.toContain(SECRET)
   })
-})
-
-test('the test kit compares the tags of a declared event without its entries', async () => {
-  const encryption = { keys, vault: await memoryVault(), personal }
-  const event = { ...registered('a', SECRET), tags: ['vip'] }
-  await given()
-    .with({ encryption })
-    .when((store) => store.append(event))
-    .appends(event)
 })
 
 describe('a declaration', () => {
