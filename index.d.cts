@@ -7,6 +7,10 @@ export declare const clock: typeof tetralog.clock
 export declare const generateKey: typeof tetralog.generateKey
 export declare const generateSigner: typeof tetralog.generateSigner
 export declare const manualTime: typeof tetralog.manualTime
+export declare const PermanentError: typeof tetralog.PermanentError
+export type PermanentError = tetralog.PermanentError
+export declare const RetryLater: typeof tetralog.RetryLater
+export type RetryLater = tetralog.RetryLater
 export declare const Store: typeof tetralog.Store
 // biome-ignore lint/suspicious/noExplicitAny: the default of the class
 export type Store<Events extends tetralog.EventType = any> = tetralog.Store<Events>

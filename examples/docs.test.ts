@@ -88,6 +88,7 @@ describe('the examples of the documentation', () => {
       const store = await Store.open(join(place, 'data'))
       await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 } })
       await store.close()
+      await (await Store.open(join(place, 'vault'))).close()
       // Substitutes for npx, which takes the command from an installed package.
       const command = join(root, 'dist', 'src', 'cli', 'main.js')
       writeFileSync(join(place, 'npx'), `#!/bin/sh\nshift\nexec node ${command} "$@"\n`, {

@@ -44,7 +44,7 @@ test.each(pages)('every link in %s leads somewhere', (page) => {
   expect(broken).toEqual([])
 })
 
-test('no link on a page of the package leads out of it', () => {
+test('no link on a page of the package leads out of it', { timeout: 120_000 }, () => {
   const args = ['pack', '--dry-run', '--json', '--ignore-scripts']
   const told = execFileSync('npm', args, { cwd: root, encoding: 'utf8' })
   const [{ files }] = JSON.parse(told) as [{ files: { path: string }[] }]

@@ -97,7 +97,13 @@ export function copyOf(folder: string): string {
 export function filesWith(folder: string, text: string): string[] {
   return (readdirSync(folder, { recursive: true }) as string[]).filter((name) => {
     const path = join(folder, name)
-    return lstatSync(path).isFile() && readFileSync(path).includes(text)
+    try {
+      return lstatSync(path).isFile() && readFileSync(path).includes(text)
+    } catch (error) {
+      // An open store renames and removes files.
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+      throw error
+    }
   })
 }
 

@@ -152,17 +152,18 @@ test('an encrypted state and its new events come with the same two calls', async
 })
 
 test('the commands of one tick share their calls, and each gets its own events', async () => {
-  const client = await setUp(await plainStore())
   const seen: Fold<string[]> = {
     initial: () => [],
     apply: (all, { entity, id }) => [...all, `${entity} ${id}`],
   }
   const entities = Array.from({ length: 64 }, (_, nth) => `acme/${nth}`)
-  const command = (entity: string, nth: number) =>
-    client.execute(nth % 5 === 0 ? { ...seen, facts: ['added'] } : seen, entity, () =>
-      Array(1 + (nth % 3)).fill(ITEM),
-    )
+  // Each attempt has its own store, so that a busy moment in one does not make the histories of the next longer.
   await eventually(async () => {
+    const client = await setUp(await plainStore())
+    const command = (entity: string, nth: number) =>
+      client.execute(nth % 5 === 0 ? { ...seen, facts: ['added'] } : seen, entity, () =>
+        Array(1 + (nth % 3)).fill(ITEM),
+      )
     const [results, names] = await callsOf(() => Promise.all(entities.map(command)))
     for (const [nth, entity] of entities.entries())
       expect(results[nth]).toMatchObject(await client.load(seen, entity))

@@ -201,17 +201,18 @@ test('a name in the option except is refused if it is a path or misspelt, and ma
 })
 
 describe('the content type of an envelope', () => {
-  test('is refused for plaintext, with or without the option encryption', async () => {
-    for (const store of [await memoryStore(), (await declaringStore()).store]) {
-      for (const [contentType, payload] of [
-        [`${TYPE}+json`, { email: SECRET }],
-        [`${TYPE}+json`, Buffer.from(JSON.stringify({ email: SECRET, $encrypted: 'AAAA' }))],
-        [TYPE, Buffer.from(SECRET.repeat(9))],
-        [TYPE, undefined],
-      ] as const) {
-        const event = { entity: 'a', fact: 'registered', contentType, payload }
-        await expect(store.append(event)).rejects.toMatchObject(refusal('events[0].payload'))
-      }
+  test('is refused for plaintext of a declared fact, and not looked at for others', async () => {
+    const { store } = await declaringStore()
+    for (const [contentType, payload] of [
+      [`${TYPE}+json`, { email: SECRET }],
+      [`${TYPE}+json`, Buffer.from(JSON.stringify({ email: SECRET, $encrypted: 'AAAA' }))],
+      [TYPE, Buffer.from(SECRET.repeat(9))],
+      [TYPE, undefined],
+    ] as const) {
+      const event = { entity: 'a', fact: 'registered', contentType, payload }
+      await expect(store.append(event)).rejects.toMatchObject(refusal('events[0].payload'))
+      if (payload === undefined) continue
+      expect(await store.append({ ...event, fact: 'other' })).toMatchObject({ count: 1 })
     }
   })
 

@@ -1,11 +1,13 @@
 // Searchable fields: filters and conditions on encrypted values.
 import { randomUUID } from 'node:crypto'
 import { PassThrough } from 'node:stream'
+import { setTimeout } from 'node:timers/promises'
 import { inspect } from 'node:util'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import * as z from 'zod'
 import { randomNumbers } from '../../benchmark/workload.js'
 import type { Filter, Reading, RecordedEvent, Store } from '../../index.js'
+import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { filesWith } from '../cluster/nodes.js'
 import {
   declaringStore,
@@ -325,6 +327,36 @@ describe('a search that could be wrong is refused', () => {
     await other.close()
     const again = await open()
     await expectRefused([() => register(again, 'c', ADA)], /at position 0 has no entry/)
+  })
+
+  test('in concurrent appends, also while an earlier check is still under way', async () => {
+    const { store } = await declaringStore()
+    await store.append([registered('gone', 'gone'), registered('a', ADA)])
+    const copyWithoutEntries = async (position: number) => {
+      const event = (await store.event(position)) as RecordedEvent
+      const { entity, fact, contentType } = event
+      await store.append({ entity, fact, contentType, payload: event.bytes() })
+    }
+    await copyWithoutEntries(0)
+    await store.erase('gone')
+    // The earlier check has read the log, and waits to learn whether the subject was erased.
+    let release = () => {}
+    const { fetch } = KeyCache.prototype
+    const held = vi.spyOn(KeyCache.prototype, 'fetch')
+    onTestFinished(() => held.mockRestore())
+    held.mockImplementationOnce(async function (this: KeyCache, ...args) {
+      await new Promise<void>((resolve) => (release = resolve))
+      return fetch.apply(this, args)
+    })
+    const earlier = store.query(withEmail('other')).toArray()
+    await vi.waitFor(() => expect(held).toHaveBeenCalled())
+    await copyWithoutEntries(1)
+    const appends = Promise.allSettled(['b', 'c', 'd'].map((name) => register(store, name, name)))
+    await setTimeout(20)
+    release()
+    expect(await earlier).toEqual([])
+    const refused = { reason: { message: expect.stringMatching(/at position 3 has no entry/) } }
+    expect(await appends).toMatchObject([refused, refused, refused])
   })
 
   test('if it is a condition on a field that the append encrypts with the option encrypt', async () => {

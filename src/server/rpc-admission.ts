@@ -173,9 +173,10 @@ async function validateEvents(
   for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
     const event = events[nth] as Unchecked
     const { fact, payload, contentType } = event
-    if (isEnvelopeType(contentType)) {
+    const declared = isEnvelopeType(contentType) ? schemas.personal?.facts.get(fact) : undefined
+    if (declared !== undefined) {
       const envelope = { ...event, tags: tagsOf(packed[nth] as Buffer) }
-      checkEnvelope(envelope, schemas.personal?.facts.get(fact), schemas, `events[${nth}]`)
+      checkEnvelope(envelope, declared, schemas, `events[${nth}]`)
     }
     if (output === payload) continue
     results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)

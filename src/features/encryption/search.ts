@@ -103,12 +103,17 @@ export class Search implements BlindIndex {
   }
 
   async hasEntries(filters: readonly CheckedFilter[], after: number): Promise<boolean> {
+    const { session } = this.#store
     const searches = filters.filter((filter) => this.#personal.hasSearch([filter]))
-    const [count] = await Promise.all([
-      new LogQuery(this.#store.session, searches, { after }).count(),
-      this.#refuseUncovered(searches, undefined),
-    ])
-    return count > 0
+    const spec = () => querySpec(searches, { after }, 1)
+    const cursor = new Cursor(eventRequest(session, { decrypt: false }, spec))
+    try {
+      const events = await this.#pullFirst(cursor, searches)
+      await this.#refuseUncovered(searches, cursor.head)
+      return events.length > 0
+    } finally {
+      cursor.cancel()
+    }
   }
 
   async skipErased(filters: readonly CheckedFilter[], given: number): Promise<number> {
@@ -116,9 +121,7 @@ export class Search implements BlindIndex {
     const spec = () => querySpec(filters, { after: given }, undefined)
     const cursor = new Cursor(eventRequest(session, { decrypt: false }, spec))
     try {
-      // `select` needs this check too. Begun now, it shares the round trip to a server.
-      const checking = () => session.isRemote && this.#refuseUncovered(filters, undefined)
-      let [events = []] = await Promise.all([cursor.pull(), checking()])
+      let events = await this.#pullFirst(cursor, filters)
       for (let after = given; ; events = (await cursor.pull()) ?? []) {
         const [kept] = await this.select(filters, events, cursor.head)
         const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
@@ -131,6 +134,13 @@ export class Search implements BlindIndex {
     } finally {
       cursor.cancel()
     }
+  }
+
+  /** The caller checks the coverage up to the cursor's head. Begun now, most of that check shares the round trip to a server. */
+  async #pullFirst<E>(cursor: Cursor<E>, filters: readonly CheckedFilter[]): Promise<readonly E[]> {
+    const checking = () => this.#store.session.isRemote && this.#refuseUncovered(filters, undefined)
+    const [events = []] = await Promise.all([cursor.pull(), checking()])
+    return events
   }
 
   async #matches(filters: readonly CheckedFilter[], position: number): Promise<boolean> {

@@ -1,5 +1,5 @@
-// Checks a payload that is appended under the content type of an envelope, as by an import. It is stored as it is, so it must not
-// be plaintext, which no erasure would reach.
+// Checks an event of a declared fact that is appended under the content type of an envelope, as by an import. It is stored as it
+// is, so it must not be plaintext, which no erasure would reach.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -32,7 +32,7 @@ export interface GivenEnvelope {
 /** `event` is what messages call the event. */
 export function checkEnvelope(
   { fact, contentType, payload, tags }: GivenEnvelope,
-  declared: DeclaredFact | undefined,
+  declared: DeclaredFact,
   schemas: PayloadSchemas | undefined,
   event: string,
 ): void {
@@ -43,7 +43,7 @@ export function checkEnvelope(
       `is not an envelope, but has the content type '${contentType}'. To copy an encrypted event, pass event.bytes() as the payload. To append plaintext, leave the content type out`,
     )
   }
-  const exposed = declared && Object.keys(clear).find((name) => !declared.except.includes(name))
+  const exposed = Object.keys(clear).find((name) => !declared.except.includes(name))
   if (exposed !== undefined) {
     const problem = `has the field '${exposed}' in the clear, but the declaration of its fact does not list that in except`
     throw invalidArgument(`${event}.payload`, problem)
