@@ -124,10 +124,8 @@ describe('a condition on a searchable field', () => {
         [1, 2, 3].map((nth) => register(store, round + nth, ADA)),
       )
       expect(results).toMatchObject([{ status: 'fulfilled' }, { reason: TAKEN }, { reason: TAKEN }])
-      await expect(register(store, 'late', ADA)).rejects.toMatchObject({
-        ...TAKEN,
-        position: await store.head(),
-      })
+      const position = await store.head()
+      await expect(register(store, 'late', ADA)).rejects.toMatchObject({ ...TAKEN, position })
       await store.erase(`${round}1`)
     }
     expect(await store.all().count()).toBe(3)
