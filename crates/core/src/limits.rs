@@ -43,3 +43,5 @@ pub const FILTER_MAX_DEPTH: usize = 100;
 pub const GLOB_MAX_BYTES: usize = 4096;
 /// Characters between two stars of a glob, if a `?` is among them. They are compared at every place of a name.
 pub const GLOB_PIECE_MAX_CHARS: usize = 64;
+/// Default memory for decompressed blocks.
+pub const CACHE_DEFAULT_BYTES: u64 = 64 << 20;

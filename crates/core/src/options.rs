@@ -40,6 +40,8 @@ pub struct StoreOptions {
     pub first_segment_bytes: u64,
     /// Size up to which segments grow. Default: 256 MiB; 1 MiB to 4 GiB - 1.
     pub segment_max_bytes: u64,
+    /// Memory for decompressed blocks of compressed segments. Default: 64 MiB.
+    pub cache_bytes: u64,
     /// Keeps damage of one frame from concerning others, at the cost of some space. Each frame defines all
     /// of its strings, and closing always leaves an index, which records whose events are lost. With
     /// `read_only`, an index counts even if the last of its frames is damaged. Default: false.
@@ -67,6 +69,7 @@ impl Default for StoreOptions {
             max_payload_bytes: limits::PAYLOAD_DEFAULT_MAX_BYTES,
             first_segment_bytes: limits::SEGMENT_MIN_BYTES,
             segment_max_bytes: limits::SEGMENT_DEFAULT_BYTES,
+            cache_bytes: limits::CACHE_DEFAULT_BYTES,
             isolates_damage: false,
             network_file_system: false,
             is_node: false,

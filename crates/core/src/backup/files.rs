@@ -2,18 +2,14 @@
 //! is intact.
 
 use std::io::ErrorKind;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::mpsc;
 
 use super::Part;
-use crate::codec::u32_at;
 use crate::error::{AtPath, Error, Result};
-use crate::format::frame::{CheckedFrame, HEADER_LEN};
-use crate::fs::{File, Fs, OpenMode, UNREADABLE, is_unreadable, read_exact_at};
-use crate::limits::FRAME_MAX_BYTES;
+use crate::fs::{File, Fs, OpenMode, read_exact_at};
 use crate::progress::WorkCounter;
-use crate::segment::{HEADER_PAGE, SegmentHeader};
+use crate::segment::HEADER_PAGE;
 
 const PIECE: u64 = 1 << 20;
 /// Pieces that are in memory at once.
@@ -34,7 +30,8 @@ pub(super) fn is_copy(fs: &dyn Fs, path: &Path, part: &Part) -> bool {
         let is_whole = copy.length().ok()? == part.length() && first_page(&*copy)? == header;
         Some(is_whole && last(&*copy)? == last(&*own)?)
     };
-    is_same().unwrap_or(false)
+    // A backup is plain, so that earlier releases can open it.
+    !fs.is_compressed(path) && is_same().unwrap_or(false)
 }
 
 /// Whether every checksum holds in the copy of a segment.
@@ -47,7 +44,7 @@ pub(super) fn is_intact(
     let copy = fs.open(path, OpenMode::Read).at(path)?;
     let (mut at, mut buffer) = (HEADER_PAGE, Vec::new());
     while at < part.end {
-        let Ok(length) = read_frames(&*copy, part, at, &mut buffer) else {
+        let Ok(length) = part.source.read_verified_frames(&*copy, at..part.end, &mut buffer) else {
             // These bytes are counted again when they are copied.
             watch.add_total(at - HEADER_PAGE);
             return Ok(false);
@@ -93,14 +90,10 @@ pub(super) fn copy_segment(
         let from = part.source.file()?;
         let page = if part.is_partial() {
             to.allocate(part.length()).at(path)?;
-            Some(part.header.encode())
+            part.header.encode()
         } else {
-            first_page(&*from)
-                .filter(|page| SegmentHeader::decode_whole(page).as_ref() == Some(&part.header))
-                .filter(|page| SegmentHeader::is_authentic(page, &part.source.checksum))
+            part.source.verified_header_page(&*from)?
         };
-        let reason = "the header page does not match its CRC";
-        let page = page.ok_or_else(|| part.source.damaged(0, HEADER_PAGE, reason))?;
         to.write_at(&page, 0).at(path)?;
         watch.advance(0, HEADER_PAGE)?;
         copy_frames(&*from, part, to, path, watch)
@@ -135,7 +128,7 @@ fn copy_frames(
         while at < part.end {
             let mut buffer = if buffers == BUFFERS { take_written()? } else { Vec::new() };
             buffers = BUFFERS.min(buffers + 1);
-            let length = read_frames(from, part, at, &mut buffer)?;
+            let length = part.source.read_verified_frames(from, at..part.end, &mut buffer)?;
             // If the writer has ended, its error is taken next.
             let _ = verified.send((buffer, length, at));
             at += length as u64;
@@ -143,43 +136,6 @@ fn copy_frames(
         }
         (0..buffers).try_for_each(|_| take_written().map(drop))
     })
-}
-
-/// Reads intact frames from an offset on, a piece or a little more, and verifies them. Returns their length.
-fn read_frames(from: &dyn File, part: &Part, start: u64, buffer: &mut Vec<u8>) -> Result<usize> {
-    let (segment, left) = (&part.source, (part.end - start) as usize);
-    let read = |buffer: &mut Vec<u8>, range: Range<usize>| {
-        buffer.resize(buffer.len().max(range.end), 0);
-        let (offset, length) = (start + range.start as u64, range.len() as u64);
-        read_exact_at(from, buffer.get_mut(range).unwrap_or_default(), offset).or_else(|error| {
-            match error.kind() {
-                ErrorKind::UnexpectedEof => Err(segment.damaged(
-                    offset,
-                    length,
-                    "the file is shorter than what was written",
-                )),
-                _ if is_unreadable(&error) => Err(segment.damaged(offset, length, UNREADABLE)),
-                _ => Err(error).at(&segment.path),
-            }
-        })
-    };
-    let (mut verified, mut filled) = (0, left.min(PIECE as usize));
-    read(buffer, 0..filled)?;
-    while verified < filled && (verified + HEADER_LEN <= filled || filled == left) {
-        let offset = start + verified as u64;
-        let length = (u64::from(u32_at(buffer, verified)).min(FRAME_MAX_BYTES)) as usize;
-        let end = left.min(verified + length.max(HEADER_LEN));
-        if end > filled {
-            read(buffer, filled..end)?;
-            filled = end;
-        }
-        let bytes = buffer.get(verified..end).unwrap_or_default();
-        let checked = CheckedFrame::check(bytes, &segment.checksum, offset)
-            .map_err(|reason| segment.damaged(offset, (end - verified) as u64, reason))?;
-        segment.note_envelopes(&checked.over(bytes));
-        verified = end;
-    }
-    Ok(verified)
 }
 
 /// Copies the index of a sealed segment, if there is one and the copy does not have the same. Without

@@ -16,14 +16,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::frame::FrameKind;
-use crate::format::manifest::{Manifest, NEXT_STATE};
+use crate::format::manifest::{COMPRESSED, Manifest, NEXT_STATE};
 use crate::fs::Fs;
 use crate::log::{Reached, back_up_deletions};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::recovery::remove_aside;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
 use crate::state::StateLog;
 
 use moment::{Moment, SyncedLog};
@@ -127,7 +126,7 @@ impl<'a> Copy<'a> {
         let manifest = Manifest {
             generation: target.next_generation(),
             segments: parts.iter().map(header).collect(),
-            incompatible: log.manifest.incompatible & !NEXT_STATE,
+            incompatible: log.manifest.incompatible & !(NEXT_STATE | COMPRESSED),
             ..log.manifest.clone()
         };
         Ok(Self { target, manifest, parts, next_position: log.end.next_position, copied: 0 })
@@ -159,7 +158,7 @@ fn parts(SyncedLog { layout, end, .. }: &SyncedLog, target: &Target) -> Result<V
     let mut parts = Vec::new();
     for source in layout.segments.iter().filter(is_before) {
         let (source, header) = (Arc::clone(source), source.header.clone());
-        parts.push(Part { end: end_of_sealed(&source)?, source, header });
+        parts.push(Part { end: source.end_of_seal()?, source, header });
     }
     parts.push(newest(end, target)?);
     Ok(parts)
@@ -169,7 +168,7 @@ fn parts(SyncedLog { layout, end, .. }: &SyncedLog, target: &Target) -> Result<V
 fn newest(end: &Reached, target: &Target) -> Result<Part> {
     // The seal covers the header page, which changes, and without a successor it says nothing.
     let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
-    let is_sealed = seal >= HEADER_PAGE && is_seal(&end.segment, seal)?;
+    let is_sealed = seal >= HEADER_PAGE && end.segment.has_seal_at(seal)?;
     let part = |generation: u64| Part {
         source: Arc::clone(&end.segment),
         header: SegmentHeader { generation, ..end.segment.header.clone() },
@@ -181,21 +180,4 @@ fn newest(end: &Reached, target: &Target) -> Result<Part> {
     let (before, next) = if is_listed { (one, other) } else { (other, one) };
     // If nothing was appended since, the copy of the backup before is this one.
     Ok(Some(part(before)).filter(|before| target.has(before)).unwrap_or_else(|| part(next)))
-}
-
-/// Offset after the seal, which the segment's index may leave out.
-fn end_of_sealed(segment: &Arc<Segment>) -> Result<u64> {
-    let end = segment.end();
-    if is_seal(segment, end)? {
-        return Ok(end + segment.checksum.seal_len());
-    }
-    match end.checked_sub(segment.checksum.seal_len()) {
-        Some(seal) if seal >= HEADER_PAGE && is_seal(segment, seal)? => Ok(end),
-        _ => Err(segment.damaged(end, 0, "the segment has a successor but no seal")),
-    }
-}
-
-fn is_seal(segment: &Arc<Segment>, offset: u64) -> Result<bool> {
-    let mut scanner = Scanner::new(segment, offset, offset + segment.checksum.seal_len());
-    Ok(matches!(scanner.next()?, Found::Frame(frame) if frame.header.kind == FrameKind::SEAL))
 }

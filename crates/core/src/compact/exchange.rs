@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::compress::compress;
 use super::rewrite::RemovalPlan;
 use crate::error::{AtPath, Error, Result};
 use crate::fs::OpenMode;
@@ -15,7 +16,7 @@ use crate::raw::RawStore;
 use crate::segment::Segment;
 use crate::writer::Writer;
 
-fn compacting_writer(store: &RawStore) -> Result<&Arc<Writer>> {
+pub(super) fn compacting_writer(store: &RawStore) -> Result<&Arc<Writer>> {
     store.shared().check_open()?;
     store.working_writer()?.ok_or(Error::Closed)
 }
@@ -52,6 +53,10 @@ pub(super) fn use_rewritten(
     new: &Arc<Segment>,
     watch: &WorkCounter<'_>,
 ) -> Result<bool> {
+    let mut was_compressed = true;
+    for source in sources {
+        was_compressed &= source.index.segment().compressed_length()?.is_some();
+    }
     let index = maintenance::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
     let keeps_value_files = store.shared().exchanging.lock();
@@ -61,6 +66,14 @@ pub(super) fn use_rewritten(
     // Indexes may have been declared or deleted meanwhile.
     if let Some(indexes) = &store.shared().layout().declared {
         indexes.wake_builder();
+    }
+    // If this waited until the compaction ends, the whole log could be plain by then, and fill the disk.
+    if was_compressed && matches!(exchanged, Ok(true)) {
+        match compress(store, new, watch) {
+            // Purging the other segments matters more.
+            Err(Error::DiskFull { .. }) => {}
+            compressed => compressed?,
+        }
     }
     exchanged
 }

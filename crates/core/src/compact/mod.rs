@@ -1,5 +1,6 @@
 //! Compaction: removes from the files what readers do not see any more.
 
+mod compress;
 mod exchange;
 mod join;
 mod names;
@@ -8,6 +9,7 @@ mod places;
 mod rewrite;
 mod segments;
 
+pub(crate) use compress::{compress, due_for_compression};
 pub(crate) use exchange::has_old_key_index;
 pub(crate) use output::check_room_for_macs;
 

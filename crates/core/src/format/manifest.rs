@@ -33,9 +33,18 @@ pub(crate) const PROTECTED: u64 = 32;
 pub(crate) const REDACTED_TAGS: u64 = 64;
 /// Feature: `state/NEXT` names the state log instead of `state/CURRENT`. A backup sets it for a moment.
 pub(crate) const NEXT_STATE: u64 = 128;
+/// Feature: segments may be compressed. A version that does not know it would take them for missing.
+pub(crate) const COMPRESSED: u64 = 256;
 /// Features that a version must know to read the store.
-const KNOWN: u64 =
-    TOMBSTONE | EXPIRY | COMPACTED | THINNED | SALVAGED | PROTECTED | REDACTED_TAGS | NEXT_STATE;
+const KNOWN: u64 = TOMBSTONE
+    | EXPIRY
+    | COMPACTED
+    | THINNED
+    | SALVAGED
+    | PROTECTED
+    | REDACTED_TAGS
+    | NEXT_STATE
+    | COMPRESSED;
 /// The most segments in a manifest, more than any store can fill.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.

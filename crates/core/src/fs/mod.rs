@@ -4,6 +4,7 @@
 //! Invariant: nothing below a store's directory is changed through a symbolic link. Otherwise a user who can write
 //! that directory could destroy any file of the user who runs a command on it.
 
+mod compressed;
 mod disk;
 mod first_touch;
 mod held;
@@ -33,6 +34,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use compressed::CompressedMap;
+pub(crate) use compressed::{CompressedFs, Encoder, compressed_path, segment_of};
 pub use disk::DiskFs;
 pub(crate) use first_touch::FirstTouch;
 pub use map::Map;
@@ -128,6 +131,10 @@ pub trait Fs: Send + Sync + Debug {
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     /// Returns what a path leads to; `None` if there is nothing.
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>>;
+    /// Whether a segment is stored in its compressed form only.
+    fn is_compressed(&self, _path: &Path) -> bool {
+        false
+    }
     /// Whether the last name of a path is a symbolic link.
     fn is_symbolic_link(&self, _path: &Path) -> bool {
         false
@@ -145,6 +152,12 @@ pub trait Fs: Send + Sync + Debug {
     fn remove(&self, _path: &Path) -> io::Result<()> {
         refused()
     }
+    /// Removes the plain form of a segment, so that its compressed one counts.
+    fn remove_plain(&self, path: &Path) -> io::Result<()> {
+        self.remove(path)
+    }
+    /// Forgets the decompressed blocks, so that reads see what the files have now.
+    fn clear_cache(&self) {}
     /// Closes the handles that are kept of directories which were removed, by whichever process.
     fn release_removed(&self) {}
     /// Finishes the removal of files that were in use, where the system keeps those. Returns the number
@@ -212,6 +225,10 @@ pub trait File: Send + Sync + Debug {
     fn start_writeback(&self, _range: Range<u64>) {}
     /// The current length.
     fn length(&self) -> io::Result<u64>;
+    /// The length on disk of a compressed segment; `None` for any other file.
+    fn compressed_length(&self) -> Option<u64> {
+        None
+    }
     /// Extends the file to `length` and reserves its space. The new bytes read as zeros.
     fn allocate(&self, _length: u64) -> io::Result<()> {
         refused()
@@ -234,6 +251,10 @@ pub trait File: Send + Sync + Debug {
     }
     /// Maps the whole file for reading. Returns `None` where reading makes a copy anyway.
     fn map(&self) -> io::Result<Option<Map>>;
+    /// Maps a compressed segment, of which `map` returns `None`.
+    fn map_compressed(&self) -> io::Result<Option<CompressedMap>> {
+        Ok(None)
+    }
     /// Waits until somebody calls `wake_at`, in this or another process, for at most `most`. Returns
     /// false at once if the four bytes at the offset, which is a multiple of four, are not `seen`,
     /// or where processes cannot wait for each other.

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::fs::borrowing;
+use crate::fs::{borrowing, segment_of};
 use crate::index::keys::{self, Coverage, Family, KeyFile, Pace};
 use crate::index::{Extent, IndexFile, Part, RUN_MAX_EVENTS, Tail, first_to_merge, merge_parts};
 use crate::log::{Catalog, DELETION_COPY, Layout, Shared, View};
@@ -419,6 +419,7 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
     }
     for name in segments {
         let is_unused = is_replaced(name, &layout) && !may_have_lost_events(name, &layout)
+            || is_second_form(name, &layout)
             || name == DELETION_COPY && layout.tombstones.frames().is_empty();
         if is_own_unfinished(name) || !shared.is_damaged() && is_unused {
             let _ = shared.fs.remove(&shared.segments_directory().join(name));
@@ -470,6 +471,13 @@ fn replacement_of<'a>(name: &str, layout: &'a Layout) -> Option<&'a Arc<Segment>
     let nth = layout.segments.partition_point(|segment| segment.header.number < number);
     let own = layout.segments.get(nth).filter(|own| own.header.stands_for(number));
     own.filter(|own| own.path.file_name() != path.file_name())
+}
+
+/// Whether a name is that of a compressed file beside the whole plain one, as a crash or `zstd -d` leaves it.
+fn is_second_form(name: &str, layout: &Layout) -> bool {
+    let Some(plain) = segment_of(name) else { return false };
+    let own = layout.segments.iter().find(|segment| segment.path.ends_with(plain));
+    own.is_some_and(|own| own.end_of_seal().is_ok() && !own.is_known_compressed())
 }
 
 /// Whether a file beside the log is an unfinished one of ours. Copying tools leave files with

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::error::{Argument, Error, Result};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{COMPRESSED, Manifest};
 use crate::fs::{OpenMode, wait_policy};
 use crate::index::{IndexFile, Part};
 use crate::log::{Layout, Shared, View};
@@ -19,6 +19,9 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
     while let Some(manifest) = Manifest::read(&*shared.fs, &shared.directory)? {
         if generation.replace(manifest.generation) == Some(manifest.generation) {
             break;
+        }
+        if manifest.incompatible & COMPRESSED != 0 {
+            shared.layout().segments.iter().for_each(|segment| segment.recheck_form());
         }
         let mut is_whole = true;
         for listed in &manifest.segments {

@@ -285,6 +285,16 @@ impl MaintenanceThread {
         Ok(())
     }
 
+    /// Increments the manifest's generation, so that readers look at the files of the segments again.
+    pub(crate) fn next_generation(&self) -> Result<()> {
+        let mut manifest = self.manifest.lock();
+        let next = Manifest { generation: manifest.generation + 1, ..manifest.clone() };
+        next.write(&*self.shared.fs, &self.shared.directory)?;
+        self.manifest_generation.store(next.generation, Ordering::Release);
+        *manifest = next;
+        Ok(())
+    }
+
     /// Renews the files of the key index that cover some of these events, which were written again.
     pub(crate) fn renew_key_index(&self, positions: Positions) -> Result<()> {
         let (done, renewed) = mpsc::channel();

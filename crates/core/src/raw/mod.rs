@@ -25,6 +25,7 @@ use crate::positions::Positions;
 use crate::progress::OpenProgress;
 use crate::query::{Read, ReadSpec, Source, Subject, Verification, matching};
 use crate::recovery::{Lock, Recovery};
+use crate::segment::Segment;
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tailer::Tailer;
 use crate::writer::{Waiter, Writer};
@@ -42,6 +43,8 @@ pub struct StoreStats {
     pub synced_position: Option<u64>,
     /// Bytes of log in use.
     pub bytes: u64,
+    /// Bytes that the log takes on disk: fewer than `bytes` if segments are compressed.
+    pub disk_bytes: u64,
     /// Segments, the active one included.
     pub segments: u64,
     /// Appends waiting for their outcome.
@@ -325,27 +328,30 @@ impl RawStore {
     }
 
     /// Figures of a view. Entities count even if all their events are hidden.
-    pub(crate) fn stats_of(&self, view: &View) -> StoreStats {
+    pub(crate) fn stats_of(&self, view: &View) -> Result<StoreStats> {
         let (pending_appends, pending_bytes) =
             self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
         // All events of a node are in its journal.
         let synced = if self.is_node() { view.end() } else { self.shared.synced() };
-        StoreStats {
+        let on_disk =
+            |segment: &Arc<Segment>| Ok(segment.compressed_length()?.unwrap_or(segment.end()));
+        Ok(StoreStats {
             events: view.end() - view.tombstones().hidden.len(),
             entities: view.parts().iter().map(Part::new_entities).sum(),
             head: view.end().checked_sub(1),
             synced_position: synced.min(view.end()).checked_sub(1),
             bytes: view.segments().iter().map(|segment| segment.end()).sum(),
+            disk_bytes: view.segments().iter().map(on_disk).sum::<Result<u64>>()?,
             segments: view.segments().len() as u64,
             pending_appends,
             pending_bytes,
             rebuilding: self.shared.rebuild.current(),
-        }
+        })
     }
 
     /// Figures of a log that hides no events.
     pub(crate) fn stats(&self) -> Result<StoreStats> {
-        self.with_view(|view| Ok(self.stats_of(view)))
+        self.with_view(|view| self.stats_of(view))
     }
 
     /// Keeps other deletions waiting. A deletion counts what only it may hide.

@@ -46,7 +46,10 @@ pub(crate) fn remove_aside(fs: &dyn Fs, directory: &Path, dry_run: bool) -> Resu
 pub(crate) fn bytes_in(fs: &dyn Fs, path: &Path) -> Result<u64> {
     match fs.kind(path).at(path)? {
         None => Ok(0),
-        Some(Kind::File) => fs.open(path, OpenMode::Read).and_then(|file| file.length()).at(path),
+        Some(Kind::File) => {
+            let file = fs.open(path, OpenMode::Read).at(path)?;
+            file.compressed_length().map_or_else(|| file.length(), Ok).at(path)
+        }
         Some(Kind::Directory) => {
             let names = fs.list(path).at(path)?;
             names.iter().map(|name| bytes_in(fs, &path.join(name))).sum()

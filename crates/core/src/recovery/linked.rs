@@ -16,7 +16,7 @@ pub(crate) fn is_linked(file: &dyn File) -> bool {
     file.links().is_some_and(|links| links > 1)
 }
 
-/// Puts a copy in the place of a file that has another name.
+/// Puts a plain copy in the place of a file that has another name, or is compressed.
 pub(crate) fn separate(fs: &dyn Fs, path: &Path) -> Result<()> {
     let temporary = path.with_extension("tmp");
     let copied = copy(fs, path, &temporary).and_then(|()| fs.rename(&temporary, path));

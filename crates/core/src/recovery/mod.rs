@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{COMPRESSED, Manifest};
 use crate::format::published::{Published, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
 use crate::log::{End, FrameAddress, Shared, TombstoneSet, hide_removed, restore_deletions};
@@ -103,7 +103,8 @@ pub(crate) fn recover(
         && found.corrected.is_empty()
         && manifest.damage.is_none();
     if is_whole {
-        if is_linked(&*active.file()?) {
+        // The last segment is compressed if a crash has taken the header of the next one.
+        if active.is_known_compressed() || is_linked(&*active.file()?) {
             separate(&*shared.fs, &active.path)?;
             if let Ok(own) = shared.open_segment(&active.path, mode)? {
                 active = Arc::new(own);
@@ -126,6 +127,9 @@ pub(crate) fn recover(
         let lazy = catalog.segments(shared);
         shared.change_layout(|layout| (layout.segments, layout.parts) = lazy.into_iter().unzip());
         *shared.catalog.lock() = Some(catalog);
+    }
+    if manifest.incompatible & COMPRESSED != 0 {
+        shared.layout().segments.iter().for_each(|segment| segment.recheck_form());
     }
     declare_work(shared, &found.segments, &active, published, watch)?;
     for (nth, segment) in found.segments.iter().enumerate() {

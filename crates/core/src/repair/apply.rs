@@ -11,7 +11,7 @@ use super::names::SegmentNames;
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest;
 use crate::format::published::Notice;
-use crate::fs::{Fs, Kind, OpenMode};
+use crate::fs::{Fs, Kind, OpenMode, compressed_path};
 use crate::recovery::{DAMAGED, new_directory};
 
 const COPY_BYTES: usize = 1 << 20;
@@ -141,11 +141,15 @@ impl Repair<'_> {
         aside.join(path.strip_prefix(self.directory).unwrap_or(path))
     }
 
-    /// Copies a file aside, if there is one.
+    /// Copies a file aside, if there is one. A compressed segment is copied as it is stored, because a damaged block
+    /// would become zeros.
     fn copy(&mut self, path: &Path, aside: &Path) -> Result<()> {
-        let fs = self.names.over(self.fs);
-        if fs.kind(path).at(path)? == Some(Kind::File) {
-            self.copy_from(&fs, path, &self.path_aside(aside, path), &Edit::default())?;
+        let (fs, to) = (&**self.fs, self.path_aside(aside, path));
+        let Some(from) = self.names.file(path) else { return Ok(()) };
+        for (from, to) in [(compressed_path(from), compressed_path(&to)), (from.to_owned(), to)] {
+            if fs.kind(&from).at(&from)? == Some(Kind::File) && !fs.is_compressed(&from) {
+                self.copy_from(fs, &from, &to, &Edit::default())?;
+            }
         }
         Ok(())
     }

@@ -155,6 +155,11 @@ impl Fs for ChangedFs {
         }
     }
 
+    /// A file that the repair changes becomes plain.
+    fn is_compressed(&self, path: &Path) -> bool {
+        !self.changes.contains_key(path) && self.base.is_compressed(path)
+    }
+
     /// A repair holds the store's lock. A state log that is corrected in memory has no lock, but is
     /// opened without retries.
     fn may_have_writer(&self) -> bool {
@@ -193,6 +198,10 @@ impl File for Changed {
     fn length(&self) -> io::Result<u64> {
         let Some(file) = &self.file else { return Ok(self.bytes.len() as u64) };
         Ok(self.edit.length(file.length()?))
+    }
+
+    fn compressed_length(&self) -> Option<u64> {
+        self.file.as_ref()?.compressed_length()
     }
 
     fn map(&self) -> io::Result<Option<Map>> {

@@ -7,13 +7,13 @@ use std::path::Path;
 use super::names::header_of;
 use crate::error::{AtPath, Error, Result};
 use crate::format::correction;
-use crate::format::manifest::{Manifest, NAME, PROTECTED, SEGMENTS_MAX};
+use crate::format::manifest::{COMPRESSED, Manifest, NAME, PROTECTED, SEGMENTS_MAX};
 use crate::format::published::PublishedPage;
 use crate::fs::{Fs, OpenMode, read_all};
 use crate::integrity::Integrity;
 use crate::options::StoreOptions;
 use crate::recovery::{NODE, admit};
-use crate::segment::{SegmentHeader, parse_file_name};
+use crate::segment::{SegmentHeader, file_name, parse_file_name};
 
 /// Most bytes of a manifest that are searched for a changed one.
 const LENGTH_MAX: u64 = 64 << 20;
@@ -78,13 +78,17 @@ pub(super) fn from_segments(
     segments.reverse();
     let is_protected =
         found.values().flat_map(|(_, header)| header).any(|header| header.protected.is_some());
+    let is_compressed = segments.iter().any(|(number, generation)| {
+        fs.is_compressed(&folder.join(file_name(*number, *generation)))
+    });
     let published = PublishedPage::open(fs, directory).and_then(|page| page.read());
     Ok(Some(Manifest {
         store_id: first.store_id,
         generation: published.map_or(last, |published| published.manifest_generation) + 1,
         created_us: first.created_us,
         // The next writer sets what else the log needs.
-        incompatible: if is_protected { PROTECTED } else { 0 },
+        incompatible: if is_protected { PROTECTED } else { 0 }
+            | if is_compressed { COMPRESSED } else { 0 },
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
         is_node: fs.kind(&directory.join(NODE)).at(directory)?.is_some(),

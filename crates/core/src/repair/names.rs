@@ -105,6 +105,15 @@ impl SegmentNames {
         self.files.values().any(|from| from == path)
     }
 
+    /// The file that will have a name; `None` if there will be none.
+    pub(super) fn file<'a>(&'a self, path: &'a Path) -> Option<&'a Path> {
+        match self.files.get(path) {
+            Some(file) => Some(file),
+            None if self.moves(path) => None,
+            None => Some(path),
+        }
+    }
+
     /// A view of the files under their new names.
     pub(super) fn over(&self, base: &Arc<dyn Fs>) -> NamedFs {
         NamedFs { base: Arc::clone(base), names: self.clone() }
@@ -175,20 +184,9 @@ pub(super) struct NamedFs {
     names: SegmentNames,
 }
 
-impl NamedFs {
-    /// The file that will have a name; `None` if there will be none.
-    fn file<'a>(&'a self, path: &'a Path) -> Option<&'a Path> {
-        match self.names.files.get(path) {
-            Some(file) => Some(file),
-            None if self.names.moves(path) => None,
-            None => Some(path),
-        }
-    }
-}
-
 impl Fs for NamedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        match self.file(path) {
+        match self.names.file(path) {
             Some(_) if mode != OpenMode::Read => refused(),
             Some(file) => self.base.open(file, mode),
             None => Err(io::Error::from_raw_os_error(2)),
@@ -197,7 +195,7 @@ impl Fs for NamedFs {
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let mut names = self.base.list(path)?;
-        names.retain(|name| self.file(&path.join(name)).is_some());
+        names.retain(|name| self.names.file(&path.join(name)).is_some());
         let added = self.names.files.keys().filter(|name| name.parent() == Some(path));
         for name in added.filter_map(|name| name.file_name()?.to_str()) {
             if !names.iter().any(|known| known == name) {
@@ -208,7 +206,11 @@ impl Fs for NamedFs {
     }
 
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>> {
-        self.file(path).map_or(Ok(None), |file| self.base.kind(file))
+        self.names.file(path).map_or(Ok(None), |file| self.base.kind(file))
+    }
+
+    fn is_compressed(&self, path: &Path) -> bool {
+        self.names.file(path).is_some_and(|file| self.base.is_compressed(file))
     }
 
     fn keeps_allocations(&self, path: &Path) -> bool {

@@ -6,14 +6,16 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::{HEADER_PAGE, HeaderPage, MISSING, OPENED, Segment, SegmentHeader};
+use super::{
+    DAMAGED_BLOCK, Form, HEADER_PAGE, HeaderPage, MISSING, OPENED, Segment, SegmentHeader,
+};
 use crate::error::{AtPath, Damage, Error, KeyFault, Result};
 use crate::integrity::{Integrity, format_key_id};
 
 use crate::format::frame::{HEADER_LEN, RunningHash};
 use crate::fs::{
-    File, Fs, Map, OnDemand, OpenMode, Resource, UNREADABLE, borrowing, is_unreadable,
-    read_exact_at,
+    CompressedMap, File, Fs, Map, OnDemand, OpenMode, Resource, UNREADABLE, borrowing,
+    is_unreadable, read_exact_at,
 };
 
 /// Reasons why a header page that matches its CRC is not accepted.
@@ -35,7 +37,8 @@ fn read_header(file: &dyn File, path: &Path) -> Result<ReadPage> {
     let page = |header, bytes| Ok(ReadPage { header, bytes, fault: None });
     let read = match file.read_at(&mut bytes, 0) {
         Err(error) if is_unreadable(&error) => {
-            return page(HeaderPage::Damaged(UNREADABLE), bytes);
+            let reason = file.compressed_length().map_or(UNREADABLE, |_| DAMAGED_BLOCK);
+            return page(HeaderPage::Damaged(reason), bytes);
         }
         read => read.at(path)?,
     };
@@ -61,6 +64,9 @@ pub(super) struct Opened {
     /// `None` where the map is enough.
     file: Mutex<Option<Arc<dyn File>>>,
     pub(super) map: Option<Map>,
+    /// Replaces `map` if the file is compressed.
+    pub(super) compressed: Option<CompressedMap>,
+    pub(super) is_compressed: bool,
 }
 
 impl Resource for Opened {
@@ -71,13 +77,23 @@ impl Resource for Opened {
 
 impl Opened {
     fn new(page: &[u8], path: &Path, file: Arc<dyn File>) -> Result<Self> {
-        let map = file.map().at(path)?;
-        Ok(Self { first_hash: RunningHash::start(page), file: Mutex::new(Some(file)), map })
+        let (map, compressed) = (file.map().at(path)?, file.map_compressed().at(path)?);
+        Ok(Self { map, compressed, ..Self::unmapped(page, file) })
+    }
+
+    fn unmapped(page: &[u8], file: Arc<dyn File>) -> Self {
+        Self {
+            first_hash: RunningHash::start(page),
+            is_compressed: file.compressed_length().is_some(),
+            file: Mutex::new(Some(file)),
+            map: None,
+            compressed: None,
+        }
     }
 
     /// Closes the descriptor if the file is mapped.
     fn keep_map_alone(&self) {
-        if self.map.is_some() {
+        if self.map.is_some() || self.compressed.is_some() {
             self.file.lock().take();
         }
     }
@@ -124,8 +140,9 @@ impl Segment {
         file: Arc<dyn File>,
         integrity: Option<&Integrity>,
     ) -> Result<Self> {
-        let opened = OnDemand::opened(Opened::new(page, path, file)?);
-        Ok(Self { opened, ..Self::unopened(header, path.to_owned(), integrity) })
+        let unopened = Self::unopened(header, path.to_owned(), integrity);
+        unopened.form.note(&*file);
+        Ok(Self { opened: OnDemand::opened(Opened::new(page, path, file)?), ..unopened })
     }
 
     /// Creates a sealed segment of which everything but the bytes is known. The first touch opens
@@ -157,6 +174,7 @@ impl Segment {
             serial: OPENED.fetch_add(1, Ordering::Relaxed),
             path,
             opened: OnDemand::lazy(),
+            form: Form::default(),
             fs: OnceLock::new(),
             next_position: OnceLock::new(),
             end: AtomicU64::new(HEADER_PAGE),
@@ -203,8 +221,7 @@ impl Segment {
     fn open_again(&self) -> Result<Opened> {
         let (file, page) = self.checked_file()?;
         if self.avoids_map.load(Ordering::Relaxed) {
-            let first_hash = RunningHash::start(&page);
-            return Ok(Opened { first_hash, file: Mutex::new(Some(file)), map: None });
+            return Ok(Opened::unmapped(&page, file));
         }
         let opened = Opened::new(&page, &self.path, file)?;
         if let Some(map) = &opened.map {
@@ -217,14 +234,16 @@ impl Segment {
     }
 
     /// Opens the file with the segment's name for reading; `None` if there is none.
-    fn file_by_name(&self) -> Result<Option<Arc<dyn File>>> {
+    pub(super) fn file_by_name(&self) -> Result<Option<Arc<dyn File>>> {
         let Some(fs) = self.fs.get() else {
             return Err(self.damaged(0, 0, "the segment is not open"));
         };
         if fs.kind(&self.path).at(&self.path)?.is_none() {
             return Ok(None);
         }
-        fs.open(&self.path, OpenMode::Read).at(&self.path).map(Some)
+        let file = fs.open(&self.path, OpenMode::Read).at(&self.path)?;
+        self.form.note(&*file);
+        Ok(Some(file))
     }
 
     /// Opens the segment's file and reads its header page. Fails if the file is not this segment's:
@@ -283,13 +302,20 @@ impl Segment {
     /// Checks whether somebody has cut the file, if it is mapped. If so, read calls replace the
     /// map. A file that was removed stays intact as long as it is mapped.
     pub(crate) fn look_for_cut(&self) -> Result<()> {
-        if borrowing(|| self.map().is_none()) {
+        let (has_map, compressed) = borrowing(|| {
+            let compressed = self.opened.if_open().and_then(|opened| opened.compressed.as_ref());
+            (self.map().is_some(), compressed.map(CompressedMap::mapped_length))
+        });
+        if !has_map && compressed.is_none() {
             return Ok(());
         }
         let file = self.held_file().map_or_else(|| self.file_by_name(), |file| Ok(Some(file)))?;
-        if let Some(file) = file
-            && file.length().at(&self.path)? < self.end()
-        {
+        let Some(file) = file else { return Ok(()) };
+        let is_cut = match file.compressed_length() {
+            Some(length) => compressed.is_some_and(|mapped| length < mapped),
+            None => has_map && file.length().at(&self.path)? < self.end(),
+        };
+        if is_cut {
             self.avoid_map();
         }
         Ok(())

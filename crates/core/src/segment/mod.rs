@@ -3,8 +3,10 @@
 mod blank;
 mod envelopes;
 mod file;
+mod form;
 mod header;
 mod scan;
+mod verified;
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,6 +27,7 @@ use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
 use file::Opened;
+use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};
 pub(crate) use scan::{Found, Scanner};
 
@@ -53,6 +56,8 @@ pub(crate) fn file_name(number: u64, generation: u64) -> String {
 pub(crate) const MISSING: &str = "the segment's file is missing";
 pub(crate) const ELSEWHERE: &str = "the file belongs to another store or segment";
 pub(crate) const NO_HEADER: &str = "the header page is empty";
+/// The reason for bytes that cannot be read from a compressed file.
+const DAMAGED_BLOCK: &str = "a compressed block is damaged or unreadable";
 
 /// Most records have at most this many bytes. A read fetches as many at once, and a longer record
 /// in a second step.
@@ -77,6 +82,7 @@ pub(crate) struct Segment {
     /// Position at which the segment ends at the latest. Nothing in a legacy segment concerns later events.
     pub(crate) position_limit: u64,
     opened: OnDemand<Opened>,
+    form: Form,
     /// File system that opens the file when it is touched, set once the file may be closed.
     fs: OnceLock<Arc<dyn Fs>>,
     /// Position after the last event, where it is known.
@@ -153,7 +159,8 @@ impl Segment {
         let Some(end) = offset.checked_add(length as u64).filter(|end| *end <= self.end()) else {
             return Ok(None);
         };
-        if let Some(map) = &self.opened()?.map
+        let opened = self.opened()?;
+        if let Some(map) = &opened.map
             && !self.avoids_map.load(Ordering::Relaxed)
         {
             let range = offset as usize..end as usize;
@@ -161,6 +168,12 @@ impl Segment {
             if let Some(bytes) = map.get(range.clone()).or_else(|| self.written_since(map, range)) {
                 return Ok(Some(Cow::Borrowed(bytes)));
             }
+        }
+        if let Some(compressed) = &opened.compressed
+            && !self.avoids_map.load(Ordering::Relaxed)
+            && let Some(bytes) = compressed.get(offset..end)?
+        {
+            return Ok(Some(Cow::Owned(bytes)));
         }
         wait_policy::spend(length)?;
         let mut copy = vec![0; length];
@@ -227,8 +240,13 @@ impl Segment {
     /// Starts reading a range from the disk, if it is not in memory, without waiting for it.
     /// Returns whether it was not.
     pub(crate) fn ask_ahead(&self, range: Range<u64>, now: Moment) -> bool {
-        let range = range.start as usize..range.end as usize;
-        self.map().is_some_and(|map| map.ask_ahead(range, now))
+        match self.opened.if_open() {
+            Some(Opened { map: Some(map), .. }) => {
+                map.ask_ahead(range.start as usize..range.end as usize, now)
+            }
+            Some(Opened { compressed: Some(map), .. }) => map.ask_ahead(range, now),
+            _ => false,
+        }
     }
 
     /// Prefetches the record at an offset from memory into the processor's cache, as far as a short
@@ -415,6 +433,8 @@ impl Segment {
     }
 
     pub(crate) fn damage(&self, offset: u64, length: u64, reason: &str) -> Damage {
+        let is_of_block = reason == UNREADABLE && self.is_known_compressed();
+        let reason = if is_of_block { DAMAGED_BLOCK } else { reason };
         Damage {
             segment: self.header.number,
             offset,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Store;
 use crate::backup::{Backup, run};
 use crate::error::{AtPath, Result};
-use crate::fs::{DiskFs, Fs};
+use crate::fs::{CompressedFs, DiskFs, Fs};
 use crate::maintenance;
 use crate::progress::{Progress, WorkCounter};
 
@@ -27,6 +27,8 @@ impl Store {
         progress: &dyn Progress,
     ) -> Result<Backup> {
         self.raw.check_open()?;
+        // Somebody may have opened the earlier backup for writing, and compressed it.
+        let fs = &CompressedFs::over(Arc::clone(fs), 0);
         loop {
             let view = self.raw.shared.view();
             match run(&self.raw, self.state(), fs, directory, &WorkCounter::new(progress)) {

@@ -1,7 +1,8 @@
-//! Compactions of an open store, one at a time.
+//! Compactions of an open store and the compression of its segments, one at a time.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,10 +10,11 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
-use crate::compact::{Compacted, Compaction, Renewed, Task, run};
+use crate::compact::{Compacted, Compaction, Renewed, Task, compress, due_for_compression, run};
 use crate::error::{Error, KeyFault, Result};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
+use crate::segment::Segment;
 
 /// Time after which a compaction that waits for another one checks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
@@ -23,6 +25,8 @@ pub(super) struct Compacting {
     turn: Mutex<()>,
     /// Whether the store closes.
     is_ending: AtomicBool,
+    /// The serial numbers of segments that stay plain, because they are damaged.
+    damaged: Mutex<Vec<u32>>,
 }
 
 impl Compacting {
@@ -117,11 +121,8 @@ impl Store {
             }
             _ => Renewed::None,
         };
-        let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
-        let observer = Considerate { store: self, observer: progress, step };
-        let watch = WorkCounter::new(&observer);
-        let turn = self.compacting.turn(&watch);
-        let compact = |_one_at_a_time| {
+        self.considerately(progress, |watch| {
+            let _one_at_a_time = self.compacting.turn(watch)?;
             let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
             if let (Some(node), Compaction::All | Compaction::Rekey) = (node, what) {
                 node.make_final(deletion_epoch)?;
@@ -132,10 +133,58 @@ impl Store {
                 self.state(),
                 Task { what, finals: finals.as_ref(), deletion_epoch, renewed },
                 dry_run,
-                &watch,
+                watch,
             )
-        };
-        match turn.and_then(compact) {
+        })
+    }
+
+    /// Whether [`Store::compress_next`] may have work. Makes no system call.
+    pub fn has_compression_due(&self, after_bytes: u64) -> bool {
+        self.next_to_compress(after_bytes).is_some() && self.raw.check_writable().is_ok()
+    }
+
+    fn next_to_compress(&self, after_bytes: u64) -> Option<Arc<Segment>> {
+        let (layout, damaged) = (self.raw.shared.layout(), self.compacting.damaged.lock());
+        let mut due = due_for_compression(&layout, after_bytes);
+        due.find(|segment| !damaged.contains(&segment.serial)).cloned()
+    }
+
+    /// Compresses the oldest plain segment that ends at least `after_bytes` before the end of the log. Returns false
+    /// if there is none, or a compaction is running.
+    ///
+    /// Reads and appends go on meanwhile. A damaged segment fails the call once, and later calls leave it out.
+    pub fn compress_next(&self, after_bytes: u64, progress: &dyn Progress) -> Result<bool> {
+        self.raw.check_writable()?;
+        let Some(turn) = self.compacting.turn.try_lock() else { return Ok(false) };
+        let compressed = self.considerately(progress, |watch| {
+            while let Some(segment) = self.next_to_compress(after_bytes) {
+                watch.report()?;
+                segment.recheck_form();
+                if segment.compressed_length()?.is_some() {
+                    continue;
+                }
+                let compressed = compress(&self.raw, &segment, watch);
+                if let Err(Error::Corrupt { .. }) = compressed {
+                    self.compacting.damaged.lock().push(segment.serial);
+                }
+                return compressed.map(|()| true);
+            }
+            Ok(false)
+        });
+        // A compaction that waits comes before the next segment.
+        MutexGuard::unlock_fair(turn);
+        compressed
+    }
+
+    /// Runs work that replaces the files of segments, with rests, until the store closes.
+    fn considerately<T>(
+        &self,
+        progress: &dyn Progress,
+        work: impl FnOnce(&WorkCounter<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
+        let observer = Considerate { store: self, observer: progress, step };
+        match work(&WorkCounter::new(&observer)) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {
                 Err(Error::Closed)
             }

@@ -7,9 +7,10 @@ use super::Store;
 use crate::compact::{check_room_for_macs, protect_history};
 use crate::error::{Argument, AtPath, Error, NO_STORE, Result};
 use crate::format::manifest::PROTECTED;
-use crate::fs::{DiskFs, Fs, wait_policy};
+use crate::fs::{CompressedFs, DiskFs, Fs, wait_policy};
 use crate::host::{Host, SystemHost};
 use crate::integrity::{Integrity, KeyId, KeyRing, Legacy};
+use crate::limits::CACHE_DEFAULT_BYTES;
 use crate::options::StoreOptions;
 use crate::progress::{Progress, WorkCounter};
 use crate::raw::RawStore;
@@ -73,6 +74,7 @@ pub fn protect_with(
     fs.kind(directory).at(directory)?.ok_or_else(|| Error::no_directory(directory))?;
     // New files get the permissions of those that are there.
     let fs = fs.hold(directory, &[]).at(directory)?.unwrap_or_else(|| Arc::clone(fs));
+    let fs = CompressedFs::over(fs, CACHE_DEFAULT_BYTES);
     let options = |integrity| StoreOptions { create: false, integrity, ..StoreOptions::default() };
     let adopting = options(Some(Integrity::adopting(keys.clone())));
     let manifest =

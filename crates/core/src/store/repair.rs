@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::fs::{DiskFs, Fs};
+use crate::fs::{CompressedFs, DiskFs, Fs};
 use crate::host::{Host, SystemHost};
 use crate::integrity::Integrity;
+use crate::limits::CACHE_DEFAULT_BYTES;
 use crate::options::StoreOptions;
 use crate::progress::Progress;
 use crate::raw::RawStore;
@@ -88,7 +89,7 @@ fn run(
     }
     // New files get the permissions of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
-    let fs = &held.unwrap_or_else(|| Arc::clone(fs));
+    let fs = &CompressedFs::over(held.unwrap_or_else(|| Arc::clone(fs)), CACHE_DEFAULT_BYTES);
     check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
     let repair = Repair::plan(fs, host, directory, goal, integrity.clone(), progress)?;

@@ -286,6 +286,13 @@ impl Writer {
         Ok(())
     }
 
+    /// Notifies readers in other processes that a segment was compressed.
+    pub(crate) fn announce_compressed(&self) -> Result<()> {
+        self.maintenance.next_generation()?;
+        self.release.lock().store_published(false);
+        Ok(())
+    }
+
     /// The gate for a caller who is about to wait for an outcome.
     pub(crate) fn gate(&self) -> Arc<Gate> {
         self.queue.gate()

@@ -56,6 +56,7 @@ enum Target {
 
 impl Verification {
     pub(crate) fn new(shared: Arc<Shared>, entity: Option<&str>) -> Result<Self> {
+        shared.fs.clear_cache();
         let mut view = shared.view().unveiled();
         let (target, total) = match entity {
             None => {

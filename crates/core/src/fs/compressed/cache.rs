@@ -1,0 +1,84 @@
+//! The cache of decompressed blocks, which all segments of a store share.
+
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use super::format::BLOCK;
+
+/// The serial number of a mapping, and the number of a block in it.
+type Key = (u64, usize);
+pub(super) type Block = Arc<Vec<u8>>;
+
+/// Keeps the blocks that were used last. They are in two generations: when the young one is full, it replaces the old
+/// one, so a hit needs no list of ages.
+#[derive(Debug)]
+pub(super) struct BlockCache {
+    blocks_per_generation: usize,
+    generations: Mutex<Generations>,
+}
+
+#[derive(Debug, Default)]
+struct Generations {
+    young: HashMap<Key, Block>,
+    old: HashMap<Key, Block>,
+}
+
+impl BlockCache {
+    pub(super) fn new(bytes: u64) -> Self {
+        let blocks = usize::try_from(bytes / BLOCK as u64).unwrap_or(usize::MAX);
+        Self { blocks_per_generation: (blocks / 2).max(1), generations: Mutex::default() }
+    }
+
+    pub(super) fn get(&self, key: Key) -> Option<Block> {
+        let mut generations = self.generations.lock();
+        if let Some(block) = generations.young.get(&key) {
+            return Some(Arc::clone(block));
+        }
+        let block = generations.old.remove(&key)?;
+        drop(generations);
+        self.insert(key, Arc::clone(&block));
+        Some(block)
+    }
+
+    pub(super) fn insert(&self, key: Key, block: Block) {
+        let mut generations = self.generations.lock();
+        let evicted = (generations.young.len() >= self.blocks_per_generation).then(|| {
+            let young = std::mem::take(&mut generations.young);
+            std::mem::replace(&mut generations.old, young)
+        });
+        generations.young.insert(key, block);
+        // Other readers need not wait while the memory is freed.
+        drop(generations);
+        drop(evicted);
+    }
+
+    /// Removes all blocks but those for which `keeps` holds.
+    pub(super) fn retain(&self, keeps: impl Fn(Key) -> bool) {
+        let mut generations = self.generations.lock();
+        let Generations { young, old } = &mut *generations;
+        let removed =
+            [young, old].map(|blocks| blocks.extract_if(|key, _| !keeps(*key)).collect::<Vec<_>>());
+        drop(generations);
+        drop(removed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_stays_within_its_size_and_keeps_a_block_that_is_in_use() {
+        let cache = BlockCache::new(8 * BLOCK as u64);
+        for block in 0..100 {
+            cache.insert((1, block), Block::default());
+            assert!(cache.get((1, 0)).is_some());
+            let generations = cache.generations.lock();
+            assert!(generations.young.len() + generations.old.len() <= 8);
+        }
+        assert!(cache.get((1, 1)).is_none());
+        assert!(cache.get((2, 0)).is_none());
+    }
+}

@@ -1,0 +1,86 @@
+//! Reads for copies of a segment, which must not take over damage.
+
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use crate::codec::u32_at;
+use crate::error::{AtPath, Result};
+use crate::format::frame::{CheckedFrame, FrameKind, HEADER_LEN};
+use crate::fs::{File, UNREADABLE, is_unreadable, read_exact_at};
+use crate::limits::FRAME_MAX_BYTES;
+
+const PIECE: u64 = 1 << 20;
+
+impl Segment {
+    /// Offset after the seal, which the segment's index may leave out.
+    pub(crate) fn end_of_seal(self: &Arc<Self>) -> Result<u64> {
+        let end = self.end();
+        if self.has_seal_at(end)? {
+            return Ok(end + self.checksum.seal_len());
+        }
+        match end.checked_sub(self.checksum.seal_len()) {
+            Some(seal) if seal >= HEADER_PAGE && self.has_seal_at(seal)? => Ok(end),
+            _ => Err(self.damaged(end, 0, "the segment has a successor but no seal")),
+        }
+    }
+
+    pub(crate) fn has_seal_at(self: &Arc<Self>, offset: u64) -> Result<bool> {
+        let mut scanner = Scanner::new(self, offset, offset + self.checksum.seal_len());
+        Ok(matches!(scanner.next()?, Found::Frame(frame) if frame.header.kind == FrameKind::SEAL))
+    }
+
+    /// Reads the header page from the segment's file, and fails unless it is intact.
+    pub(crate) fn verified_header_page(&self, from: &dyn File) -> Result<Vec<u8>> {
+        let mut page = vec![0; HEADER_PAGE as usize];
+        let is_intact = read_exact_at(from, &mut page, 0).is_ok()
+            && SegmentHeader::decode_whole(&page).as_ref() == Some(&self.header)
+            && SegmentHeader::is_authentic(&page, &self.checksum);
+        let reason = "the header page does not match its CRC";
+        if is_intact { Ok(page) } else { Err(self.damaged(0, HEADER_PAGE, reason)) }
+    }
+
+    /// Reads and verifies the first frames of a range, about a mebibyte, from the segment's file or a copy of it.
+    /// Returns their length.
+    pub(crate) fn read_verified_frames(
+        &self,
+        from: &dyn File,
+        Range { start, end }: Range<u64>,
+        buffer: &mut Vec<u8>,
+    ) -> Result<usize> {
+        let left = (end - start) as usize;
+        let read = |buffer: &mut Vec<u8>, range: Range<usize>| {
+            buffer.resize(buffer.len().max(range.end), 0);
+            let (offset, length) = (start + range.start as u64, range.len() as u64);
+            read_exact_at(from, buffer.get_mut(range).unwrap_or_default(), offset).or_else(
+                |error| match error.kind() {
+                    ErrorKind::UnexpectedEof => Err(self.damaged(
+                        offset,
+                        length,
+                        "the file is shorter than what was written",
+                    )),
+                    _ if is_unreadable(&error) => Err(self.damaged(offset, length, UNREADABLE)),
+                    _ => Err(error).at(&self.path),
+                },
+            )
+        };
+        let (mut verified, mut filled) = (0, left.min(PIECE as usize));
+        read(buffer, 0..filled)?;
+        while verified < filled && (verified + HEADER_LEN <= filled || filled == left) {
+            let offset = start + verified as u64;
+            let length = (u64::from(u32_at(buffer, verified)).min(FRAME_MAX_BYTES)) as usize;
+            let end = left.min(verified + length.max(HEADER_LEN));
+            if end > filled {
+                read(buffer, filled..end)?;
+                filled = end;
+            }
+            let bytes = buffer.get(verified..end).unwrap_or_default();
+            let checked = CheckedFrame::check(bytes, &self.checksum, offset)
+                .map_err(|reason| self.damaged(offset, (end - verified) as u64, reason))?;
+            self.note_envelopes(&checked.over(bytes));
+            verified = end;
+        }
+        Ok(verified)
+    }
+}
