@@ -27,7 +27,7 @@ function testsBelow(folder: string): string[] {
 }
 
 /** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
-const OF_WRITING = `call-order checkpoints compacting consumer-effects consumer-restarts consumer-signs consuming executing deleting
+const OF_WRITING = `call-order checkpoints compacting compressing consumer-effects consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal searching erasing-subjects`

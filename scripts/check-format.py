@@ -8,7 +8,7 @@ engine. Prints counts; with --events, the events as JSON instead. Ends with exit
 damaged, 2 if this is no store of a format that it knows. Needs Python 3.9 and `pip install blake3`.
 
 With --keys, a file with keys in base64, it checks every MAC of a protected store and of its state log too.
-That needs `pip install "cryptography>=45"`.
+That needs `pip install "cryptography>=45"`. Compressed segments need `pip install zstandard`.
 """
 
 import base64
@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from blake3 import blake3
 
 PAGE = 4096
+BLOCK = 16 << 10
 HEADER = 36
 FRAME_MAX = 64 << 20
 POSITION_MAX = (1 << 53) - 1
@@ -101,7 +102,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~255:
+    if format_ != 1 or incompatible & ~511:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -128,11 +129,36 @@ class Frame:
     is_estimated: bool
 
 
+def decompress(name, data):
+    """Returns the segment in a compressed file, and checks its seek table."""
+    import zstandard
+
+    check(len(data) >= 17, f"{name}: shorter than a seek table")
+    count, flags, magic = struct.unpack("<IBI", data[-9:])
+    table = len(data) - 17 - 8 * count
+    check((flags, magic) == (0, 0x8F92EAB1) and table >= 0, f"{name}: the end of the seek table")
+    check(struct.unpack_from("<II", data, table) == (0x184D2A5E, 8 * count + 9), f"{name}: the start of the seek table")
+    blocks, at, decoder = [], 0, zstandard.ZstdDecompressor()
+    for nth, (size, length) in enumerate(struct.iter_unpack("<II", data[table + 8 : -9])):
+        check(length == BLOCK or nth == count - 1 and 0 < length < BLOCK, f"{name}: the length of block {nth}")
+        frame, at = data[at : at + size], at + size
+        try:
+            is_whole = zstandard.frame_content_size(frame) == length
+            blocks.append(decoder.decompress(frame) if is_whole else b"")
+        except zstandard.ZstdError:
+            is_whole = False
+        check(is_whole, f"{name}: block {nth} cannot be decompressed")
+    check(at == table, f"{name}: the sizes in the seek table")
+    return b"".join(blocks)
+
+
 class Segment:
     def __init__(self, path, store_id, number, generation, keys):
         self.name = os.path.basename(path)
         with open(path, "rb") as file:
             self.data = file.read()
+        if path.endswith(".zst"):
+            self.data = decompress(self.name, self.data)
         page = self.data[:PAGE]
         check(len(page) == PAGE, f"{self.name}: shorter than its header page")
         self.spare = not any(page)
@@ -371,6 +397,8 @@ class Store:
         for nth, (number, generation) in enumerate(self.rows):
             name = f"{number:010}.seg" if generation == 1 else f"{number:010}.{generation}.seg"
             path = os.path.join(self.directory, "segments", name)
+            if not os.path.exists(path) and os.path.exists(path + ".zst"):
+                path += ".zst"
             last = nth == len(self.rows) - 1
             if last and nth > 0 and not os.path.exists(path):
                 self.counts["spares"] += 1

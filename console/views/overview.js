@@ -23,6 +23,10 @@ const PROBES = 32
 const PROBED_BYTES = 4_000_000
 const NAMES_EVERY_MS = 10_000
 
+/** @param {Stats} stats */
+const compressedTo = ({ bytes, diskBytes }) =>
+  diskBytes < bytes ? `, compressed to ${size(diskBytes)}` : ''
+
 /** @type {import('../parts.js').View} */
 export function overview(_query, signal) {
   const identity = h('span', {}, '\u00a0')
@@ -196,7 +200,7 @@ function figures(first, signal) {
     showTiles([
       ['Events', number(stats.events), `up to position ${stats.head}`, to('events')],
       ['Entities', number(stats.entities), 'each with its history', to('entities')],
-      ['Size', size(stats.bytes), `in ${counted(stats.segments, 'segment')}`],
+      ['Size', size(stats.bytes), `in ${counted(stats.segments, 'segment')}${compressedTo(stats)}`],
       ['Rate', now === undefined ? '…' : about(now), 'events a second', to('live')],
     ])
     rate.draw(rates)

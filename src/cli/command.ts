@@ -82,6 +82,16 @@ export function wholeNumber(
   throw new UsageError(`--${option} must be a whole number from 1 to ${most}, not '${text}'`)
 }
 
+/** Reads a number of bytes, which may have a unit: 500MB, 2GiB. `source` names the option or the variable. */
+export function byteCount(text: string | undefined, source: string): number | undefined {
+  if (text === undefined) return undefined
+  const [, number, prefix, binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b|b)?$/i.exec(text) ?? []
+  const power = prefix === undefined ? 0 : 'kmgt'.indexOf(prefix.toLowerCase()) + 1
+  const bytes = Math.round(Number(number) * (binary ? 1024 : 1000) ** power)
+  if (Number.isSafeInteger(bytes)) return bytes
+  throw new UsageError(`${source} must be a number of bytes, like 0, 500MB or 2GiB, not '${text}'`)
+}
+
 /** Reads a variable of the environment, which may come from a file with its line break. An empty one counts as unset. */
 export const variable = (name: string): string | undefined =>
   plainLine(env[name] ?? '') || undefined

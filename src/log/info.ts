@@ -107,7 +107,9 @@ export async function readStats({
     // A reader of the files cannot know what is synced.
     const unsettled = shared && (await writer.call(UNSYNCED, undefined))
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
-    return { ...stats, ...unsettled, ...(cluster && { cluster }), pendingAppends: queue.size }
+    // A server of an earlier release has no compression, and does not report it.
+    const own = { diskBytes: stats.diskBytes ?? stats.bytes, pendingAppends: queue.size }
+    return { ...stats, ...unsettled, ...(cluster && { cluster }), ...own }
   } catch (error) {
     throw fromNative(error)
   }

@@ -267,6 +267,10 @@ export interface NativeStore {
     dryRun: boolean,
     opening: NativeOpening,
   ): Promise<string>
+  /** Whether `compressNext()` may have work. Makes no system call. */
+  hasCompressionDue(afterBytes: number): boolean
+  /** Compresses the oldest plain segment that ends this far behind the head. Returns false if there is none, or a compaction runs. */
+  compressNext(afterBytes: number): Promise<boolean>
   /** Returns the result as JSON. */
   backup(target: string, opening: NativeOpening): Promise<string>
   /** Does a step of the search for encrypted events. Returns null while it goes on, then a position at or after the newest, or -1. */
@@ -421,6 +425,16 @@ export interface NativeTime {
   set(ms: number): void
 }
 
+/** A zstd compression or decompression. Its steps must not overlap. */
+export interface NativeZstd {
+  /** Takes more input, and converts some of it. With `hasMore`, call it again without input. */
+  step(
+    input: Uint8Array,
+    isLast: boolean,
+  ): Promise<{ readonly output: Buffer; readonly hasMore: boolean; readonly problem?: string }>
+  close(): void
+}
+
 interface NativeStoreClass {
   open(
     path: string,
@@ -438,6 +452,7 @@ interface NativeStoreClass {
     isNode: boolean,
     origin: NativeOrigin | undefined,
     integrity: Integrity | undefined,
+    cacheBytes: number | undefined,
   ): Promise<NativeStore>
   memory(
     maxPayloadBytes: number,
@@ -560,6 +575,7 @@ export const pointReads: () => PointReads = native.pointReads as () => PointRead
 
 export const NativeOpening = native.NativeOpening as new () => NativeOpening
 export const NativeTime = native.NativeTime as new () => NativeTime
+export const NativeZstd = native.NativeZstd as new (compresses: boolean) => NativeZstd
 export const nativeStore = native.NativeStore as NativeStoreClass
 
 /** The settings that the native constructors take. NaN means the default. */
@@ -574,6 +590,9 @@ export interface NativeOptions {
   segmentMaxBytes: number
   networkFileSystem: boolean
   integrity?: Integrity | undefined
+  cacheBytes?: number | undefined
+  /** The engine is told this with each call of `compressNext()`. */
+  compressAfterBytes?: number | undefined
 }
 
 export function openNative(
@@ -600,5 +619,6 @@ export function openNative(
     isNode,
     origin,
     options.integrity,
+    options.cacheBytes,
   )
 }

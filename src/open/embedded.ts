@@ -4,6 +4,7 @@ import { Locks } from '../base/loop/locks.js'
 import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
+import { Compressor } from '../features/compression/compressor.js'
 import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
 import { PullConsumers } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
@@ -126,7 +127,7 @@ export function newContext(session: Session, queue: AppendQueue) {
 }
 
 export async function openOwn(
-  { maxPayloadBytes, upcast, schemas, readOnly, integrity }: EngineOptions,
+  { maxPayloadBytes, upcast, schemas, readOnly, integrity, compressAfterBytes }: EngineOptions,
   path: string | undefined,
   progressOptions: ProgressOptions,
   time: Time,
@@ -167,6 +168,7 @@ export async function openOwn(
     ...fresh,
   }
   if (path !== undefined && !readOnly) resumeIndexes(context)
+  if (compressAfterBytes !== undefined) new Compressor(session, compressAfterBytes).schedule()
   if (info.isNode) session.catchUp = () => context.writer.call(CATCH_UP, undefined)
   return context
 }

@@ -51,6 +51,8 @@ const STORE_KEYS = [
   'fsyncEventCount',
   'maxInFlightBytes',
   'networkFileSystem',
+  'compressAfterBytes',
+  'cacheBytes',
 ] as const
 const PROGRESS_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
 
@@ -74,6 +76,12 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     throw invalidArgument(
       'options.shared',
       'is for writers: leave it out with readOnly, which works beside any writer',
+    )
+  }
+  if (given.compressAfterBytes !== undefined && given.readOnly) {
+    throw invalidArgument(
+      'options.compressAfterBytes',
+      'is for writers: leave it out with readOnly, which reads compressed segments without it',
     )
   }
   const node = nodeSettings(fields)
@@ -123,6 +131,10 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
     upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
     schemas: schemas === undefined ? undefined : new PayloadSchemas(schemas),
+    ...(fields.compressAfterBytes !== undefined && {
+      compressAfterBytes: number('compressAfterBytes', 0, MAX_INTEGER),
+    }),
+    ...(fields.cacheBytes !== undefined && { cacheBytes: number('cacheBytes', MIB, MAX_INTEGER) }),
     ...(fields.encryption !== undefined && { encryption: fields.encryption }),
     ...(fields.integrity !== undefined && { givenIntegrity: checkIntegrity(fields.integrity) }),
   }

@@ -79,6 +79,13 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
   /** The bytes that may wait for the writer. Further appends fail with ERR_OVERLOADED. Default: 256 MiB. */
   readonly maxInFlightBytes?: number | undefined
   /**
+   * Compresses, in the background, the full segments that end at least this many bytes before the end of the log. They take about
+   * half the disk or less, and are slower to read. Earlier releases cannot open the store afterwards. Default: off.
+   */
+  readonly compressAfterBytes?: number | undefined
+  /** Memory for decompressed blocks of compressed segments. Default: 64 MiB. At least 1 MiB. */
+  readonly cacheBytes?: number | undefined
+  /**
    * How long to wait for another writer to close the store, before ERR_LOCKED. Default: 0. With `shared`, it is how long calls
    * wait for an unresponsive writer, and defaults to 30 seconds.
    */
@@ -332,7 +339,10 @@ export interface StoreStats {
   /** The newest visible position; -1 if there is none. */
   readonly head: number
   readonly syncedPosition: number
+  /** The size of the log before compression, without indexes. */
   readonly bytes: number
+  /** The size of the log on disk: less than `bytes` if segments are compressed. */
+  readonly diskBytes: number
   readonly segments: number
   readonly pendingAppends: number
   readonly pendingBytes: number

@@ -134,8 +134,8 @@ pub fn stats_json(stats: &StoreStats, protection: Option<Protection>) -> String 
     let mut json = json!({
         "events": stats.events, "entities": stats.entities, "head": position(stats.head),
         "syncedPosition": position(stats.synced_position), "bytes": stats.bytes,
-        "segments": stats.segments, "pendingAppends": stats.pending_appends,
-        "pendingBytes": stats.pending_bytes,
+        "diskBytes": stats.disk_bytes, "segments": stats.segments,
+        "pendingAppends": stats.pending_appends, "pendingBytes": stats.pending_bytes,
     });
     if let Some(progress) = stats.rebuilding {
         json["rebuilding"] = open_progress_json(progress);

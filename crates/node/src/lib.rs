@@ -39,6 +39,7 @@ mod state;
 mod store;
 mod time;
 mod work;
+pub mod zstd_stream;
 
 use napi_derive::napi;
 

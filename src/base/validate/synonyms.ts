@@ -38,6 +38,8 @@ const MEANINGS: Readonly<Record<string, string>> = {
   maxPayloadBytes: 'maxeventsize maxpayload maxpayloadsize maxeventbytes',
   segmentMaxBytes: 'segmentsize maxsegmentsize maxsegmentbytes maxfilesize',
   maxInFlightBytes: 'maxinflight maxpending maxpendingbytes highwatermark',
+  compressAfterBytes: 'compress compression compressed compressafter zstd gzip',
+  cacheBytes: 'cache cachesize blockcache',
   fsyncIntervalMs: 'flushinterval flushintervalms syncinterval syncintervalms',
   lockTimeoutMs: 'timeout timeoutms waitms busytimeout locktimeout',
   signal: 'abortsignal abort abortcontroller',

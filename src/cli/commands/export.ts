@@ -9,11 +9,11 @@ export const exportCommand = command({
   options: { ...FILTERS, format: FORMAT, ...STORE },
   examples: [
     'tetralog export data events.ndjson',
-    "tetralog export data acme.ndjson.gz --scope 'org:acme/*'",
+    "tetralog export data acme.ndjson.zst --scope 'org:acme/*'",
     'tetralog export data events.json --format cloudevents',
   ],
   notes: `Events are written as NDJSON, so a name such as events.csv is refused. A file is replaced when the export is complete,
-and compressed if its name ends in .gz.`,
+and compressed if its name ends in .zst or .gz.`,
   async run(call) {
     const { words, values, terminal, signal } = call
     const [, file = '-'] = words

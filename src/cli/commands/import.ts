@@ -31,7 +31,7 @@ export const importCommand = command({
   ],
   notes: `Events that are stored already are skipped, so run an import that was interrupted again. Deleted ones stay
 deleted. It makes no difference whether a file has one event on each line or a JSON array, whether it is UTF-8 or UTF-16, and
-whether it is compressed with gzip. Events of a live feed are stored as they come.
+whether it is compressed with zstd or gzip. Events of a live feed are stored as they come.
 
 An event without an 'id' is identified by its content. Without a time, its number in the file counts too: if two files have the
 same event at the same number, the second one is skipped. So give events an 'id' or a time.`,

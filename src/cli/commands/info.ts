@@ -24,7 +24,7 @@ export const info = command({
     const { words, terminal } = call
     terminal.endWithReader()
     await withReader(call, async (store) => {
-      const { events, entities, head, bytes, segments, integrity } = await store.stats()
+      const { events, entities, head, bytes, diskBytes, segments, integrity } = await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
       const location = words[0] as string
@@ -38,10 +38,11 @@ export const info = command({
       if (!terminal.isTable) {
         if (isUnchecked) await noteWithoutKeys(store, terminal, 'No MAC was checked')
         const checkpoint = newest?.checkpoint ?? ''
-        const all = { path, id, events, entities, head, checkpoint, bytes, segments, damage }
-        return terminal.line(stringifyJson({ ...all, integrity, cluster }))
+        const all = { path, id, events, entities, head, checkpoint, bytes, diskBytes, segments }
+        return terminal.line(stringifyJson({ ...all, damage, integrity, cluster }))
       }
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
+      const compressed = diskBytes === bytes ? '' : `, compressed to ${size(diskBytes)}`
       const lines = {
         path,
         id,
@@ -51,7 +52,7 @@ export const info = command({
           newest === undefined
             ? 'none'
             : `${newest.entity} ${newest.fact}, ${textOf(timeOf(newest.clock))}`,
-        size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}`,
+        size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}${compressed}`,
         damage: damage.length === 0 ? 'none known' : damage.map(({ reason }) => reason).join('; '),
         ...(integrity && {
           [isUnchecked ? 'MACs' : 'protected']: isUnchecked

@@ -9,6 +9,7 @@ import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
 import {
+  byteCount,
   type Call,
   command,
   FAILED,
@@ -16,6 +17,7 @@ import {
   OUTPUT,
   UsageError,
   type Values,
+  variable,
   wholeNumber,
 } from '../command.js'
 import { ofCommand } from '../journals.js'
@@ -97,6 +99,11 @@ const OPTIONS = {
     value: 'N',
     help: 'the largest payload; default: 16777216',
   },
+  'compress-after': {
+    type: 'string',
+    value: 'BYTES',
+    help: 'compress segments this far behind the head, like 1GB; or TETRALOG_COMPRESS_AFTER',
+  },
   vault: {
     type: 'string',
     once: true,
@@ -154,7 +161,13 @@ Tokens and certificates are read again when they change. With --journal the stor
 
 type ServeCall = Call<typeof OPTIONS>
 
-const FOR_WRITERS = ['create', 'schemas', 'max-payload-bytes', ...Object.keys(NODE)]
+const FOR_WRITERS = [
+  'create',
+  'schemas',
+  'max-payload-bytes',
+  'compress-after',
+  ...Object.keys(NODE),
+]
 
 async function openingOf(
   { words, values }: ServeCall,
@@ -176,6 +189,10 @@ async function openingOf(
     'max-payload-bytes',
     MAX_PAYLOAD_BYTES,
   )
+  const compressAfterBytes = readOnly
+    ? undefined
+    : (byteCount(values['compress-after'], '--compress-after') ??
+      byteCount(variable('TETRALOG_COMPRESS_AFTER'), 'TETRALOG_COMPRESS_AFTER'))
   if (values.vault !== undefined && !isStore(values.vault))
     throw new Error(`there is no vault in ${values.vault}`)
   const node = readOnly ? {} : await nodeOptionsOf(values, tls)
@@ -186,7 +203,15 @@ async function openingOf(
     const advice = readOnly ? '' : `: --create makes one${orClone}`
     throw new Error(`there is no store in ${directory}${advice}`)
   }
-  return { shared: !readOnly, readOnly, create, maxPayloadBytes, integrity, ...node }
+  return {
+    shared: !readOnly,
+    readOnly,
+    create,
+    maxPayloadBytes,
+    compressAfterBytes,
+    integrity,
+    ...node,
+  }
 }
 
 /** A node may need hours to clone and catch up, so it answers probes meanwhile. */

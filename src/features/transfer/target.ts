@@ -7,10 +7,11 @@ import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
+import { zstdCompressed } from './zstd.js'
 
-/** Endings that promise a format or compression which an export does not have, also before `.gz`. */
+/** Endings that promise a format or compression which an export does not have, also before `.gz` or `.zst`. */
 const OTHER_FORMAT =
-  /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd?|lz4|br|snappy|gzip)(?:\.gz)?$/i
+  /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd|lz4|br|snappy|gzip)(?:\.gz|\.zst)?$|\.zst\.gz$|\.(gz|zst)\.zst$/i
 
 /** Writes all chunks. After an error or abort, a file is as it was. Only its owner may read a new file that `isPrivate`. */
 export async function writeTo(
@@ -27,17 +28,23 @@ export async function writeTo(
   if (ending !== undefined) {
     throw invalidArgument(
       argument,
-      `ends in ${ending}, but events are written as NDJSON, one JSON object on each line: end the name in .ndjson, or in .ndjson.gz to compress it`,
+      `ends in ${ending}, but events are written as NDJSON, one JSON object on each line: end the name in .ndjson, or in .ndjson.zst or .ndjson.gz to compress it`,
     )
   }
   try {
     if (typeof target === 'string')
-      await writeFile(target, /\.gz$/i.test(target) ? gzipped(chunks) : chunks, signal, isPrivate)
+      await writeFile(target, compressedFor(target, chunks), signal, isPrivate)
     else await pipeline(chunks, target, { signal })
   } catch (error) {
     if (signal.aborted) throw signal.reason
     throw typeof target === 'string' ? fromSystem(target, error) : error
   }
+}
+
+/** Compresses the chunks if the ending of the file's name asks for it. */
+function compressedFor(path: string, chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  if (/\.zst$/i.test(path)) return zstdCompressed(chunks)
+  return /\.gz$/i.test(path) ? gzipped(chunks) : chunks
 }
 
 async function* gzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {

@@ -1,9 +1,10 @@
-// The text of a file in UTF-8, whatever encoding it was saved in, also if it is compressed with gzip.
+// The text of a file in UTF-8, whatever encoding it was saved in, also if it is compressed with gzip or zstd.
 
 import { pipeline } from 'node:stream/promises'
 import { TextDecoder } from 'node:util'
 import { createGunzip } from 'node:zlib'
 import { utf16Of } from '../../base/plain-text.js'
+import { InvalidZstd, isZstd, zstdDecompressed } from './zstd.js'
 
 /** A file, or a part of it, that has no text to read. */
 export class Unreadable extends Error {}
@@ -13,7 +14,6 @@ const KINDS: readonly [start: string, problem: string][] = [
   ['504b0304', 'this is a .zip file, or one of a spreadsheet: unpack it, or save it as text'],
   ['425a68', 'this is compressed with bzip2: decompress it with bunzip2'],
   ['fd377a585a00', 'this is compressed with xz: decompress it with unxz'],
-  ['28b52ffd', 'this is compressed with zstd: decompress it with unzstd'],
   ['04224d18', 'this is compressed with lz4: decompress it with unlz4'],
   ['377abcaf271c', 'this is a .7z archive: unpack it'],
   ['526172211a07', 'this is a .rar archive: unpack it'],
@@ -25,7 +25,8 @@ const KINDS: readonly [start: string, problem: string][] = [
 ]
 const GZIP = Buffer.from([0x1f, 0x8b])
 /** A download may compress a file again. Without a limit, a file that contains itself would take all memory. */
-const MAX_GZIP_DEPTH = 4
+const MAX_DEPTH = 4
+const DAMAGED = 'the compressed data is damaged, or ends too early: pack the file again'
 
 /** As many bytes as it takes to distinguish the kinds, and UTF-16 from others. */
 const START_BYTES = 4
@@ -39,10 +40,11 @@ export async function* textOf(
   const { value: start, done } = await whole.next()
   if (done) return
   const rest = startingWith(start, whole)
-  if (start.subarray(0, GZIP.length).equals(GZIP)) {
-    if (depth < MAX_GZIP_DEPTH) return yield* textOf(gunzipped(rest), depth + 1)
+  const isGzip = start.subarray(0, GZIP.length).equals(GZIP)
+  if (isGzip || isZstd(start)) {
+    if (depth < MAX_DEPTH) return yield* textOf(isGzip ? gunzipped(rest) : unzstd(rest), depth + 1)
     throw new Unreadable(
-      `this is compressed more than ${MAX_GZIP_DEPTH} times: decompress it with gunzip`,
+      `this is compressed more than ${MAX_DEPTH} times: decompress it with ${isGzip ? 'gunzip' : 'unzstd'}`,
     )
   }
   const hex = start.toString('hex', 0, 16)
@@ -85,9 +87,20 @@ async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer,
     yield* gunzip
   } catch (error) {
     const isOfData = String((error as NodeJS.ErrnoException).code).startsWith('Z_')
-    throw isOfData
-      ? new Unreadable('the compressed data is damaged, or ends too early: pack the file again')
-      : error
+    throw isOfData ? new Unreadable(DAMAGED) : error
+  }
+}
+
+async function* unzstd(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
+  try {
+    yield* zstdDecompressed(chunks)
+  } catch (error) {
+    if (!(error instanceof InvalidZstd)) throw error
+    throw new Unreadable(
+      error.message === 'Dictionary mismatch'
+        ? 'this is compressed with a dictionary: decompress it with unzstd -D'
+        : `${DAMAGED} (zstd: ${error.message})`,
+    )
   }
 }
 

@@ -88,6 +88,7 @@ export class Metrics {
       gauge('head_position', 'Position of the newest event.', stats.head),
       gauge('synced_position', 'Newest position that is on the device.', stats.syncedPosition),
       gauge('size_bytes', 'Size of the store.', stats.bytes),
+      gauge('disk_bytes', 'Size of the log on disk, after compression.', stats.diskBytes),
       gauge('segments', 'Segments of the log.', stats.segments),
       gauge('pending_appends', 'Appends that wait for the writer.', stats.pendingAppends),
       gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),

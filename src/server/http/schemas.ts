@@ -178,6 +178,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     head: POSITION,
     syncedPosition: POSITION,
     bytes: COUNT,
+    diskBytes: about(COUNT, 'Less than bytes if segments are compressed.'),
     segments: COUNT,
     pendingAppends: COUNT,
     pendingBytes: COUNT,

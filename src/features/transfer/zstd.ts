@@ -1,0 +1,57 @@
+// Compresses and decompresses streams with zstd. The addon does the work, on the thread pool, because Node.js has no zstd
+// before version 22.15.
+
+import { fromNative } from '../../base/errors.js'
+import { NativeZstd } from '../../native/binding.js'
+
+/** The addon copies its input, on the JavaScript thread. */
+const PIECE_BYTES = 256 * 1024
+const NOTHING = new Uint8Array(0)
+
+/** The data is not valid zstd. The message is that of the library. */
+export class InvalidZstd extends Error {}
+
+/** Whether a file begins with a frame of zstd, or with a skippable one, as `pzstd` writes it. */
+export function isZstd(start: Buffer): boolean {
+  const magic = start.length < 4 ? 0 : start.readUInt32LE(0)
+  return magic === 0xfd2fb528 || magic >>> 4 === 0x184d2a5
+}
+
+export const zstdCompressed = (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> =>
+  converted(chunks, true)
+
+export const zstdDecompressed = (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> =>
+  converted(chunks, false)
+
+async function* converted(
+  chunks: AsyncIterable<Buffer>,
+  compresses: boolean,
+): AsyncGenerator<Buffer, void> {
+  const zstd = new NativeZstd(compresses)
+  try {
+    for await (const chunk of chunks) {
+      for (let at = 0; at < chunk.length; at += PIECE_BYTES) {
+        yield* outputOf(zstd, chunk.subarray(at, at + PIECE_BYTES), false)
+      }
+    }
+    yield* outputOf(zstd, NOTHING, true)
+  } finally {
+    zstd.close()
+  }
+}
+
+/** A few bytes may stand for gigabytes, so the output comes in pieces. */
+async function* outputOf(
+  zstd: NativeZstd,
+  input: Uint8Array,
+  isLast: boolean,
+): AsyncGenerator<Buffer, void> {
+  for (let given = input; ; given = NOTHING) {
+    const { output, hasMore, problem } = await zstd.step(given, isLast).catch((error: unknown) => {
+      throw fromNative(error)
+    })
+    if (output.length > 0) yield output
+    if (problem !== undefined) throw new InvalidZstd(problem)
+    if (!hasMore) return
+  }
+}
