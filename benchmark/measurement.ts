@@ -9,7 +9,15 @@ export interface Settings {
   readonly folder: string
 }
 
-export type Unit = 'events/s' | 'reads/s' | 'commands/s' | 'ms' | 'µs' | 'KiB' | 'bytes/event'
+export type Unit =
+  | 'events/s'
+  | 'reads/s'
+  | 'commands/s'
+  | 'MB/s'
+  | 'ms'
+  | 'µs'
+  | 'KiB'
+  | 'bytes/event'
 export type Kind = 'raw' | 'tetralog' | 'peer' | 'control'
 
 export interface Contender {

@@ -49,6 +49,7 @@ function makeReport(): Map<string, string> {
     kurrent: suite('kurrent'),
     emmett: suite('emmett'),
     keep: suite('keep'),
+    storage: suite('storage'),
     indexes: suite('indexes'),
     trust: suite('trust'),
   }
