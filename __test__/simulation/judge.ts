@@ -1,5 +1,5 @@
 // Compares what a run has left with the model: the store, every node, and every backup.
-import { lstatSync, readdirSync, readFileSync } from 'node:fs'
+import { lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { expect, vi } from 'vitest'
@@ -10,6 +10,7 @@ import { folders } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { secretsIn } from './domain.mjs'
+import { contentOf } from './files.mjs'
 import { historyOf } from './lanes.mjs'
 import { memberNotesIn } from './members.mjs'
 import { checkMembers, checkSearches, type MemberNote } from './members-check.js'
@@ -53,7 +54,7 @@ function secretsInFiles(folder: string): Map<string, string> {
   const found = new Map<string, string>()
   for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
     const path = join(folder, name)
-    const content = lstatSync(path).isFile() ? readFileSync(path, 'latin1') : ''
+    const content = lstatSync(path).isFile() ? contentOf(path).toString('latin1') : ''
     for (const secret of secretsIn(`${name} ${content}`)) found.set(secret, path)
   }
   return found

@@ -1,10 +1,10 @@
 // Looks for the values that are encrypted, in everything that leaves a process: files, journal entries, output and errors.
 import assert from 'node:assert/strict'
-import { lstatSync, readdirSync, readFileSync } from 'node:fs'
+import { lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
-import { constants, gunzipSync } from 'node:zlib'
 import { PLAINTEXT } from './domain.mjs'
+import { contentOf } from './files.mjs'
 
 /** Envelopes, exports and saved errors use base64, in which a text has three spellings, depending on its offset. */
 const SPELLINGS = [
@@ -28,10 +28,7 @@ export function assertNoPlaintextInError(error) {
 }
 
 export function assertNoPlaintextInFile(path) {
-  const content = readFileSync(path)
-  // A kill may have cut off an export.
-  const partial = { finishFlush: constants.Z_SYNC_FLUSH }
-  assertNoPlaintext(path.endsWith('.gz') ? gunzipSync(content, partial) : content, path)
+  assertNoPlaintext(contentOf(path), path)
 }
 
 export function assertNoPlaintextBelow(folder) {

@@ -5,6 +5,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Store, verifyLinks } from '../../dist/index.js'
 import { plaintext, TENANTS, tenantOf } from './domain.mjs'
+import { hasZstd } from './files.mjs'
 import {
   describe,
   expected,
@@ -139,7 +140,10 @@ export const READINGS = {
 
   exportAndImport: reading(1, async (lane, state) => {
     const format = lane.pick(['ndjson', 'cloudevents'])
-    const file = join(lane.scratch, `${randomUUID()}${lane.pick(['', '.gz'])}`)
+    const file = join(
+      lane.scratch,
+      `${randomUUID()}${lane.pick(['', '.gz', hasZstd ? '.zst' : ''])}`,
+    )
     await lane.store.export(file, { format, match: { entity: `${lane.name}/*` } })
     assertNoPlaintextInFile(file)
     await using(await Store.memory({ encryption: lane.encryption }), async (copy) => {

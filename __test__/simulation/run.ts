@@ -1,5 +1,5 @@
 // One run of the simulation: a new store, its processes, and all that happens to them from outside.
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, vi } from 'vitest'
@@ -15,6 +15,7 @@ import { stop } from '../rpc/processes.js'
 import { randomOf } from '../rpc/random.mjs'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { secretsIn, TENANTS } from './domain.mjs'
+import { contentOf, hasZstd } from './files.mjs'
 import { now, readNotes, writeNote } from './notes.mjs'
 
 export const WAYS = ['embedded', 'shared', 'connected', 'nodes'] as const
@@ -219,6 +220,8 @@ export class Run {
     const options = {
       durability: this.pick(['sync', 'interval', 'none']),
       segmentMaxBytes: this.pick([1 << 20, 1 << 20, 3 << 20, 64 << 20]),
+      compressAfterBytes: hasZstd ? this.pick([0, 0, 1 << 20, undefined]) : undefined,
+      cacheBytes: this.pick([1 << 20, undefined]),
       maxPayloadBytes: this.pick([100_000, 400_000]),
       shared,
       ...(shared && { lockTimeoutMs: STUCK_MS }),
@@ -300,14 +303,16 @@ export class Run {
     const segments = readdirSync(join(folder, 'segments')).map((one) =>
       join(folder, 'segments', one),
     )
-    const secrets = (path: string): string[] => secretsIn(readFileSync(path, 'latin1'))
+    const secrets = (path: string): string[] => secretsIn(contentOf(path).toString('latin1'))
     const path = this.pick(
-      segments.filter((one) => one.endsWith('.seg') && secrets(one).length > 0),
+      segments.filter((one) => /\.seg(\.zst)?$/.test(one) && secrets(one).length > 0),
     )
-    const bytes = readFileSync(path)
+    const bytes: Buffer = contentOf(path)
     const at = bytes.indexOf(this.pick(secrets(path)))
     bytes.writeUInt8(bytes.readUInt8(at) ^ (1 << this.random(8)), at)
-    writeFileSync(path, bytes)
+    // Only in a plain file can a changed byte always be corrected.
+    rmSync(path)
+    writeFileSync(path.replace(/\.zst$/, ''), bytes)
     if (this.random(2) === 0) rmSync(join(folder, 'runs'), { recursive: true, force: true })
     const { steps, lost } = await Store.repair(folder, { keys: this.keys.join(' ') })
     expect([steps.length > 0, lost.events]).toEqual([true, 0])

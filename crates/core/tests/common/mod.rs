@@ -98,6 +98,12 @@ pub(crate) fn verify(store: &Store) -> tetralog_core::VerifyReport {
     }
 }
 
+/// Compresses the sealed segments that have their indexes. Returns their number.
+pub(crate) fn compress_all(store: &Store) -> usize {
+    let compress = |_: &usize| store.compress_next(0, &tetralog_core::Unobserved).unwrap();
+    (0..usize::MAX).take_while(compress).count()
+}
+
 /// Copies a store's files as they are, which is what another process would find after a kill. Files
 /// that an open store removes meanwhile are left out.
 pub(crate) fn copy_dir(from: &Path, to: &Path) {

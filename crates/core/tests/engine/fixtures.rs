@@ -280,3 +280,16 @@ fn a_protected_store_is_read_as_it_was_written() {
         store.close().unwrap();
     }
 }
+
+#[test]
+fn a_compressed_store_is_read_as_it_was_written() {
+    let directory = tempfile::tempdir().unwrap();
+    rebuild("compressed-1", directory.path());
+    for read_only in [true, false] {
+        let options = StoreOptions { read_only, ..StoreOptions::default() };
+        let store = Store::open(directory.path(), options).unwrap();
+        assert_eq!(to_json(&read_all(&store)), expected_events("compressed-1"));
+        assert_verified(&store, 6, 3);
+        store.close().unwrap();
+    }
+}

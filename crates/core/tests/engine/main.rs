@@ -8,6 +8,7 @@ mod backup;
 mod backup_races;
 mod changed_files;
 mod compacting;
+mod compressing;
 mod damage;
 mod deduplication;
 mod deleting;

@@ -97,7 +97,17 @@ fn metadata_kind(metadata: &Content) -> MetadataKind {
     if *metadata == Content::None { MetadataKind::None } else { MetadataKind::Json }
 }
 
-fn run(ops: &[Op], on_disk: bool, protected: Protected) {
+/// Where a store is, and in which form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stored {
+    InMemory,
+    OnDisk,
+    /// On disk, with each sealed segment compressed before the next step.
+    Compressed,
+}
+
+fn run(ops: &[Op], stored: Stored, protected: Protected) {
+    let on_disk = stored != Stored::InMemory;
     let mut keys = Keys::default();
     keys.ring.extend((protected == Protected::FromTheStart).then_some(1));
     let root = tempfile::tempdir().unwrap();
@@ -114,6 +124,9 @@ fn run(ops: &[Op], on_disk: bool, protected: Protected) {
     let mut model = Model::default();
     let mut follower = None;
     for (nth, op) in ops.iter().enumerate() {
+        if stored == Stored::Compressed {
+            common::compress_all(&store);
+        }
         match op {
             Op::Append { events, ids, expected, unless } => {
                 do_append(&store, &mut model, events, *ids, *expected, unless.as_ref());
@@ -585,12 +598,12 @@ proptest! {
 
     #[test]
     fn a_store_on_disk_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
-        run(&ops, true, Protected::Never);
+        run(&ops, Stored::OnDisk, Protected::Never);
     }
 
     #[test]
     fn a_store_in_memory_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
-        run(&ops, false, Protected::Never);
+        run(&ops, Stored::InMemory, Protected::Never);
     }
 }
 
@@ -599,7 +612,7 @@ proptest! {
 
     #[test]
     fn a_protected_store_answers_like_the_model(ops in proptest::collection::vec(op(), 1..60)) {
-        run(&ops, true, Protected::FromTheStart);
+        run(&ops, Stored::OnDisk, Protected::FromTheStart);
     }
 
     #[test]
@@ -608,6 +621,21 @@ proptest! {
         delete: bool,
         after in proptest::collection::vec(op(), 1..40),
     ) {
-        run(&[before, vec![Op::Reopen { delete }], after].concat(), true, Protected::Later);
+        run(&[before, vec![Op::Reopen { delete }], after].concat(), Stored::OnDisk, Protected::Later);
+    }
+}
+
+proptest! {
+    #![proptest_config(common::seeded::cases(16))]
+
+    #[test]
+    fn a_compressed_store_answers_like_the_model(
+        before in proptest::collection::vec(op(), 5..25),
+        after in proptest::collection::vec(op(), 1..40),
+        protected in proptest::sample::select(&[Protected::Never, Protected::FromTheStart, Protected::Later][..]),
+    ) {
+        // Few programs fill a segment by chance.
+        let sealing = vec![plan::filling(), plan::filling(), Op::Reopen { delete: false }];
+        run(&[before, sealing, after].concat(), Stored::Compressed, protected);
     }
 }

@@ -280,6 +280,14 @@ pub(crate) fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
+/// Appends an event that takes more than half of a small segment.
+pub(crate) fn filling() -> Op {
+    let (payload, metadata) = (Content::Bytes(600_000), Content::None);
+    let (clock, tags) = (vec![1], Vec::new());
+    let event = Planned { entity: 0, fact: 0, scope: 0, clock, tags, payload, metadata };
+    Op::Append { events: vec![event], ids: false, expected: None, unless: None }
+}
+
 /// Appends similar events of a few entities.
 fn many((one, count, entities, ids): (Planned, usize, usize, bool)) -> Op {
     let payload = match &one.payload {
