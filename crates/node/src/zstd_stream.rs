@@ -75,6 +75,9 @@ impl Stream {
     }
 }
 
+/// The output of a step, and whether there may be more.
+type Converted = (Vec<u8>, io::Result<bool>);
+
 /// The result of a step.
 #[napi(object)]
 pub struct NativeZstdStep {
@@ -104,11 +107,7 @@ impl NativeZstd {
 
     /// Takes more input, and converts some of it. With `is_last`, no more input follows.
     #[napi(catch_unwind)]
-    pub fn step(
-        &self,
-        input: &[u8],
-        is_last: bool,
-    ) -> AsyncTask<Work<(Vec<u8>, io::Result<bool>), NativeZstdStep>> {
+    pub fn step(&self, input: &[u8], is_last: bool) -> AsyncTask<Work<Converted, NativeZstdStep>> {
         let (stream, input) = (self.stream.clone(), input.to_vec());
         let step = move || {
             let stream = stream.ok_or(Error::Closed)?;

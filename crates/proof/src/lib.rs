@@ -14,6 +14,7 @@
 
 pub mod backups;
 pub mod check;
+pub mod compressing;
 pub mod deletions;
 pub mod disk;
 pub mod fate;

@@ -7,6 +7,7 @@ use tetralog_core::Durability;
 
 use crate::backups;
 use crate::check::{check, keeps_torn_bytes, public_files};
+use crate::compressing;
 use crate::deletions;
 use crate::disk::{Cut, Disk, Effect, Image, Moment, Recording, Standing};
 use crate::fate::{Effort, States};
@@ -18,7 +19,7 @@ use crate::values;
 use crate::workload::{Does, Machine, Scale, Session, Workload};
 
 /// The workloads, which run in turn.
-pub const WORKLOADS: [Workload; 18] = [
+pub const WORKLOADS: [Workload; 19] = [
     workload("sync, small appends", Durability::Sync, SMALL, (2, 8)),
     workload("sync, rotation", Durability::Sync, LARGE, (2, 3)),
     workload("sync, runs", Durability::Sync, BULK, (7, 1)),
@@ -54,6 +55,11 @@ pub const WORKLOADS: [Workload; 18] = [
         does: Does::Protects,
         scale: Scale { moments_percent: 50, states_max: 64 },
         ..workload("protecting and a new key", Durability::Sync, SMALL, (1, 3))
+    },
+    Workload {
+        does: Does::Compresses,
+        scale: Scale { moments_percent: 100, states_max: 64 },
+        ..workload("compression", Durability::Sync, SMALL, (1, 3))
     },
     // Runs of full size, which are merged during appends. This workload is too slow for a build
     // without optimisation.
@@ -150,6 +156,7 @@ pub fn prove(workload: &'static Workload, seed: u64, budget: Budget, report: &mu
     match workload.does {
         Does::Appends => {}
         Does::Protects => return protecting::prove(workload, seed, budget.effort, report),
+        Does::Compresses => return compressing::prove(workload, seed, budget.effort, report),
         Does::SetsValues => return values::prove(workload, seed, budget.effort, report),
         Does::BacksUp => return backups::prove(workload, seed, budget.effort, report),
         Does::Deletes | Does::Compacts => {

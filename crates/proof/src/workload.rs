@@ -68,6 +68,8 @@ pub enum Does {
     BacksUp,
     /// Protects a store, and rotates its key.
     Protects,
+    /// Compresses segments, and compacts them.
+    Compresses,
 }
 
 /// A workload. Its options and a seed determine everything but the order in which threads run.

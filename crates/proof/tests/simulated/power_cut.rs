@@ -107,6 +107,11 @@ fn readers_see_the_same_after_a_power_cut_during_a_compaction_and_the_next_one_c
 }
 
 #[test]
+fn a_power_cut_at_any_step_of_compressing_a_segment_or_of_compacting_it_loses_nothing() {
+    holds("compression");
+}
+
+#[test]
 fn a_power_cut_leaves_the_backup_before_or_the_new_one() {
     holds("backups");
 }
