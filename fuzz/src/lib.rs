@@ -13,7 +13,7 @@ use tetralog_core::fs::{Fs, Kind, MemoryFs, OpenMode};
 use tetralog_core::{
     Coordinate,
     AppendOptions, Batch, Filter, NewEvent, Read, ReadSpec, Result, Store, StoreOptions, Subject,
-    SystemHost,
+    SystemHost, Unobserved,
 };
 
 /// The files of a store, by their path below its directory.
@@ -79,10 +79,38 @@ pub fn try_example(replaced: &[(&str, Vec<u8>)]) {
     for (path, bytes) in replaced {
         files.insert((*path).to_owned(), bytes.clone());
     }
+    try_files(&files);
+}
+
+/// The first segment of the example in its compressed form.
+pub fn compressed_segment() -> Vec<u8> {
+    let fs = holding(example());
+    let store = open(&fs).expect("the example is whole");
+    store.compress_next(0, &Unobserved).expect("memory does not fail");
+    store.close().expect("memory does not fail");
+    let mut files = Files::new();
+    collect(&*fs, Path::new(ROOT), &mut files);
+    files.remove(&format!("{}.zst", path_of(".seg"))).expect("the first segment is sealed")
+}
+
+/// Like [`try_example`], with a compressed file in the place of the first segment.
+pub fn try_compressed(bytes: &[u8]) {
+    let (mut files, plain) = (example().clone(), path_of(".seg"));
+    files.remove(plain);
+    files.insert(format!("{plain}.zst"), bytes.to_vec());
+    try_files(&files);
+}
+
+fn holding(files: &Files) -> Arc<MemoryFs> {
     let fs = Arc::new(MemoryFs::default());
-    for (path, bytes) in &files {
+    for (path, bytes) in files {
         put(&*fs, &Path::new(ROOT).join(path), bytes);
     }
+    fs
+}
+
+fn try_files(files: &Files) {
+    let fs = holding(files);
     for _ in 0..2 {
         if let Ok(store) = open(&fs) {
             use_store(&store);
