@@ -213,7 +213,7 @@ fn a_compaction_purges_compressed_segments_and_leaves_them_compressed() {
     delete_secret(&store);
     assert!(holding(directory.path(), "secret-payload").len() > 3);
     assert_eq!(store.compact(Compaction::All, false, &Unobserved).unwrap().events, 1600);
-    assert_eq!(holding(directory.path(), "secret"), [Path::new(""); 0]);
+    assert_eq!(holding(directory.path(), "secret"), Vec::<PathBuf>::new());
     assert!(segment(directory.path(), 1, "2.seg.zst").exists());
     for store in [&store, &reader] {
         assert_eq!(all(store).unwrap(), open);
@@ -356,7 +356,7 @@ fn a_damaged_segment_stays_plain_and_the_later_ones_are_compressed() {
     assert!(matches!(store.compress_next(0, &Unobserved), Err(Error::Corrupt { .. })));
     assert_eq!(compress_all(&store), 2);
     assert!(segment(directory.path(), 1, "seg").exists() && !store.has_compression_due(0));
-    assert_eq!(files(directory.path(), ".0.tmp"), [Path::new(""); 0]);
+    assert_eq!(files(directory.path(), ".0.tmp"), Vec::<PathBuf>::new());
 }
 
 /// Changes a byte in place, so that mappings see it.
@@ -470,5 +470,5 @@ fn a_backup_that_is_copied_over_a_compressed_store_is_the_store() {
     copy_dir(target.path(), directory.path());
     let store = Store::open(directory.path(), small()).unwrap();
     assert_eq!(all(&store).unwrap(), events);
-    assert_eq!(files(&directory.path().join("segments"), ".zst"), [Path::new(""); 0]);
+    assert_eq!(files(&directory.path().join("segments"), ".zst"), Vec::<PathBuf>::new());
 }
