@@ -39,7 +39,7 @@ const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')
 const bundleOf = (entries, groups = []) => ({
   input: Object.fromEntries(entries.map((name) => [name, `dist/${name}.js`])),
   platform: 'node',
-  external: ['#binding', 'jose', 're2js', 'ws'],
+  external: ['#binding', '@aws-sdk/credential-provider-node', 'aws4', 'jose', 're2js', 'ws'],
   logLevel: 'warn',
   output: {
     dir: 'dist',

@@ -3,7 +3,7 @@ import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import type { ErrorDetails } from '../types/errors.js'
-import type { Damage, KeyReason, PayloadIssue } from '../types/index.js'
+import type { BucketReason, Damage, KeyReason, PayloadIssue } from '../types/index.js'
 import { parseJson } from './platform.js'
 import { ERROR_BRAND } from './signed-formats.js'
 
@@ -281,6 +281,12 @@ export function overloaded(problem: string, pendingBytes = 0): TetralogError {
 
 export function keyError(reason: KeyReason, message: string, subject?: string): TetralogError {
   return coded('ERR_KEY', message, { reason, ...(subject !== undefined && { subject }) })
+}
+
+export function bucketError(reason: BucketReason, message: string): TetralogError<'ERR_BUCKET'> {
+  const retryable = reason === 'unreachable' || reason === 'locked'
+  const fields = { code: 'ERR_BUCKET', message, retryable }
+  return new CodedError(fields, { reason }) as unknown as TetralogError<'ERR_BUCKET'>
 }
 
 export function closed(): TetralogError {

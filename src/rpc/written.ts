@@ -5,7 +5,7 @@ import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 
 /** Errors that are about the writer that has answered. They say nothing about the call, or about its earlier attempts. */
 const OF_THE_WRITER: ReadonlySet<string> = new Set([
-  ...['ERR_JOURNAL', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
+  ...['ERR_JOURNAL', 'ERR_BUCKET', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
   ...['ERR_DISK_FULL', 'ERR_IO', 'ERR_POISONED', 'ERR_CORRUPT'],
   ...['ERR_FORBIDDEN', 'ERR_LOCKED', 'ERR_UNREACHABLE', 'ERR_CALL_EXPIRED'],
 ])

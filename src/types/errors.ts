@@ -1,5 +1,12 @@
 // The error codes, each with its fields.
-import type { Damage, ExpectedVersion, JournalReason, KeyReason, PayloadIssue } from './index.js'
+import type {
+  BucketReason,
+  Damage,
+  ExpectedVersion,
+  JournalReason,
+  KeyReason,
+  PayloadIssue,
+} from './index.js'
 
 /** The fields that an error has beside `code`, `written` and `retryable`, by its code. */
 export interface ErrorDetails {
@@ -83,6 +90,8 @@ export interface ErrorDetails {
   ERR_CALL_EXPIRED: { horizon: number | undefined }
   /** A node cannot write, because of its journal. `item` is the first one that is missing or wrong, if there is one. */
   ERR_JOURNAL: { reason: JournalReason; item: number | undefined }
+  /** The store's bucket cannot be used. The call is retryable if the `reason` is 'unreachable' or 'locked'. */
+  ERR_BUCKET: { reason: BucketReason }
   /** A key is missing, unknown or erased. `subject` is present if it is the data key of a subject. */
   ERR_KEY: { reason: KeyReason; subject?: string }
   /** A signed head or a proof does not verify. */

@@ -1,5 +1,6 @@
 // The public types of arguments and results.
 export type * from './appends.js'
+export type * from './bucket.js'
 export type * from './cluster.js'
 export type * from './compaction.js'
 export type * from './consumers.js'

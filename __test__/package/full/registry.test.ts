@@ -109,7 +109,7 @@ test('a release is installed with the addon for this platform, and without Rust'
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
   await run(folder, process.execPath, '--input-type=module', '--eval', MARK)
   await release()
-  for (const name of ['jose', 're2js', 'ws'])
+  for (const name of ['aws4', 'jose', 're2js', 'ws'])
     await run(
       folder,
       'env',

@@ -36,6 +36,7 @@ const STATUS: { readonly [C in ErrorCode]?: number } = {
   ERR_LOCKED: 503,
   ERR_UNREACHABLE: 503,
   ERR_JOURNAL: 503,
+  ERR_BUCKET: 503,
   ERR_POISONED: 503,
   ERR_CLOSED: 503,
   ERR_DISK_FULL: 507,

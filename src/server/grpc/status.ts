@@ -44,6 +44,7 @@ const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
   ERR_LIMIT_EXCEEDED: 'INVALID_ARGUMENT',
   ERR_FORBIDDEN: 'PERMISSION_DENIED',
   ERR_READ_ONLY: 'PERMISSION_DENIED',
+  ERR_BUCKET: 'UNAVAILABLE',
   ERR_CLOSED: 'UNAVAILABLE',
   ERR_JOURNAL: 'UNAVAILABLE',
   ERR_LOCKED: 'UNAVAILABLE',
@@ -57,8 +58,9 @@ const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
 export function grpcErrorOf(error: unknown): GrpcError {
   if (error instanceof GrpcError) return error
   if (error instanceof TetralogError) {
+    const hasReason = error.code === 'ERR_JOURNAL' || error.code === 'ERR_BUCKET'
     const details = {
-      ...(error.code === 'ERR_JOURNAL' && { 'tetralog-reason': error.reason }),
+      ...(hasReason && { 'tetralog-reason': error.reason }),
       'tetralog-written': String(error.written),
     }
     return new GrpcError(

@@ -269,7 +269,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       retryable: about(FLAG, 'Whether the same request may succeed later.'),
       'reason?': about(
         TEXT,
-        'With ERR_JOURNAL: why the node cannot write. With ERR_KEY: what is lacking.',
+        'With ERR_JOURNAL: why the node cannot write. With ERR_BUCKET: why the bucket cannot be used. With ERR_KEY: what is lacking.',
       ),
     }),
     'Problem details, with further fields that depend on the code.',

@@ -1,0 +1,245 @@
+// A bucket in a folder, usually on another disk or a network share. Each object is a file, and its key is the file's path.
+//
+// The first put creates the folder, but not its parent. So a missing parent is an error, and so is a folder that was there
+// earlier: a disk that is not mounted must not pass for an empty bucket.
+import { randomBytes } from 'node:crypto'
+import {
+  type FileHandle,
+  mkdir,
+  open,
+  readdir,
+  rename,
+  rmdir,
+  stat,
+  unlink,
+} from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { messageOf } from '../../base/describe.js'
+import { dateNow, platform } from '../../base/platform.js'
+import type { Backend, Call } from './backend.js'
+import type { ByteRange } from './bucket.js'
+import { FileCalls } from './file-calls.js'
+import { type Attempt, Refusal } from './retries.js'
+
+/** Files are read, written and synced in pieces, so that a slow disk shows progress. */
+const PIECE_BYTES = 2 * 1024 * 1024
+const TEMPORARY_NAME = /^\.tetralog-[\da-f]{16}\.tmp$/
+/** A temporary file that has not changed for this long was left by a crash. */
+const ABANDONED_MS = 10 * 60_000
+
+const ACCESS = 'give this user access to the folder'
+/** What to do about the errors that a retry cannot cure. */
+const ADVICE: Readonly<Record<string, string>> = {
+  EACCES: ACCESS,
+  // On Windows it also means that another program has the file open.
+  ...(platform !== 'win32' && { EPERM: ACCESS }),
+  EROFS: 'mount the disk for writing',
+  ENOSPC: 'free some space there',
+  EDQUOT: 'free some space there, or raise the quota',
+  EFBIG: 'use a file system that allows larger files',
+  ENAMETOOLONG: 'use a shorter path',
+  ENOTDIR: 'move the file that is in the way',
+  EISDIR: 'move the folder that is in the way',
+}
+
+/** The errors of a path that leads to no file. */
+const ABSENT = ['ENOENT', 'ENOTDIR', 'EISDIR']
+
+const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? ''
+
+/** Returns a handler for rejections, which resolves with undefined for these codes. */
+const ignoring =
+  (...codes: string[]) =>
+  (error: unknown): undefined => {
+    if (!codes.includes(codeOf(error))) throw error
+    return undefined
+  }
+
+/** Makes a call of the file system on behalf of one attempt. */
+type Io = <T>(call: () => Promise<T>) => Promise<T>
+
+export class FolderBackend implements Backend {
+  readonly hedges = false
+  readonly #root: string
+  readonly #calls = new FileCalls()
+  #hasExisted = false
+  #isRootSynced = false
+  #sweptAt = 0
+
+  constructor(root: string) {
+    this.#root = root
+  }
+
+  put(key: string, body: Uint8Array, call: Call): Promise<void> {
+    return this.#retry(call, async (io) => {
+      await this.#createRoot(io)
+      await this.#removeAbandoned(io)
+      const temporary = join(this.#root, `.tetralog-${randomBytes(8).toString('hex')}.tmp`)
+      const folders = this.#foldersOf(key)
+      try {
+        await this.#withFile(io, temporary, 'wx', (file) => writeAll(io, file, body))
+        // Not recursive, which would create the root again if it has gone.
+        for (const folder of folders) await io(() => mkdir(folder)).catch(ignoring('EEXIST'))
+        await io(() => rename(temporary, join(this.#root, key)))
+      } catch (error) {
+        await this.#calls.run(() => unlink(temporary)).catch(() => {})
+        throw error
+      }
+      // All of them, because another put may have created one and not synced it yet.
+      for (const folder of [this.#root, ...folders]) await this.#sync(io, folder)
+    })
+  }
+
+  get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+    return this.#retry(call, async (io) => {
+      const reading = this.#withFile(io, join(this.#root, key), 'r', (file) =>
+        readRange(io, file, range),
+      )
+      const bytes = await reading.catch(ignoring(...ABSENT))
+      if (bytes === undefined) await this.#checkRoot(io)
+      else this.#hasExisted = true
+      return bytes
+    })
+  }
+
+  list(prefix: string, call: Call): Promise<string[]> {
+    return this.#retry(call, async (io) => {
+      const keys: string[] = []
+      const folders = [prefix.slice(0, prefix.lastIndexOf('/') + 1)]
+      for (const folder of folders) {
+        const reading = io(() => readdir(join(this.#root, folder), { withFileTypes: true }))
+        for (const entry of (await reading.catch(ignoring(...ABSENT))) ?? []) {
+          const key = folder + entry.name
+          // Only root may read lost+found, which a disk has in its top folder.
+          if (!key.startsWith(prefix) || key === 'lost+found') continue
+          if (entry.isDirectory()) folders.push(`${key}/`)
+          else if (!TEMPORARY_NAME.test(entry.name)) keys.push(key)
+        }
+      }
+      await this.#checkRoot(io)
+      return keys
+    })
+  }
+
+  delete(key: string, call: Call): Promise<void> {
+    return this.#retry(call, async (io) => {
+      await io(() => unlink(join(this.#root, key))).catch(ignoring(...ABSENT))
+      const folders = this.#foldersOf(key)
+      for (const folder of folders.toReversed()) {
+        const isGone = await io(() => rmdir(folder)).then(
+          () => true,
+          (error: unknown) => ABSENT.includes(codeOf(error)),
+        )
+        if (!isGone) break
+        folders.pop()
+      }
+      // Erased data must not come back after a power cut.
+      if (await this.#checkRoot(io)) await this.#sync(io, folders.at(-1) ?? this.#root)
+    })
+  }
+
+  #retry<T>(call: Call, operation: (io: Io) => Promise<T>): Promise<T> {
+    return call.retry((attempt) =>
+      operation(this.#ioOf(attempt)).catch((error: unknown) => {
+        const advice = ADVICE[codeOf(error)]
+        throw advice === undefined ? error : new Refusal(`${messageOf(error)}: ${advice}`)
+      }),
+    )
+  }
+
+  #ioOf({ signal, progress }: Attempt): Io {
+    let done = 0
+    return async (call) => {
+      const result = await this.#calls.run(call, signal)
+      progress(++done)
+      return result
+    }
+  }
+
+  /** Returns the folders between the root and an object, the outermost first. */
+  #foldersOf(key: string): string[] {
+    const names = key.split('/').slice(0, -1)
+    return names.map((_, index) => join(this.#root, ...names.slice(0, index + 1)))
+  }
+
+  /** Resolves with whether the root exists. Throws if it is missing for another reason than that nothing was put yet. */
+  async #checkRoot(io: Io): Promise<boolean> {
+    const hadExisted = this.#hasExisted
+    const found = await io(() => stat(this.#root)).catch(ignoring('ENOENT'))
+    if (found?.isDirectory() === false) throw new Refusal('it is a file: name a folder instead')
+    if (found !== undefined) {
+      this.#hasExisted = true
+      return true
+    }
+    if (hadExisted) throw new Refusal('its folder is gone: mount its disk, or create it again')
+    const parent = dirname(this.#root)
+    if ((await io(() => stat(parent)).catch(ignoring('ENOENT'))) !== undefined) return false
+    throw new Refusal(`the folder ${parent} does not exist: mount its disk, or create it`)
+  }
+
+  async #createRoot(io: Io): Promise<void> {
+    if (!(await this.#checkRoot(io))) {
+      // Private, because the store's own directory may be. To share a backup, create its folder beforehand.
+      await io(() => mkdir(this.#root, 0o700)).catch(ignoring('EEXIST'))
+    }
+    this.#hasExisted = true
+    if (this.#isRootSynced) return
+    await this.#sync(io, dirname(this.#root)).catch(ignoring('EACCES', 'EROFS'))
+    this.#isRootSynced = true
+  }
+
+  async #removeAbandoned(io: Io): Promise<void> {
+    if (Math.abs(dateNow() - this.#sweptAt) < ABANDONED_MS) return
+    this.#sweptAt = dateNow()
+    for (const name of await io(() => readdir(this.#root))) {
+      if (!TEMPORARY_NAME.test(name)) continue
+      const path = join(this.#root, name)
+      const found = await io(() => stat(path)).catch(ignoring('ENOENT'))
+      if (found === undefined || dateNow() - found.mtimeMs < ABANDONED_MS) continue
+      await io(() => unlink(path)).catch(ignoring('ENOENT'))
+    }
+  }
+
+  /** Makes the entries of a folder durable. Windows and some network file systems cannot, and a delete may have removed it. */
+  async #sync(io: Io, folder: string): Promise<void> {
+    if (platform === 'win32') return
+    const syncing = this.#withFile(io, folder, 'r', (file) => io(() => file.sync()))
+    await syncing.catch(ignoring('EINVAL', 'ENOTSUP', 'ENOENT'))
+  }
+
+  async #withFile<T>(
+    io: Io,
+    path: string,
+    flags: string,
+    use: (file: FileHandle) => Promise<T>,
+  ): Promise<T> {
+    const file = await io(() => open(path, flags))
+    try {
+      return await use(file)
+    } finally {
+      await this.#calls.run(() => file.close())
+    }
+  }
+}
+
+async function writeAll(io: Io, file: FileHandle, body: Uint8Array): Promise<void> {
+  let done = 0
+  do {
+    const length = Math.min(PIECE_BYTES, body.length - done)
+    done += (await io(() => file.write(body, done, length))).bytesWritten
+    await io(() => file.datasync())
+  } while (done < body.length)
+}
+
+async function readRange(io: Io, file: FileHandle, range: ByteRange | undefined): Promise<Buffer> {
+  const { size } = await io(() => file.stat())
+  const { offset, length } = range ?? { offset: 0, length: size }
+  const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, size - offset)))
+  for (let done = 0; done < bytes.length; ) {
+    const wanted = Math.min(PIECE_BYTES, bytes.length - done)
+    const { bytesRead } = await io(() => file.read(bytes, done, wanted, offset + done))
+    if (bytesRead === 0) throw new Error('the file became shorter while it was read')
+    done += bytesRead
+  }
+  return bytes
+}

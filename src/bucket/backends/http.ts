@@ -1,0 +1,145 @@
+// One HTTP request, which reports its progress and resolves only with a complete answer.
+import http, { type ClientRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import https from 'node:https'
+import type { TLSSocket } from 'node:tls'
+import { messageOf } from '../../base/describe.js'
+import { within } from '../../base/loop/time.js'
+import { now } from '../../base/platform.js'
+import { type Attempt, Refusal } from './retries.js'
+
+export interface HttpRequest {
+  readonly method: string
+  readonly path: string
+  readonly headers: http.OutgoingHttpHeaders
+  readonly body: Uint8Array | undefined
+}
+
+export interface HttpAnswer {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  readonly body: Buffer
+}
+
+/** S3 closes idle connections after some seconds. Closing them first avoids requests that meet a closed one. */
+const IDLE_MS = 4000
+/** A larger body waits for "100 Continue". A server that refuses it midway may reset the connection, and its reason is lost. */
+const SMALL_BODY_BYTES = 256 * 1024
+/** Some servers never send "100 Continue". */
+const CONTINUE_MS = 1000
+const PIECE_BYTES = 64 * 1024
+/** What the system's send buffer can hold. These bytes look sent, but may take long over a slow link. */
+const BUFFERED_BYTES = 4 * 1024 * 1024
+/** Buffers fill at once. A write that completes later than this shows that the other side takes bytes. */
+const FILLING_MS = 500
+const MAX_ERROR_BYTES = 64 * 1024
+
+/** Keeps connections to one server alive. */
+export class HttpClient {
+  readonly #origin: string
+  readonly #protocol: typeof http | typeof https
+  readonly #agent: http.Agent
+
+  constructor({ origin, protocol }: URL) {
+    this.#origin = origin
+    this.#protocol = protocol === 'https:' ? https : http
+    this.#agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_MS })
+  }
+
+  async send({ body, ...options }: HttpRequest, attempt: Attempt): Promise<HttpAnswer> {
+    const { signal } = attempt
+    signal.throwIfAborted()
+    // What broke one connection has probably broken the idle ones too.
+    if (!attempt.isFirst) this.#closeIdle()
+    const isLarge = body !== undefined && body.length > SMALL_BODY_BYTES
+    const headers = { ...options.headers, ...(isLarge && { expect: '100-continue' }) }
+    const agent = this.#agent
+    const request = this.#protocol.request(this.#origin, { ...options, headers, agent, signal })
+    try {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        request.on('response', resolve).on('error', reject)
+        if (isLarge) upload(request, body, attempt).catch(reject)
+        else request.end(body)
+      })
+      const status = response.statusCode ?? 0
+      const bytes = await (status < 300 ? download(response, attempt) : errorBody(response))
+      if (!request.writableEnded) request.destroy()
+      return { status, headers: response.headers, body: bytes }
+    } catch (error) {
+      request.destroy()
+      throw failureOf(error, request)
+    }
+  }
+
+  #closeIdle(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy()
+  }
+
+  close(): void {
+    this.#agent.destroy()
+  }
+}
+
+async function upload(request: ClientRequest, body: Uint8Array, attempt: Attempt): Promise<void> {
+  let isAnswered = false
+  const invitation = new Promise<boolean>((resolve) => {
+    request.once('continue', () => resolve(true)).once('close', () => resolve(false))
+    request.once('response', () => {
+      isAnswered = true
+    })
+  })
+  request.flushHeaders()
+  const isInvited = await within(CONTINUE_MS, invitation, false)
+  const startedAt = now()
+  for (let sent = 0; sent < body.length; ) {
+    if (isAnswered || request.destroyed) return
+    const piece = body.subarray(sent, sent + PIECE_BYTES)
+    sent += piece.length
+    const error = await new Promise((resolve) =>
+      sent < body.length ? request.write(piece, resolve) : request.end(piece, () => resolve(null)),
+    )
+    // The request reports the error itself.
+    if (error) return
+    if (!isInvited && now() - startedAt < FILLING_MS) continue
+    attempt.progress(sent)
+    attempt.allowFor(Math.min(sent, BUFFERED_BYTES))
+  }
+}
+
+/** Node.js throws if a connection ends before the declared length or the last chunk. */
+async function download(response: IncomingMessage, attempt: Attempt): Promise<Buffer> {
+  const declared = Number(response.headers['content-length'] ?? 0)
+  const whole = declared > 0 ? Buffer.allocUnsafeSlow(declared) : undefined
+  const chunks: Buffer[] = []
+  let done = 0
+  attempt.progress(0)
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    if (whole === undefined) chunks.push(chunk)
+    else whole.set(chunk, done)
+    done += chunk.length
+    attempt.progress(done)
+  }
+  return whole?.subarray(0, done) ?? Buffer.concat(chunks)
+}
+
+async function errorBody(response: IncomingMessage): Promise<Buffer> {
+  let body = Buffer.alloc(0)
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    body = Buffer.concat([body, chunk])
+    if (body.length > MAX_ERROR_BYTES) break
+  }
+  return body
+}
+
+function failureOf(error: unknown, request: ClientRequest): Error {
+  const { code = '' } = error as NodeJS.ErrnoException
+  if ((request.socket as TLSSocket | null)?.authorizationError) {
+    const advice = "check the endpoint, or name a private authority's file in NODE_EXTRA_CA_CERTS"
+    return new Refusal(`the server's certificate is not accepted (${code}): ${advice}`)
+  }
+  if (/wrong version number|packet length too long/.test(messageOf(error))) {
+    return new Refusal('the server does not use TLS: check the port and scheme of the endpoint')
+  }
+  if (code === 'ECONNRESET' || code === 'EPIPE') return new Error('the connection was cut')
+  // The error for a host with several addresses has no message.
+  return new Error(messageOf(error) || code)
+}

@@ -1,0 +1,98 @@
+// A bucket whose back end is the default export of a user's module. Such a back end reports no progress, so each call gets time
+// for the bytes that it moves. Its results are validated, because a wrong one could pass for an empty bucket.
+import { pathToFileURL } from 'node:url'
+import { messageOf } from '../../base/describe.js'
+import { within } from '../../base/loop/time.js'
+import { isUint8 } from '../../base/validate/bytes.js'
+import type { BucketBackend } from '../../types/index.js'
+import type { Backend, Call } from './backend.js'
+import type { ByteRange } from './bucket.js'
+import { Refusal } from './retries.js'
+
+const METHODS = ['put', 'get', 'list', 'delete'] as const
+/** What is assumed for a whole object and for a listing. */
+const UNKNOWN_BYTES = 16 * 1024 * 1024
+/** Loading may include a large SDK and its first connection. */
+const LOADING_SILENCES = 3
+const MIN_LOADING_MS = 10_000
+
+interface Exports {
+  readonly default?: Exports & Partial<BucketBackend>
+  readonly __esModule?: unknown
+}
+
+export async function loadModule(path: string, silenceMs: number): Promise<Backend> {
+  const loadingMs = Math.max(LOADING_SILENCES * silenceMs, MIN_LOADING_MS)
+  const loading: Promise<Exports> = import(pathToFileURL(path).href)
+  const exports = await within(loadingMs, loading, undefined).catch((error: unknown) => {
+    const advice = /\.[cm]?ts$/.test(path) ? '. Compile it to JavaScript first' : ''
+    throw new Refusal(`its module cannot be loaded: ${safeMessageOf(error)}${advice}`)
+  })
+  if (exports === undefined)
+    throw new Error(`its module did not load in ${loadingMs / 1000} seconds`)
+  // A module that was compiled to CommonJS has all its exports inside the default one.
+  const backend = exports.default?.__esModule === true ? exports.default.default : exports.default
+  const missing = METHODS.find((name) => typeof backend?.[name] !== 'function')
+  if (missing === undefined) return new ModuleBackend(backend as BucketBackend)
+  const problem = backend === undefined ? 'no default export' : `no method ${missing}()`
+  throw new Refusal(`its module has ${problem}: write 'export default { ${METHODS.join(', ')} }'`)
+}
+
+/** Clients of storage services often quote a URL, whose password or query may be a secret. */
+const safeMessageOf = (error: unknown): string =>
+  messageOf(error)
+    .replace(/(:\/\/)[^\s/]*@/g, '$1')
+    .replace(/(:\/\/[^\s?]*)\?\S*/g, '$1')
+
+class ModuleBackend implements Backend {
+  readonly hedges = false
+  readonly #backend: BucketBackend
+
+  constructor(backend: BucketBackend) {
+    this.#backend = backend
+  }
+
+  async put(key: string, body: Uint8Array, call: Call): Promise<void> {
+    await invoke(call, body.length, () => this.#backend.put(key, body))
+  }
+
+  async get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+    const size = range?.length ?? UNKNOWN_BYTES
+    const bytes = await invoke(call, size, () => this.#backend.get(key, range && { ...range }))
+    if (bytes === undefined || bytes === null) return undefined
+    if (!isUint8(bytes)) {
+      throw new Refusal("the module's get() must resolve with a Uint8Array or undefined")
+    }
+    if (range !== undefined && bytes.length > range.length) {
+      throw new Refusal("the module's get() must resolve with only the bytes of its range")
+    }
+    // A copy, because the module may keep or reuse its memory.
+    return Buffer.from(bytes)
+  }
+
+  async list(prefix: string, call: Call): Promise<readonly string[]> {
+    const keys = await invoke(call, UNKNOWN_BYTES, () => this.#backend.list(prefix))
+    const isMatch = (key: unknown): boolean => typeof key === 'string' && key.startsWith(prefix)
+    if (Array.isArray(keys) && keys.every(isMatch)) return keys
+    throw new Refusal(
+      "the module's list() must resolve with an array of whole keys that begin with the prefix",
+    )
+  }
+
+  async delete(key: string, call: Call): Promise<void> {
+    await invoke(call, 0, () => this.#backend.delete(key))
+  }
+}
+
+function invoke(call: Call, bytes: number, method: () => Promise<unknown>): Promise<unknown> {
+  return call.retry(async (attempt) => {
+    attempt.allowFor(bytes)
+    try {
+      return await method()
+    } catch (error) {
+      const message = `its module threw: ${safeMessageOf(error)}`
+      const isFinal = (error as { retryable?: unknown } | undefined)?.retryable === false
+      throw isFinal ? new Refusal(message) : new Error(message)
+    }
+  })
+}

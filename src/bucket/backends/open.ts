@@ -1,0 +1,134 @@
+// Opens a bucket of any kind, and gives all kinds the same keys, retries, aborts and errors.
+import { messageOf } from '../../base/describe.js'
+import { bucketError } from '../../base/errors.js'
+import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
+import { printable } from '../../base/printable.js'
+import type { BucketLocation } from '../location.js'
+import type { Backend, Call } from './backend.js'
+import type { Bucket, ByteRange } from './bucket.js'
+import { FolderBackend } from './folder.js'
+import { loadModule } from './module.js'
+import { Refusal, withRetries } from './retries.js'
+
+/** Makes no request. A call gives up after `silenceMs` without progress. */
+export async function openBucket(location: BucketLocation, silenceMs = 10_000): Promise<Bucket> {
+  try {
+    return new RetryingBucket(location.label, await backendOf(location, silenceMs), silenceMs)
+  } catch (error) {
+    throw errorOf(error, location.label, 'open')
+  }
+}
+
+async function backendOf(location: BucketLocation, silenceMs: number): Promise<Backend> {
+  switch (location.kind) {
+    case 's3':
+      return (await import('./s3.js')).openS3(location)
+    case 'folder':
+      return new FolderBackend(location.path)
+    case 'module':
+      return loadModule(location.path, silenceMs)
+  }
+}
+
+/** `action` is what comes between "Could not" and "the bucket". The error gets no cause, which might contain a secret. */
+function errorOf(error: unknown, label: string, action: string): Error {
+  const problem = messageOf(error).replace(/\.$/, '')
+  const message = printable(`Could not ${action} the bucket ${label}: ${problem}.`)
+  return error instanceof Refusal
+    ? bucketError('refused', message)
+    : bucketError('unreachable', `${message} Check that it is available, and try again.`)
+}
+
+/** Keys also come from manifests in the bucket, so none may lead out of the prefix. */
+const isKey = (key: string): boolean =>
+  key.isWellFormed() && !/(?:^|\/)\.{0,2}(?:\/|$)|[\p{Cc}\\]/u.test(key)
+
+function checked(key: string): string {
+  if (isKey(key)) return key
+  throw new Refusal("a key must consist of names between single slashes, without '.' and '..'")
+}
+
+function sortedBytewise(keys: string[]): string[] {
+  // Strings compare by UTF-16 units, whose order differs from that of UTF-8 only for surrogates.
+  if (!keys.some((key) => /[\ud800-\udfff]/.test(key))) return keys.sort()
+  return keys.sort((one, other) => Buffer.compare(Buffer.from(one), Buffer.from(other)))
+}
+
+class RetryingBucket implements Bucket {
+  readonly label: string
+  readonly #backend: Backend
+  readonly #silenceMs: number
+  readonly #closing = new AbortController()
+
+  constructor(label: string, backend: Backend, silenceMs: number) {
+    this.label = label
+    this.#backend = backend
+    this.#silenceMs = silenceMs
+  }
+
+  put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
+    return this.#run(`write '${key}' to`, signal, (call) =>
+      this.#backend.put(checked(key), body, call),
+    )
+  }
+
+  get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer | undefined> {
+    return this.#run(`read '${key}' from`, signal, async (call) => {
+      if (range === undefined) return this.#backend.get(checked(key), undefined, call)
+      const { offset, length } = range
+      if (![offset, length].every((number) => Number.isSafeInteger(number) && number >= 0)) {
+        throw new Refusal('the offset and length of a range must be whole numbers, at least 0')
+      }
+      // HTTP cannot express an empty range.
+      const bytes = await this.#backend.get(checked(key), { offset, length: length || 1 }, call)
+      return bytes?.subarray(0, length)
+    })
+  }
+
+  list(prefix: string, signal?: AbortSignal): Promise<string[]> {
+    return this.#run(prefix === '' ? 'list' : `list '${prefix}' in`, signal, async (call) => {
+      // A prefix is the beginning of some key.
+      checked(`${prefix}x`)
+      const keys = await this.#backend.list(prefix, call)
+      // This leaves out the empty objects that S3's consoles create for folders.
+      return sortedBytewise([...new Set(keys)].filter(isKey))
+    })
+  }
+
+  delete(key: string, signal?: AbortSignal): Promise<void> {
+    return this.#run(`delete '${key}' from`, signal, (call) =>
+      this.#backend.delete(checked(key), call),
+    )
+  }
+
+  close(): void {
+    this.#closing.abort()
+    this.#backend.close?.()
+  }
+
+  async #run<T>(
+    action: string,
+    callerSignal: AbortSignal | undefined,
+    work: (call: Call) => Promise<T>,
+  ): Promise<T> {
+    const controller = new AbortController()
+    const { signal } = controller
+    const abort = (): void => controller.abort()
+    const sources = [callerSignal, this.#closing.signal]
+    const settings = { signal, silenceMs: this.#silenceMs, hedges: this.#backend.hedges }
+    try {
+      for (const source of sources) {
+        source?.throwIfAborted()
+        onAbort(source, abort)
+      }
+      const call: Call = { signal, retry: (operation) => withRetries(operation, settings) }
+      return await unlessAborted(work(call), signal)
+    } catch (error) {
+      callerSignal?.throwIfAborted()
+      if (!this.#closing.signal.aborted) throw errorOf(error, this.label, action)
+      throw bucketError('unreachable', `The client of the bucket ${this.label} is closed.`)
+    } finally {
+      for (const source of sources) offAbort(source, abort)
+    }
+  }
+}

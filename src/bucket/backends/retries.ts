@@ -1,0 +1,139 @@
+// Repeats an operation on a bucket. It times out on silence, not on duration, because a large object may take minutes.
+//
+// An attempt goes on for as long as its bytes move. New attempts start only for a limited time after one got further than all
+// before it, or a server that fails at the end of every upload would be tried for ever.
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../base/platform.js'
+
+/** A failure that a retry cannot cure. Its message says what happened and what to do. */
+export class Refusal extends Error {}
+
+export interface Attempt {
+  /** Aborted when the result is not needed any more. */
+  readonly signal: AbortSignal
+  readonly isFirst: boolean
+  /** Reports how far the attempt has come, in bytes or entries. That ends its silence. */
+  progress(done: number): void
+  /** Lets the current silence last longer, because this many bytes are moving where their progress cannot be seen. */
+  allowFor(bytes: number): void
+}
+
+export type Operation<T> = (attempt: Attempt) => Promise<T>
+
+export interface RetrySettings {
+  readonly silenceMs: number
+  readonly signal: AbortSignal
+  /** Whether an attempt that has used half of its silence gets a second one beside it. The first to finish wins. */
+  readonly hedges: boolean
+}
+
+/** Silence is counted in ticks of a timer, so that time in which this thread was blocked or suspended does not count. */
+const TICKS = 20
+/** This many unseen bytes extend the silence by its normal length. With ten seconds, that assumes 50 kB/s. */
+const BYTES_PER_SILENCE = 512 * 1024
+
+interface Running {
+  readonly controller: AbortController
+  silentTicks: number
+  allowedTicks: number
+}
+
+/** Rejects with a `Refusal`, the signal's reason, or the last failure when it gives up. */
+export function withRetries<T>(operation: Operation<T>, settings: RetrySettings): Promise<T> {
+  const { silenceMs, signal, hedges } = settings
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted()
+    const running = new Set<Running>()
+    let furthest = -1
+    let leader: Running | undefined
+    /** The time in which new attempts may start. */
+    let ticksLeft = TICKS
+    let attempts = 0
+    let failure: unknown
+    let backoff: NodeJS.Timeout | undefined
+
+    function cancel(attempt: Running): void {
+      running.delete(attempt)
+      attempt.controller.abort()
+    }
+
+    function finish(): void {
+      clearInterval(ticker)
+      clearTimeout(backoff)
+      offAbort(signal, abort)
+      for (const attempt of running) cancel(attempt)
+    }
+
+    function fail(error: unknown): void {
+      finish()
+      reject(error)
+    }
+
+    function abort(): void {
+      fail(signal.reason)
+    }
+
+    function progressed(attempt: Running, done: number): void {
+      if (!running.has(attempt)) return
+      attempt.silentTicks = 0
+      attempt.allowedTicks = TICKS
+      if (done <= furthest) return
+      furthest = done
+      leader = attempt
+      ticksLeft = TICKS
+      failure = undefined
+      for (const other of running) if (other !== attempt) cancel(other)
+    }
+
+    function failed(attempt: Running, error: unknown): void {
+      failure = error
+      if (attempt === leader) ticksLeft = TICKS
+      if (error instanceof Refusal) fail(error)
+      else if (running.size === 0 && ticksLeft > 0) {
+        const ceilingMs = silenceMs * Math.min(2 ** attempts / 200, 1 / 5)
+        backoff = setTimeout(start, (ceilingMs * (1 + Math.random())) / 2)
+      }
+    }
+
+    async function start(): Promise<void> {
+      const controller = new AbortController()
+      const attempt: Running = { controller, silentTicks: 0, allowedTicks: ticksLeft }
+      running.add(attempt)
+      try {
+        const result = await operation({
+          signal: controller.signal,
+          isFirst: attempts++ === 0,
+          progress: (done) => progressed(attempt, done),
+          allowFor(bytes) {
+            attempt.allowedTicks = TICKS + Math.floor((TICKS * bytes) / BYTES_PER_SILENCE)
+          },
+        })
+        if (!running.delete(attempt)) return
+        finish()
+        resolve(result)
+      } catch (error) {
+        if (running.delete(attempt)) failed(attempt, error)
+      }
+    }
+
+    function tick(): void {
+      ticksLeft--
+      for (const attempt of [...running]) {
+        if (++attempt.silentTicks > attempt.allowedTicks) cancel(attempt)
+        else if (attempt.silentTicks === Math.ceil(attempt.allowedTicks / 2)) hedge(attempt)
+      }
+      if (running.size > 0 || ticksLeft >= 0) return
+      fail(failure ?? new Error(`it was silent for ${silenceMs / 1000} seconds`))
+    }
+
+    function hedge(attempt: Running): void {
+      if (!hedges || running.size > 1) return
+      if (attempt === leader) ticksLeft = TICKS / 2
+      if (ticksLeft > 0) void start()
+    }
+
+    const ticker = setInterval(tick, silenceMs / TICKS)
+    onAbort(signal, abort)
+    void start()
+  })
+}

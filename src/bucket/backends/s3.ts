@@ -1,0 +1,196 @@
+// A bucket on S3, or on a server with the same API. It needs four requests: PutObject, GetObject, ListObjectsV2 and DeleteObject.
+import { createHash } from 'node:crypto'
+import aws4 from 'aws4'
+import { setImmediate } from '../../base/platform.js'
+import type { S3Location } from '../location.js'
+import type { Backend, Call } from './backend.js'
+import type { ByteRange } from './bucket.js'
+import { type HttpAnswer, HttpClient } from './http.js'
+import { Refusal } from './retries.js'
+import {
+  errorCodeOf,
+  failureOf,
+  isAboutCredentials,
+  type ListPage,
+  listPageOf,
+  NOT_S3,
+} from './s3-answers.js'
+import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
+
+/** Hashing this much blocks the thread for a few milliseconds. */
+const HASHED_AT_ONCE = 1024 * 1024
+
+export async function openS3(location: S3Location): Promise<Backend> {
+  return new S3Backend(location, await credentialSourceOf(location))
+}
+
+/** Returns the URL of the bucket, without a trailing slash. */
+export function bucketUrlOf({ bucket, endpoint, region }: S3Location): string {
+  if (endpoint !== undefined) return `${endpoint}/${bucket}`
+  const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
+  // AWS's certificate covers no name with a dot, and old names with capitals or underscores are no host names.
+  return /^[a-z\d-]+$/.test(bucket) ? `https://${bucket}.${host}` : `https://${host}/${bucket}`
+}
+
+/** Escapes all but the unreserved characters of RFC 3986, as the signature does. */
+const escaped = (text: string): string =>
+  encodeURIComponent(text).replace(
+    /[!'()*]/g,
+    (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`,
+  )
+
+interface S3Request<T> {
+  readonly method: string
+  readonly path: string
+  readonly headers?: Readonly<Record<string, string>>
+  readonly body?: Uint8Array
+  /** The IAM action that it needs. */
+  readonly permission: string
+  /** Whether an answer with an error's status is a result too. */
+  accepts?(answer: HttpAnswer): boolean
+  read(answer: HttpAnswer): T
+}
+
+/** A 404 without this code is about the bucket, or comes from something else than S3. */
+const isNoSuchKey = (answer: HttpAnswer): boolean =>
+  answer.status === 404 && errorCodeOf(answer) === 'NoSuchKey'
+
+class S3Backend implements Backend {
+  readonly hedges = true
+  readonly #location: S3Location
+  readonly #credentials: CredentialSource
+  readonly #host: string
+  /** The path of the bucket. It is empty if the host names the bucket. */
+  readonly #root: string
+  readonly #client: HttpClient
+
+  constructor(location: S3Location, credentials: CredentialSource) {
+    const url = new URL(bucketUrlOf(location))
+    this.#location = location
+    this.#credentials = credentials
+    this.#host = url.host
+    this.#root = url.pathname.replace(/\/$/, '')
+    this.#client = new HttpClient(url)
+  }
+
+  async put(key: string, body: Uint8Array, call: Call): Promise<void> {
+    const headers = {
+      'Content-Type': 'application/octet-stream',
+      'Content-Length': String(body.length),
+      ...(await digestHeadersOf(body, call.signal)),
+    }
+    const path = this.#pathOf(key)
+    await this.#send(call, {
+      method: 'PUT',
+      path,
+      headers,
+      body,
+      permission: 's3:PutObject',
+      read() {},
+    })
+  }
+
+  get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+    return this.#send(call, {
+      method: 'GET',
+      path: this.#pathOf(key),
+      headers: range ? { Range: `bytes=${range.offset}-${range.offset + range.length - 1}` } : {},
+      permission: 's3:GetObject',
+      accepts: (answer) => isNoSuchKey(answer) || (range !== undefined && answer.status === 416),
+      read: (answer) => objectOf(answer, range),
+    })
+  }
+
+  async list(prefix: string, call: Call): Promise<string[]> {
+    const whole = this.#location.prefix + prefix
+    const first = `${this.#root || '/'}?list-type=2&prefix=${escaped(whole)}`
+    const keys: string[] = []
+    const tokens = new Set<string>()
+    for (let path = first; ; ) {
+      const request = { method: 'GET', path, permission: 's3:ListBucket', read: listPageOf }
+      const page: ListPage = await this.#send(call, request)
+      for (const key of page.keys) {
+        if (!key.startsWith(whole)) throw new Refusal(`the listing has other keys: ${NOT_S3}`)
+        keys.push(key.slice(this.#location.prefix.length))
+      }
+      if (page.next === undefined) return keys
+      if (tokens.has(page.next)) throw new Refusal(`the listing repeats its pages: ${NOT_S3}`)
+      tokens.add(page.next)
+      path = `${first}&continuation-token=${escaped(page.next)}`
+    }
+  }
+
+  delete(key: string, call: Call): Promise<void> {
+    return this.#send(call, {
+      method: 'DELETE',
+      path: this.#pathOf(key),
+      permission: 's3:DeleteObject',
+      accepts: isNoSuchKey,
+      read() {},
+    })
+  }
+
+  close(): void {
+    this.#client.close()
+  }
+
+  #pathOf(key: string): string {
+    return [this.#root, ...(this.#location.prefix + key).split('/').map(escaped)].join('/')
+  }
+
+  /** Signs each attempt anew, because signatures and credentials expire. */
+  #send<T>(call: Call, request: S3Request<T>): Promise<T> {
+    const { method, path, body, permission } = request
+    const { region } = this.#location
+    let forceRefresh = false
+    return call.retry(async (attempt) => {
+      const credentials = await this.#credentials({ forceRefresh })
+      const { accessKeyId, secretAccessKey, sessionToken } = credentials
+      const { headers = {} } = aws4.sign(
+        { service: 's3', region, host: this.#host, method, path, headers: { ...request.headers } },
+        { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
+      )
+      const answer = await this.#client.send({ method, path, headers, body }, attempt)
+      if (answer.status < 300 || request.accepts?.(answer)) return request.read(answer)
+      const secrets = [secretAccessKey, sessionToken]
+      const failure = failureOf(answer, { region, permission, secrets })
+      const mayBeStale = this.#location.credentials === 'aws' && isAboutCredentials(answer)
+      if (!mayBeStale || forceRefresh) throw failure
+      // Keys in a file are replaced without notice, so they are looked up once more.
+      forceRefresh = true
+      throw new Error(failure.message)
+    })
+  }
+}
+
+/** The signature covers the SHA-256, but some servers only check the MD5. */
+async function digestHeadersOf(
+  body: Uint8Array,
+  signal: AbortSignal,
+): Promise<Record<string, string>> {
+  const [md5, sha256] = [createHash('md5'), createHash('sha256')]
+  for (let at = 0; at < body.length; at += HASHED_AT_ONCE) {
+    if (at > 0) await new Promise<void>((resolve) => setImmediate(resolve))
+    signal.throwIfAborted()
+    for (const hash of [md5, sha256]) hash.update(body.subarray(at, at + HASHED_AT_ONCE))
+  }
+  return { 'Content-MD5': md5.digest('base64'), 'X-Amz-Content-Sha256': sha256.digest('hex') }
+}
+
+function objectOf(answer: HttpAnswer, range: ByteRange | undefined): Buffer | undefined {
+  const { status, headers, body } = answer
+  if (status === 404) return undefined
+  if (status === 416) return Buffer.alloc(0)
+  const { offset, length } = range ?? { offset: 0, length: Number.POSITIVE_INFINITY }
+  if (status === 206) {
+    const [, first, size] = /^bytes (\d+)-\d+\/(\d+|\*)$/.exec(headers['content-range'] ?? '') ?? []
+    const expected = size === '*' ? length : Math.min(length, Number(size) - offset)
+    if (Number(first) === offset && body.length === expected) return body
+    throw new Error('the server sent other bytes than the requested range')
+  }
+  // Without either header, a connection that was cut looks like the end of the object.
+  const hasKnownEnd = 'content-length' in headers || headers['transfer-encoding'] === 'chunked'
+  if (status !== 200 || !hasKnownEnd) throw new Error('the server sent no object of a known length')
+  // A server may ignore the range.
+  return body.subarray(offset, offset + length)
+}
