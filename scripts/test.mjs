@@ -6,7 +6,7 @@ import { delimiter, dirname, join } from 'node:path'
 import { build } from './build.mjs'
 import { buildReleases } from './build-release.mjs'
 import { localCommand, root, run } from './run.mjs'
-import { Totals } from './totals.mjs'
+import { leftOutOf, Totals } from './totals.mjs'
 
 // With this profile and these packages, the test programs use the engine that was compiled for the addon. Another selection
 // of packages changes the features of dependencies, and compiles it again.
@@ -89,7 +89,9 @@ async function testTypeScript(node, args = []) {
     env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}`, TETRALOG_TEST_DIST: '1' },
   })
   try {
-    totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
+    const results = JSON.parse(readFileSync(report, 'utf8'))
+    totals.addVitestReport(results)
+    for (const line of leftOutOf(results)) console.log(line)
   } catch {
     console.error('vitest left no report.')
   } finally {

@@ -60,6 +60,18 @@ export class Totals {
   }
 }
 
+/** Says which programs the skipped tests in a report of vitest need. Their titles name them, as in "(needs weed)". */
+export function leftOutOf(report) {
+  const counts = new Map()
+  for (const { status, fullName } of report.testResults.flatMap((file) => file.assertionResults)) {
+    const [, needed] = /.*\(needs ([^)]+)\)/.exec(fullName) ?? []
+    if (status === 'skipped' && needed) counts.set(needed, (counts.get(needed) ?? 0) + 1)
+  }
+  return [...counts].map(
+    ([needed, count]) => `Left out: ${count} of the tests that need ${needed}.`,
+  )
+}
+
 function hasFailed(assertion) {
   return assertion.status === 'failed'
 }

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { Totals } from './totals.mjs'
+import { leftOutOf, Totals } from './totals.mjs'
 
 function vitestReport(passed, failed, testResults = []) {
   return {
@@ -55,4 +55,16 @@ describe('totals', () => {
     expect(String(totals.settle('vitest', 139))).toBe('5 passed, 1 failed')
     complain.mockRestore()
   })
+})
+
+test('skipped tests are summed up by the program that they need', () => {
+  const assertionResults = [
+    { status: 'skipped', fullName: 'S3 (needs weed) lists' },
+    { status: 'skipped', fullName: 'S3 (needs weed) deletes' },
+    { status: 'skipped', fullName: 'only on Windows' },
+    { status: 'passed', fullName: 'NATS (needs nats-server) appends' },
+  ]
+  expect(leftOutOf(vitestReport(1, 0, [{ assertionResults }]))).toEqual([
+    'Left out: 2 of the tests that need weed.',
+  ])
 })

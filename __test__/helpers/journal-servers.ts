@@ -16,7 +16,7 @@ import pg from 'pg'
 export const USER = 'tetralog'
 export const PASSWORD = 'pw-of-the-tests'
 
-function find(program: string, more: string[]): string | undefined {
+export function find(program: string, more: string[]): string | undefined {
   const paths = [...(process.env.PATH ?? '').split(delimiter), ...more]
   const path = paths.map((folder) => join(folder, program)).find(fs.existsSync)
   return process.platform === 'linux' && path ? fs.realpathSync(path) : undefined

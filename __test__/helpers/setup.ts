@@ -7,6 +7,10 @@ import { failOnWarnings } from './warnings.js'
 if (!/__test__.package/.test(expect.getState().testPath ?? ''))
   delete process.env.NODE_EXTRA_CA_CERTS
 
+// No test may use a developer's AWS account, or ask a metadata service for credentials.
+for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) delete process.env[name]
+process.env.AWS_EC2_METADATA_DISABLED = 'true'
+
 failOnWarnings()
 afterAll(() => void vi.unstubAllEnvs().useRealTimers().restoreAllMocks().clearAllMocks())
 afterEach(closeStores)
