@@ -8,8 +8,8 @@ import { callers } from '../measurements/append-callers.js'
 import type { Measure } from '../program.js'
 import { entityCount } from '../workload.js'
 
-/** The events of a store, and the appends of a round, in times the suite's number of events. */
-const times = { store: 5, oneCaller: 0.0025, manyCallers: 0.025 }
+/** The events of a store, and the appends of a round, in times the suite's number of events. New subjects are slower, and get fewer. */
+const times = { store: 5, oneCaller: 0.0025, manyCallers: 0.025, newSubjects: 0.2 }
 const fact = 'registered'
 
 interface Way {
@@ -150,7 +150,8 @@ export async function uniqueValues({ events, folder }: Settings, measure: Measur
   await using byTag = new Registry(ways[0] as Way, folder, size)
   await using bySearch = new Registry(ways[1] as Way, folder, size)
   for (const setting of settings) {
-    const count = Math.ceil(events * (setting.callers === 1 ? times.oneCaller : times.manyCallers))
+    const share = setting.callers === 1 ? times.oneCaller : times.manyCallers
+    const count = Math.ceil(events * share * (setting.isNewSubject ? times.newSubjects : 1))
     const contenders = [byTag, bySearch].map(
       (one): Contender => ({
         name: one.way.name,

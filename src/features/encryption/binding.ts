@@ -34,6 +34,8 @@ export class VaultBinding {
   /** Throw if a log was replaced since the vault was verified, as by a restore. Undefined until it is verified. */
   #guards: (() => void)[] | undefined
   readonly #mutex = new Mutex()
+  /** The highest position for which a call of `advance()` waits. */
+  #awaited = -1
 
   constructor(store: StoreContext, vault: Vault) {
     this.#store = store
@@ -80,8 +82,12 @@ export class VaultBinding {
   /** Records that the store relies on the vault up to a position. */
   async advance(position: number): Promise<void> {
     if (!this.#mayRecord || this.#covers(position)) return
+    this.#awaited = Math.max(this.#awaited, position)
     await this.#mutex.run(async () => {
-      if (!this.#covers(position)) await this.#record(position)
+      // Each record costs a sync, so this one serves all callers that wait.
+      const newest = Math.max(this.#awaited, position)
+      this.#awaited = -1
+      if (!this.#covers(position)) await this.#record(newest)
     })
   }
 
