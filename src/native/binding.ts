@@ -1,6 +1,7 @@
 // The only import of the native addon. The rest of src relies on its interfaces alone.
 import native from '#binding'
 import type { Integrity } from '../base/integrity.js'
+import type { NativePin, NativePoint } from './pin.js'
 
 /**
  * One read, bounded by the head at its beginning. Its calls must not overlap. A result of `false` asks for the same call again,
@@ -94,6 +95,10 @@ export interface NativeEventProof {
 export type NativeCompaction = 'all' | 'expired' | 'final' | 'rekey'
 
 export interface NativeStore {
+  /** Pins the files as far as they are synced. It syncs first, except on a node. */
+  pin(): Promise<NativePin>
+  /** Makes writes fail with ERR_BUCKET and a message. Without a message they succeed again. */
+  fence(message: string | undefined, hasDiverged: boolean): void
   info(): string
   /** Returns a number that changes whenever `info()` does, and costs less. It is -1 if there is damage, which may grow. */
   infoState(): number
@@ -486,6 +491,10 @@ interface Cipher {
 
 /** Functions that need no store. */
 interface Tools {
+  /** Decompresses bytes into a file of a store that is being restored. At offset 0 it makes the file. */
+  restoreRange(path: string, offset: number, length: number, bytes: Uint8Array): Promise<void>
+  /** Syncs the restored files in a directory, and makes them a store. */
+  finishRestore(directory: string, point: NativePoint): Promise<void>
   /** Returns another object for the store with a key, with outcomes and followers of its own; null if this process has none. */
   attach(key: string, onOutcomes: OnOutcomes): NativeStore | null
   /** Throws if a packed read is one that every store refuses. */
@@ -550,6 +559,8 @@ interface Tools {
 }
 
 export const {
+  restoreRange,
+  finishRestore,
   attach,
   checkRead,
   matchesName,

@@ -66,7 +66,10 @@ mod tailer;
 mod tree;
 mod writer;
 
-pub use backup::Backup;
+pub use backup::{
+    Backup, CompressedRange, Lineage, LogEnd, Pin, PinnedFile, RestorePoint, finish_restore,
+    restore_range,
+};
 pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 pub use change::{Extent, FencingToken, values_of_change};
 pub use codec::used_length;
@@ -74,8 +77,8 @@ pub use compact::{Compacted, Compaction};
 pub use deletion::{Age, AtRisk, Expiry, Found, NeededEvents, Retention, StateNeeds};
 pub use derived_id::derive_ids;
 pub use error::{
-    Argument, Damage, Error, EventField, Expected, FilterField, JournalFault, KeyFault, Remedy,
-    Result, Setting, Written, format_uuid,
+    Argument, BucketFault, Damage, Error, EventField, Expected, FilterField, JournalFault,
+    KeyFault, Remedy, Result, Setting, Written, format_uuid,
 };
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Glob, Pattern, Restriction};

@@ -73,6 +73,7 @@ pub fn error_json(error: &Error) -> Value {
         }
         Error::Overloaded { pending_bytes } => json!({ "pendingBytes": pending_bytes }),
         Error::Journal { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
+        Error::Bucket { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
         Error::Key { reason, .. } => json!({ "reason": reason.name() }),
         Error::Forbidden { .. } => json!({ "needed": "append" }),
         Error::StateLost { name } => json!({ "lost": name }),

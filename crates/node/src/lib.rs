@@ -6,6 +6,7 @@
 mod allocator;
 mod argument;
 pub mod attach;
+pub mod bucket;
 pub mod buffers;
 pub mod cipher;
 mod cluster;

@@ -9,6 +9,8 @@
 
 mod files;
 mod moment;
+mod pin;
+mod restore;
 mod state;
 mod target;
 
@@ -26,6 +28,8 @@ use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
 use crate::state::StateLog;
 
 use moment::{Moment, SyncedLog};
+pub use pin::{CompressedRange, Lineage, LogEnd, Pin, PinnedFile, RestorePoint};
+pub use restore::{finish_restore, restore_range};
 use target::Target;
 
 /// Added to the generation of the newest segment, once or twice, so that its copy has another name
@@ -58,14 +62,15 @@ impl Part {
         self.header.generation != self.source.header.generation
     }
 
-    /// Length of the copy. A writer that goes on after its end needs room for a seal.
+    /// Length of the copy.
     fn length(&self) -> u64 {
-        if self.is_partial() {
-            (self.end + self.source.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
-        } else {
-            self.end
-        }
+        if self.is_partial() { with_room_for_seal(&self.source, self.end) } else { self.end }
     }
+}
+
+/// Length of the copy of a segment that ends at an offset. A writer that goes on there needs room for a seal.
+fn with_room_for_seal(segment: &Segment, end: u64) -> u64 {
+    (end + segment.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
 }
 
 /// Backs up a store with its state log.
@@ -144,7 +149,7 @@ impl<'a> Copy<'a> {
         let Self { target, manifest, parts, next_position, copied } = self;
         target.commit(manifest)?;
         if let Some(last) = parts.last() {
-            target.publish(last, *next_position)?;
+            target::publish(&*target.fs, &target.directory, manifest, last.end, *next_position)?;
         }
         target.remove_unlisted(parts);
         let bytes = parts.iter().map(|part| part.end).sum();
@@ -166,13 +171,11 @@ fn parts(SyncedLog { layout, end, .. }: &SyncedLog, target: &Target) -> Result<V
 
 /// The newest segment up to a point of the log.
 fn newest(end: &Reached, target: &Target) -> Result<Part> {
-    // The seal covers the header page, which changes, and without a successor it says nothing.
-    let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
-    let is_sealed = seal >= HEADER_PAGE && end.segment.has_seal_at(seal)?;
+    let offset = end_before_seal(end)?;
     let part = |generation: u64| Part {
         source: Arc::clone(&end.segment),
         header: SegmentHeader { generation, ..end.segment.header.clone() },
-        end: if is_sealed { seal } else { end.offset },
+        end: offset,
     };
     let SegmentHeader { number, generation, .. } = end.segment.header;
     let (one, other) = (generation + PARTIAL, generation + 2 * PARTIAL);
@@ -180,4 +183,12 @@ fn newest(end: &Reached, target: &Target) -> Result<Part> {
     let (before, next) = if is_listed { (one, other) } else { (other, one) };
     // If nothing was appended since, the copy of the backup before is this one.
     Ok(Some(part(before)).filter(|before| target.has(before)).unwrap_or_else(|| part(next)))
+}
+
+/// A point of the log, or the offset of the seal that ends there. Without a successor a seal says nothing, and it
+/// covers the header page, which a copy may change.
+fn end_before_seal(end: &Reached) -> Result<u64> {
+    let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
+    let is_sealed = seal >= HEADER_PAGE && end.segment.has_seal_at(seal)?;
+    Ok(if is_sealed { seal } else { end.offset })
 }

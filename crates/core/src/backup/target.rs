@@ -236,27 +236,6 @@ impl Target {
         manifest.write(&*self.fs, &self.directory)
     }
 
-    /// Writes HEAD, by which an opening knows that the log is complete.
-    pub(super) fn publish(&self, last: &Part, next_position: u64) -> Result<()> {
-        let page = PublishedPage::create(&*self.fs, &self.directory)?;
-        page.store(&Published {
-            store_id: last.header.store_id,
-            boot_id: [0; 16],
-            in_place: Some(true),
-            still_mounted: Some(true),
-            segment: last.header.number,
-            offset: last.end,
-            next_position,
-            durable_upto: last.end,
-            manifest_generation: self.next_generation(),
-            clean: true,
-            poisoned: false,
-            replaced: false,
-        })?;
-        page.sync()?;
-        self.fs.sync_dir(&self.directory).at(&self.directory)
-    }
-
     /// Removes the files that belong to no segment of the backup. What fails is left for the next
     /// one.
     pub(super) fn remove_unlisted(&self, parts: &[Part]) {
@@ -279,6 +258,33 @@ impl Target {
             let _ = self.fs.remove(&runs.join(name));
         }
     }
+}
+
+/// Writes the HEAD of a copy, by which an opening knows that the log is complete. `end` is in its last segment.
+pub(super) fn publish(
+    fs: &dyn Fs,
+    directory: &Path,
+    manifest: &Manifest,
+    end: u64,
+    next_position: u64,
+) -> Result<()> {
+    let page = PublishedPage::create(fs, directory)?;
+    page.store(&Published {
+        store_id: manifest.store_id,
+        boot_id: [0; 16],
+        in_place: Some(true),
+        still_mounted: Some(true),
+        segment: manifest.segments.last().map_or(0, |(number, _)| *number),
+        offset: end,
+        next_position,
+        durable_upto: end,
+        manifest_generation: manifest.generation,
+        clean: true,
+        poisoned: false,
+        replaced: false,
+    })?;
+    page.sync()?;
+    fs.sync_dir(directory).at(directory)
 }
 
 /// End of the last intact frame of a segment.

@@ -79,6 +79,15 @@ pub enum KeyFault {
     Erased,
 }
 
+/// The reason why a store with a bucket must not be written to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BucketFault {
+    /// Another writer has the bucket's lease.
+    Locked,
+    /// The bucket has writes that the store lacks.
+    Diverged,
+}
+
 impl KeyFault {
     /// Its stable name.
     pub fn name(self) -> &'static str {
@@ -301,6 +310,14 @@ pub enum Error {
         /// What was found.
         reason: String,
     },
+    /// The bucket belongs to another writer or history, so a write would make two histories grow.
+    #[error("{message}")]
+    Bucket {
+        /// Which of the two.
+        fault: BucketFault,
+        /// What has happened, and what to do.
+        message: String,
+    },
     /// Another node has changed what a decision depends on. The caller decides again.
     #[error("another node has changed what this was decided on")]
     Outdated,
@@ -355,6 +372,7 @@ impl Error {
             Self::ReadOnly { .. } => "ERR_READ_ONLY",
             Self::StateLost { .. } => "ERR_STATE_LOST",
             Self::Journal { .. } | Self::Relayed(_) => "ERR_JOURNAL",
+            Self::Bucket { .. } => "ERR_BUCKET",
             Self::Forbidden { .. } => "ERR_FORBIDDEN",
             Self::Outdated => "ERR_OUTDATED",
             Self::Closed => "ERR_CLOSED",
@@ -378,6 +396,7 @@ impl Error {
             Self::Locked { .. }
             | Self::Overloaded { .. }
             | Self::DiskFull { .. }
+            | Self::Bucket { fault: BucketFault::Locked, .. }
             | Self::Journal { fault: JournalFault::Away, .. } => true,
             // The log may grow up to the position that a read asks for. A condition that was made
             // for another log stays wrong.

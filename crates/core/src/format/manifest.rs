@@ -167,6 +167,14 @@ impl Manifest {
         }
     }
 
+    /// Decodes a manifest that is meant for a directory. Returns `None` if it is damaged.
+    pub(crate) fn parse(bytes: &[u8], directory: &Path) -> Result<Option<Self>> {
+        match Self::decode(bytes) {
+            Err(Unusable::Newer(reason)) => Err(Error::format(directory, reason)),
+            decoded => Ok(decoded.ok()),
+        }
+    }
+
     /// Whether this version can read bytes as a manifest.
     pub(crate) fn is_whole(bytes: &[u8]) -> bool {
         Self::decode(bytes).is_ok()

@@ -35,7 +35,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use compressed::CompressedMap;
-pub(crate) use compressed::{CompressedFs, Encoder, compressed_path, segment_of};
+pub(crate) use compressed::{
+    CompressedFs, Encoder, compressed_path, decompressed_blocks, segment_of,
+};
 pub use disk::DiskFs;
 pub(crate) use first_touch::FirstTouch;
 pub use map::Map;

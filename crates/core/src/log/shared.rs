@@ -51,6 +51,9 @@ pub(crate) struct Shared {
     pub(crate) listeners: Listeners,
     damage: FoundDamage,
     poisoned: Mutex<Option<String>>,
+    /// The error of all writes, while `is_fenced`.
+    fence: Mutex<Option<Error>>,
+    is_fenced: AtomicBool,
     closed: AtomicBool,
     /// Held while a damaged index is built again, so that one thread at a time does it.
     pub(crate) rebuilding: Mutex<()>,
@@ -87,6 +90,8 @@ impl Shared {
             listeners: Listeners::default(),
             damage: FoundDamage::default(),
             poisoned: Mutex::default(),
+            fence: Mutex::default(),
+            is_fenced: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             rebuilding: Mutex::default(),
             rebuild: VisibleProgress::default(),
@@ -252,6 +257,20 @@ impl Shared {
             return Some(Error::ReadOnly { reason: OPENED_FOR_READING.to_owned() });
         }
         None
+    }
+
+    pub(crate) fn fence(&self, error: Option<Error>) {
+        let mut fence = self.fence.lock();
+        self.is_fenced.store(error.is_some(), Ordering::Relaxed);
+        *fence = error;
+    }
+
+    /// Fails while another writer has taken this one's place.
+    pub(crate) fn check_fence(&self) -> Result<()> {
+        if !self.is_fenced.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.fence.lock().clone().map_or(Ok(()), Err)
     }
 
     /// Fails if the store's directory or the active segment's file is no longer where it was.

@@ -279,6 +279,18 @@ impl TombstoneSet {
     }
 }
 
+impl Layout {
+    /// The id of a tombstone, by its number in the log.
+    pub(crate) fn tombstone_id(&self, nth: usize) -> Result<Option<[u8; 16]>> {
+        let Some(&(number, offset)) = self.tombstones.frames.get(nth) else { return Ok(None) };
+        if let Some(copied) = self.tombstones.restored((number, offset)) {
+            return Ok(Some(copied.block.id));
+        }
+        let segment = self.segments.iter().rfind(|segment| segment.header.stands_for(number));
+        segment.map(|segment| Ok(read_tombstone(segment, offset)?.1.id)).transpose()
+    }
+}
+
 /// Reads the block of the frame at an offset, and the frame's header.
 pub(super) fn read_tombstone(
     segment: &Arc<Segment>,

@@ -14,10 +14,13 @@ pub(crate) const UNFINISHED: &str = "UNFINISHED";
 pub(crate) const NODE: &str = "NODE";
 const SEGMENTS: &str = "segments";
 /// Names that may exist in a directory before a store is made there.
-const OWN: [&str; 14] = [
+const OWN: [&str; 17] = [
     LOCK,
     "LINK",
     NODE,
+    "WRITER",
+    "BUCKET",
+    "BUCKET.tmp",
     "LOCK.tmp",
     published::NAME,
     "HEAD.tmp",

@@ -102,6 +102,11 @@ impl Current {
         Ok(own.map(|(_, _, current)| (current, false)))
     }
 
+    /// Decodes the bytes of an intact file.
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).filter(|(format, ..)| *format == FORMAT).map(|(.., current)| current)
+    }
+
     fn decode(bytes: &[u8]) -> Option<(u32, [u8; 16], Self)> {
         let (fields, crc) = bytes.split_last_chunk::<4>()?;
         if checksum::plain(fields) != u32::from_le_bytes(*crc) {
@@ -115,7 +120,7 @@ impl Current {
         Some((format, store_id, current))
     }
 
-    pub(super) fn encode(&self, store_id: [u8; 16]) -> Vec<u8> {
+    pub(crate) fn encode(&self, store_id: [u8; 16]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(LENGTH);
         bytes.extend_from_slice(&MAGIC);
         put_u32(&mut bytes, FORMAT);
@@ -130,7 +135,7 @@ impl Current {
     }
 
     /// Replaces the file of the store with this id, and then the copy of it in the state log.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         file_system: &dyn Fs,
         directory: &Path,

@@ -40,6 +40,7 @@ impl StateLog<'_> {
         fencing_tokens: Vec<FencingToken>,
     ) -> Result<()> {
         self.store.check_writable()?;
+        self.store.shared().check_fence()?;
         values.iter().try_for_each(StateValue::check)?;
         if self.needs_anchor(values)? {
             return self.set_anchored(values, &fencing_tokens);

@@ -4,13 +4,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::Store;
-use crate::backup::{Backup, run};
-use crate::error::{AtPath, Result};
+use crate::backup::{Backup, Pin, run};
+use crate::error::{AtPath, Error, Result};
 use crate::fs::{CompressedFs, DiskFs, Fs};
 use crate::maintenance;
 use crate::progress::{Progress, WorkCounter};
 
 impl Store {
+    /// Syncs the log, and pins its files as they are then. Fails if the store is damaged.
+    pub fn pin(&self) -> Result<Pin> {
+        self.raw.check_open()?;
+        Pin::new(&self.raw, self.state())
+    }
+
+    /// Makes appends, deletions and changes of values fail with an error, until it is called without one.
+    pub fn fence(&self, error: Option<Error>) {
+        self.raw.shared.fence(error);
+    }
+
     /// Copies the store to a directory, as it is at the call. Later calls copy only what is new.
     pub fn backup(&self, directory: impl Into<PathBuf>, progress: &dyn Progress) -> Result<Backup> {
         let given = directory.into();

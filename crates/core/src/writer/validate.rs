@@ -43,6 +43,7 @@ impl Sequencer {
         if let Some(error) = self.shared.refuses_writes() {
             return Err(error);
         }
+        self.shared.check_fence()?;
         if tombstone.is_some() && !self.group.is_empty() {
             return Ok(Verdict::CommitFirst);
         }

@@ -45,6 +45,19 @@ pub(super) fn first_block(file: &dyn File) -> Vec<u8> {
     size.and_then(|size| decompress(bytes.get(..size)?)).unwrap_or_default()
 }
 
+/// Decompresses a whole compressed file, block by block. The last item is `None` if it is damaged.
+pub(crate) fn decompressed_blocks(mut bytes: &[u8]) -> impl Iterator<Item = Option<Vec<u8>>> {
+    std::iter::from_fn(move || {
+        if bytes.is_empty() || u32_at(bytes, 0) == TABLE_MAGIC {
+            return None;
+        }
+        let size = zstd_safe::find_frame_compressed_size(bytes).ok();
+        let (frame, rest) = size.and_then(|size| bytes.split_at_checked(size)).unwrap_or_default();
+        bytes = rest;
+        Some(size.and_then(|_| decompress(frame)))
+    })
+}
+
 /// Where the frames of a compressed file are.
 #[derive(Debug)]
 pub(super) struct SeekTable {

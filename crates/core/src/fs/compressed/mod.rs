@@ -17,7 +17,7 @@ use super::{File, FilePermissions, Fs, Kind, OpenMode};
 use cache::BlockCache;
 use file::CompressedFile;
 pub use file::CompressedMap;
-pub(crate) use format::Encoder;
+pub(crate) use format::{Encoder, decompressed_blocks};
 
 /// The path of the compressed form of a segment.
 pub(crate) fn compressed_path(segment: &Path) -> PathBuf {

@@ -1,0 +1,255 @@
+//! The files of a store at one moment, for a backup that is kept elsewhere. The caller decides which bytes it needs,
+//! and gets them verified and compressed.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use super::end_before_seal;
+use super::moment::{Moment, SyncedLog};
+use crate::error::{Argument, AtPath, Error, Result};
+use crate::format::manifest::{COMPRESSED, Manifest, NEXT_STATE};
+use crate::format::state::DIRECTORY;
+use crate::fs::{Encoder, File, OpenMode, read_exact_at};
+use crate::progress::{Unobserved, WorkCounter};
+use crate::query::Checkpoint;
+use crate::raw::RawStore;
+use crate::segment::{HEADER_PAGE, Segment, file_name};
+use crate::state::StateLog;
+
+const PIECE: u64 = 1 << 20;
+
+/// The end of one log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEnd {
+    /// Its manifest, which lists only the last segment.
+    pub manifest: Vec<u8>,
+    /// The position of its next event.
+    pub next_position: u64,
+}
+
+/// What a restore needs beside the segments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// The end of the log.
+    pub log: LogEnd,
+    /// The end of the state log, and the file `state/CURRENT`.
+    pub state: Option<(LogEnd, Vec<u8>)>,
+}
+
+/// Identifies a log up to a number of events and of tombstones. Two logs with the same one have the same beginning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lineage {
+    /// The beginning of the last event's link.
+    pub link: Option<[u8; 8]>,
+    /// The id of the last tombstone.
+    pub tombstone: Option<[u8; 16]>,
+    /// Number of the events that were lost to damage.
+    pub lost: u64,
+}
+
+/// A segment of the log or of the state log.
+#[derive(Debug)]
+pub struct PinnedFile {
+    /// Its path in the store's directory, with slashes.
+    pub name: String,
+    /// The end of its frames, if it is the last segment of its log. Otherwise it is sealed.
+    pub end: Option<u64>,
+    segment: Arc<Segment>,
+    /// Open in the state log, whose files are removed as soon as it is replaced.
+    held: Option<Arc<dyn File>>,
+}
+
+/// Compressed bytes of a file.
+#[derive(Debug)]
+pub struct CompressedRange {
+    /// They have the format of a compressed segment.
+    pub bytes: Vec<u8>,
+    /// The offset in the file at which they end.
+    pub end: u64,
+    /// Whether the file has no more.
+    pub is_last: bool,
+}
+
+/// Both logs of a store at one moment. Their files stay readable, and keep their disk space, until this is dropped.
+#[derive(Debug)]
+pub struct Pin {
+    store: Arc<RawStore>,
+    /// In the order of their names.
+    pub files: Vec<PinnedFile>,
+    /// What a restore of this moment needs.
+    pub point: RestorePoint,
+    /// Number of the tombstones in the log.
+    pub tombstones: usize,
+}
+
+impl Pin {
+    pub(crate) fn new(store: &Arc<RawStore>, values: StateLog<'_>) -> Result<Self> {
+        let shared = store.shared();
+        // A node syncs whenever it saves its applied index, and a call of `sync` would wait for its journal.
+        if !store.is_node() && shared.synced() < shared.watermark() {
+            store.sync()?;
+        }
+        let pin = values.retry_if_replaced(|| Self::of_moment(store, values))?;
+        // Events are synced a moment before they are published.
+        while shared.watermark() < pin.point.log.next_position {
+            store.check_open()?;
+            shared.poisoned().map_or(Ok(()), Err)?;
+            std::thread::yield_now();
+        }
+        Ok(pin)
+    }
+
+    fn of_moment(store: &Arc<RawStore>, values: StateLog<'_>) -> Result<Self> {
+        let Moment { log, state } = Moment::pin(store, values, &WorkCounter::new(&Unobserved))?;
+        if store.shared().is_damaged() {
+            return Err(Error::Corrupt { damage: store.damage() });
+        }
+        let has_lost_values = match state {
+            Some(_) => values.has_unreported_loss()?,
+            None => log.manifest.has_state_log && values.whole()?.is_none(),
+        };
+        if has_lost_values {
+            let reason = "has lost values, which the backup may still have: restore that, or call Store.repair()";
+            return Err(Error::format(&store.directory().join(DIRECTORY), reason));
+        }
+        let mut files = files_of(&log, "")?;
+        let mut point = RestorePoint { log: end_of(&log, state.is_some()), state: None };
+        if let Some(state) = state {
+            let folder = format!("{DIRECTORY}/{:010}/", state.current.number);
+            for file in files_of(&state.log, &folder)? {
+                files.push(PinnedFile { held: Some(file.segment.file()?), ..file });
+            }
+            point.state = Some((end_of(&state.log, false), state.current.encode(store.id())));
+        }
+        Ok(Self { store: Arc::clone(store), files, point, tombstones: log.tombstone_count() })
+    }
+
+    /// The lineage of the log up to a number of events and of tombstones. `None` if it has fewer.
+    pub fn lineage(&self, events: u64, tombstones: usize) -> Result<Option<Lineage>> {
+        if events > self.point.log.next_position || tombstones > self.tombstones {
+            return Ok(None);
+        }
+        self.store.with_view(|view| {
+            let last = events.checked_sub(1).map(|position| Checkpoint::at(view, position));
+            let layout = self.store.shared().layout();
+            let tombstone = tombstones.checked_sub(1).map(|nth| layout.tombstone_id(nth));
+            Ok(Some(Lineage {
+                link: last.transpose()?.map(|checkpoint| checkpoint.link),
+                tombstone: tombstone.transpose()?.flatten(),
+                lost: view.tombstones().stubs.count(0..events),
+            }))
+        })
+    }
+
+    /// Whether a file is compressed on the disk.
+    pub fn is_compressed(&self, file: &PinnedFile) -> bool {
+        self.store.fs().is_compressed(&file.segment.path)
+    }
+
+    fn file(&self, name: &str) -> Result<&PinnedFile> {
+        let found = self.files.binary_search_by(|file| file.name.as_str().cmp(name));
+        let file = found.ok().and_then(|nth| self.files.get(nth));
+        file.ok_or_else(|| Error::invalid(Argument::Target, "is not a file of the store"))
+    }
+
+    /// The last 8 bytes of a file before an offset; `None` if it ends earlier. At the end of a frame they have its CRC,
+    /// which tells the files of two copies of a store apart once these have been written to separately.
+    pub fn fingerprint(&self, name: &str, offset: u64) -> Result<Option<[u8; 8]>> {
+        let file = self.file(name)?;
+        let mut bytes = [0; 8];
+        if !(HEADER_PAGE..=file.length()?).contains(&offset) {
+            return Ok(None);
+        }
+        read_exact_at(&*file.open()?, &mut bytes, offset - 8).at(&file.segment.path)?;
+        Ok(Some(bytes))
+    }
+
+    /// Compresses the frames of a file from an offset on, until they have `wanted` bytes or the file ends.
+    pub fn read(&self, name: &str, offset: u64, wanted: u64) -> Result<CompressedRange> {
+        let file = self.file(name)?;
+        let read = file.compress(offset, wanted);
+        // Damage in the state log is handled by the next read of it.
+        read.map_err(|error| match file.held {
+            Some(_) => error,
+            None => self.store.shared().report_error(error),
+        })
+    }
+
+    /// Compresses the index of a sealed segment. Returns `None` if it has none yet.
+    pub fn read_index(&self, name: &str) -> Result<Option<CompressedRange>> {
+        let path = self.file(name)?.segment.path.with_extension("idx");
+        let index = match self.store.fs().open(&path, OpenMode::Read) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            index => index.at(&path)?,
+        };
+        let compress = || {
+            let (end, mut encoder, mut bytes) = (index.length()?, Encoder::new()?, Vec::new());
+            for at in (0..end).step_by(PIECE as usize) {
+                let mut piece = vec![0; PIECE.min(end - at) as usize];
+                read_exact_at(&*index, &mut piece, at)?;
+                bytes.extend(encoder.push(&piece)?);
+            }
+            bytes.extend(encoder.finish()?);
+            Ok(Some(CompressedRange { bytes, end, is_last: true }))
+        };
+        compress().at(&path)
+    }
+}
+
+impl PinnedFile {
+    /// The salt of its checksums. A file that was written again has another one.
+    pub fn salt(&self) -> [u8; 8] {
+        self.segment.header.salt
+    }
+
+    /// Its length, give or take a seal. This reads nothing.
+    pub fn approximate_length(&self) -> u64 {
+        self.end.unwrap_or_else(|| self.segment.end())
+    }
+
+    fn length(&self) -> Result<u64> {
+        self.end.map_or_else(|| self.segment.end_of_seal(), Ok)
+    }
+
+    fn open(&self) -> Result<Arc<dyn File>> {
+        self.held.clone().map_or_else(|| self.segment.file(), Ok)
+    }
+
+    fn compress(&self, offset: u64, wanted: u64) -> Result<CompressedRange> {
+        let (from, length, path) = (self.open()?, self.length()?, &self.segment.path);
+        let (mut encoder, mut bytes) = (Encoder::new().at(path)?, Vec::new());
+        if offset == 0 {
+            bytes = encoder.push(&self.segment.verified_header_page(&*from)?).at(path)?;
+        }
+        let (mut end, mut buffer) = (offset.max(HEADER_PAGE), Vec::new());
+        while end < length && end - offset < wanted {
+            let read = self.segment.read_verified_frames(&*from, end..length, &mut buffer)?;
+            bytes.extend(encoder.push(buffer.get(..read).unwrap_or_default()).at(path)?);
+            end += read as u64;
+        }
+        bytes.extend(encoder.finish().at(path)?);
+        Ok(CompressedRange { bytes, end, is_last: end >= length })
+    }
+}
+
+fn files_of(SyncedLog { layout, end, .. }: &SyncedLog, folder: &str) -> Result<Vec<PinnedFile>> {
+    let file = |segment: &Arc<Segment>, end| {
+        let name = file_name(segment.header.number, segment.header.generation);
+        let name = format!("{folder}segments/{name}");
+        PinnedFile { name, end, segment: Arc::clone(segment), held: None }
+    };
+    let sealed = layout.segments.iter().filter(|one| one.header.number < end.segment.header.number);
+    let last = file(&end.segment, Some(end_before_seal(end)?));
+    Ok(sealed.map(|segment| file(segment, None)).chain([last]).collect())
+}
+
+fn end_of(SyncedLog { end, manifest, .. }: &SyncedLog, has_state_log: bool) -> LogEnd {
+    let manifest = Manifest {
+        generation: 1,
+        segments: vec![(end.segment.header.number, end.segment.header.generation)],
+        incompatible: manifest.incompatible & !(NEXT_STATE | COMPRESSED),
+        has_state_log,
+        ..manifest.clone()
+    };
+    LogEnd { manifest: manifest.encode(), next_position: end.next_position }
+}
