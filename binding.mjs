@@ -72,6 +72,7 @@ export function runtimeFiles(ending) {
     join(folder, 'dist/src/open/shared/writer-thread.js'),
     join(folder, 'dist/src/open/shared/blocking-thread.js'),
     join(folder, 'dist/src/server/thread.js'),
+    join(folder, 'dist/src/open/bucket/thread.js'),
     join(folder, 'console'),
   ]
 }

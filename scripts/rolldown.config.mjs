@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs'
 /** The command and the worker threads. They share chunks, so that the package has their code once. */
 const PROGRAMS = [
   'src/cli/main',
+  'src/open/bucket/thread',
   'src/open/shared/blocking-thread',
   'src/open/shared/writer-thread',
   'src/server/thread',

@@ -52,6 +52,8 @@ import {
 } from './log/read/single-events.js'
 import { checkDate, queryWindow, readWindow } from './log/read/window.js'
 import { subscribe } from './log/subscribe/subscription.js'
+import { uploadStore } from './log/upload.js'
+import { restore } from './open/bucket/restore.js'
 import { connectOptions } from './open/connect-options.js'
 import { connectTo } from './open/connected.js'
 import { openMemory } from './open/embedded.js'
@@ -69,6 +71,7 @@ import type {
   AppendOptions,
   Backup,
   BackupOptions,
+  BucketAddress,
   CheckedPersonal,
   Compacted,
   CompactOptions,
@@ -127,6 +130,8 @@ import type {
   RedactOptions,
   RepairOptions,
   RepairReport,
+  RestoreOptions,
+  RestorePoint,
   Retention,
   Schemas,
   ScopeInfo,
@@ -368,6 +373,35 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
     return await repair(directoryOf(path), repairOptions(options))
+  }
+
+  /**
+   * Restores a store from its bucket into an empty directory, and verifies it. It only reads the bucket, so the store may still
+   * be running. With a bucket as the target, it copies the backup there instead.
+   *
+   * @param bucket The bucket that has the backup.
+   * @param target The directory, as a path or a `file:` URL, or a bucket with an empty prefix.
+   * @param options With `asOf` it restores an earlier moment.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * const bucket = { url: 'file:restore-bucket' } // or 's3://acme/shop'
+   * const store = await Store.open('./original', { bucket })
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * await store.close()
+   * console.log((await Store.restore(bucket, './restored')).position) // 0
+   * ```
+   * @throws {TetralogError} ERR_BUCKET; ERR_INVALID_ARGUMENT, also if the target is not empty or `asOf` is too early; ERR_KEY,
+   * ERR_FORMAT, ERR_LOCKED, ERR_IO, ERR_DISK_FULL.
+   */
+  static async restore(
+    bucket: BucketAddress,
+    target: string | URL | BucketAddress,
+    options?: RestoreOptions,
+  ): Promise<RestorePoint> {
+    return await restore(bucket, target, options)
   }
 
   /**
@@ -821,6 +855,15 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /** Returns the current counts and sizes. */
   async stats(): Promise<StoreStats> {
     return await readStats(Store.#of(this, 'stats'))
+  }
+
+  /**
+   * Resolves when every earlier write is in the store's bucket, and so survives the loss of the machine.
+   *
+   * @throws {TetralogError} ERR_BUCKET if the bucket fails or the store has none. Uploads go on by themselves afterwards.
+   */
+  async upload(): Promise<void> {
+    return await uploadStore(Store.#of(this, 'upload'))
   }
 
   /** Resolves when every earlier append is synced to disk, whatever its durability. */

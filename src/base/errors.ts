@@ -289,6 +289,12 @@ export function bucketError(reason: BucketReason, message: string): TetralogErro
   return new CodedError(fields, { reason }) as unknown as TetralogError<'ERR_BUCKET'>
 }
 
+/** Returns the reason of an ERR_BUCKET, or of its data. */
+export function bucketReason(error: unknown): BucketReason | undefined {
+  const { code, reason } = (error ?? {}) as { code?: unknown; reason?: BucketReason }
+  return code === 'ERR_BUCKET' ? reason : undefined
+}
+
 export function closed(): TetralogError {
   return coded('ERR_CLOSED', 'The store is closed: open it again to continue.', {})
 }

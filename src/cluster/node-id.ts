@@ -1,4 +1,4 @@
-// The id of a node. No copy of its directory has the same: a backup lacks the file, and any other copy has another inode.
+// The id of a directory, such as a node's. No copy of it has the same: a backup lacks the file, and any other copy has another inode.
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../base/errors.js'
@@ -6,9 +6,11 @@ import { hashOf, randomId } from './items.js'
 
 export const NODE_FILE = 'NODE'
 
-/** The caller has the lock of the store. */
-export async function nodeIdOf(directory: string): Promise<string> {
-  const path = join(directory, NODE_FILE)
+export const nodeIdOf = (directory: string): Promise<string> => directoryIdOf(directory, NODE_FILE)
+
+/** Makes the file if it is missing. The caller has the lock of the store. */
+export async function directoryIdOf(directory: string, name: string): Promise<string> {
+  const path = join(directory, name)
   try {
     const file = await open(path, 'a+')
     try {

@@ -18,6 +18,13 @@ export const SYNC: CallDeclaration<undefined, void> = {
   right: 'append',
 }
 
+export const UPLOAD: CallDeclaration<undefined, void> = {
+  name: 'upload',
+  action: 'upload()',
+  right: 'append',
+  lasts: 'long',
+}
+
 /** Resolves when a node has applied all that its journal has at the call. */
 export const CATCH_UP: CallDeclaration<undefined, void> = {
   name: 'catchUp',
@@ -32,9 +39,10 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
   right: 'read',
 }
 
-export const UNSYNCED: CallDeclaration<
+/** The figures that only the writer knows. */
+export const WRITER_STATS: CallDeclaration<
   undefined,
-  Pick<StoreStats, 'syncedPosition' | 'pendingBytes'>
+  Pick<StoreStats, 'syncedPosition' | 'pendingBytes' | 'bucket'>
 > = { name: 'unsettled', action: 'stats()', right: 'read' }
 
 /** An entry of a journal. */

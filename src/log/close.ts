@@ -7,12 +7,17 @@ import { SYNC } from './calls.js'
 import { noteClosing } from './closing.js'
 import type { StoreContext } from './context.js'
 
-export async function syncStore({ session, queue, order, writer }: StoreContext): Promise<void> {
+/** Resolves when the writer has all earlier appends, and all other earlier writing calls have settled. */
+export async function afterEarlierWrites({ session, queue, order }: StoreContext): Promise<void> {
   session.refuseIfClosed()
   const handedOver = queue.handedOver()
   await order.settled()
   await handedOver
-  await writer.call(SYNC, undefined)
+}
+
+export async function syncStore(open: StoreContext): Promise<void> {
+  await afterEarlierWrites(open)
+  await open.writer.call(SYNC, undefined)
 }
 
 export function closeStore(open: StoreContext): Promise<void> {
@@ -53,6 +58,7 @@ async function closeContext(open: StoreContext): Promise<void> {
     await queue.drained()
     queue.detach()
     session.keys?.close()
+    open.shutdown.onClosed?.()
   }
 }
 

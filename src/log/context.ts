@@ -21,6 +21,7 @@ import type { SharedLocks } from './shared-lock.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 import type { StateKey } from './state/saved-states.js'
 import type { StateLog } from './state/state-log.js'
+import type { BucketBackup } from './upload.js'
 import type { Writer } from './writer.js'
 
 /** A read model that runs through this open store. */
@@ -69,6 +70,8 @@ export interface StoreContext {
   readonly path: string | undefined
   /** Set if it was opened with the keys of a protected store. */
   readonly integrity?: Integrity | undefined
+  /** Set if it uploads to a bucket itself. */
+  bucket?: BucketBackup
   /** Set for a store on a server. */
   readonly connection?: () => Connection
   /** Its options, if it shares its directory with other processes. */
@@ -83,6 +86,8 @@ export interface StoreContext {
 export interface WriterContext extends StoreContext {
   /** The engine, also for what was called before the store began to close. */
   readonly addon: NativeStore
+  /** The absolute path of its directory, if it is on disk. */
+  readonly directory: string | undefined
   readonly submissions: Submissions
   readonly sharedLocks: SharedLocks
   readonly deduplication: Deduplication

@@ -3,7 +3,7 @@
 import { fromNative, toDamage } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import type { Damage, Recovery, StoreStats } from '../types/index.js'
-import { CLUSTER_STATS, UNSYNCED } from './calls.js'
+import { CLUSTER_STATS, WRITER_STATS } from './calls.js'
 import type { StoreContext } from './context.js'
 import type { Session } from './read/session.js'
 
@@ -98,18 +98,22 @@ export async function readStats({
   session,
   queue,
   writer,
-  shared,
+  bucket,
   info,
 }: StoreContext): Promise<StoreStats> {
   try {
     const { native } = session
-    const stats = parseJson(native.statsNow?.() ?? (await native.stats())) as StoreStats
-    // A reader of the files cannot know what is synced.
-    const unsettled = shared && (await writer.call(UNSYNCED, undefined))
+    const [text, ofWriter] = await Promise.all([
+      native.statsNow?.() ?? native.stats(),
+      writer.isOverRpc
+        ? writer.call(WRITER_STATS, undefined)
+        : bucket && { bucket: bucket.stats() },
+    ])
+    const stats = parseJson(text) as StoreStats
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
     // A server of an earlier release has no compression, and does not report it.
     const own = { diskBytes: stats.diskBytes ?? stats.bytes, pendingAppends: queue.size }
-    return { ...stats, ...unsettled, ...(cluster && { cluster }), ...own }
+    return { ...stats, ...ofWriter, ...(cluster && { cluster }), ...own }
   } catch (error) {
     throw fromNative(error)
   }

@@ -14,6 +14,8 @@ export class ShutdownSteps {
   readonly #byStage = new Map<Stage, Set<() => Promise<void>>>()
   /** Ends what has to end while the lock is held, but keeps no call from being refused at once. */
   last: (() => Promise<void>) | undefined
+  /** Ends what the writer has needed until it closed. */
+  onClosed: (() => void) | undefined
   #isClosing = false
   /** Number of stages that have begun to end. */
   #ending = 0

@@ -1,6 +1,5 @@
 // Fills the empty directory of a node from a peer, if the journal alone cannot.
-import { mkdir } from 'node:fs/promises'
-import { fromSystem, hasCode } from '../base/errors.js'
+import { fromSystem } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { now, wait } from '../base/platform.js'
 import { clusterChanges } from '../base/telemetry.js'
@@ -13,35 +12,23 @@ import { itemKeysOf } from '../cluster/item-macs.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { ClusterChange, Progress } from '../types/index.js'
-import { cloneInto, isUnfinishedClone, isVacant, type Source } from './clone.js'
+import { cloneInto, type Source } from './clone.js'
 import type { OpenOptions } from './options.js'
+import { fillForOpening, isUnfinishedClone, isVacant } from './staging.js'
 
-/** The pauses before the peers, and the lock, are tried again. */
+/** The pause before the peers are tried again. */
 const ROUND_MS = 500
-const LOCK_MS = 50
 const CREDENTIALS = { token: 'link.token (--node-token)', ca: 'link.ca or NODE_EXTRA_CA_CERTS' }
 
 export async function clonePeerIfNeeded(path: string, options: OpenOptions): Promise<void> {
-  const { node, signal, shared, lockTimeoutMs = shared ? Number.POSITIVE_INFINITY : 0 } = options
+  const { node, signal } = options
   if (node?.link === undefined || !options.create || !(await isVacant(path))) return
   const { link, timeoutMs } = node
   const journal = new TimeoutJournal(node.journal, timeoutMs)
   const keyed = { journal, keys: itemKeysOf(options.integrity) }
-  const lockDeadline = now() + lockTimeoutMs
   const fill = async (): Promise<void> => {
     if (!isUnfinishedClone(path) && (await reachesBack(keyed))) return
-    // Made here, so that a failure does not remove it under a process that waits for its lock.
-    await mkdir(path, { recursive: true })
-    for (; ; await wait(LOCK_MS)) {
-      signal?.throwIfAborted()
-      try {
-        return await clonePeer(path, keyed, link, timeoutMs, options)
-      } catch (error) {
-        // Another process was faster.
-        if (!(await isVacant(path))) return
-        if (!hasCode(error, 'ERR_LOCKED') || now() >= lockDeadline) throw error
-      }
-    }
+    await fillForOpening(path, options, () => clonePeer(path, keyed, link, timeoutMs, options))
   }
   const abort = (): void => void journal.close()
   onAbort(signal, abort)

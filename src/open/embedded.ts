@@ -1,5 +1,6 @@
 // Opens stores that are their own writers, on disk and in memory.
 
+import { resolve } from 'node:path'
 import { Locks } from '../base/loop/locks.js'
 import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
@@ -39,6 +40,7 @@ import type { MovedTime } from '../native/manual-time.js'
 import { observed } from '../native/observed-engine.js'
 import type { ProgressOptions } from '../native/progress.js'
 import { watched } from '../native/progress.js'
+import { beginBackup } from './bucket/backup.js'
 import type { EmbeddedContext } from './context.js'
 import { ownWriter } from './handlers.js'
 import { joinCluster, openNodeEngine } from './node.js'
@@ -71,6 +73,7 @@ export async function openDirectory(
       : openNodeEngine(path, options, node, signal, opening, onOutcomes),
   )
   if (node !== undefined) await becomeNode(open, node, options)
+  if (!options.readOnly) await beginBackup(open, options.bucket, signal)
   return open
 }
 
@@ -151,6 +154,7 @@ export async function openOwn(
     time,
     state,
     path,
+    directory: path && resolve(path),
     maySaveState: !readOnly,
     integrity,
     addon: native,

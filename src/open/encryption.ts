@@ -16,6 +16,8 @@ import { memberPath } from '../log/codec/json.js'
 import type { StoreContext } from '../log/context.js'
 import { checkDeclarations, type Declarations, PersonalData } from '../log/read/personal.js'
 import { readHead } from '../log/read/single-events.js'
+import type { BucketSettings } from './bucket/options.js'
+import { serveVaultUploads } from './bucket/vault-uploads.js'
 
 const ARGUMENT = 'options.encryption'
 
@@ -26,6 +28,7 @@ interface Given {
   readonly encryption?: unknown
   readonly schemas?: PayloadSchemas | undefined
   readonly signal?: AbortSignal | undefined
+  readonly bucket?: BucketSettings | undefined
 }
 
 /** Opens a store with the other options. The keys are checked before, so that wrong ones change no file. */
@@ -46,7 +49,14 @@ export function openEncrypting<O extends Given>(
       vaultOf(encryption, path, contextOf, ARGUMENT),
       options.signal,
     )
-    const store = await open(others as O)
+    const { bucket } = options
+    const channel = bucket && serveVaultUploads(vault.store)
+    const withChannel = channel && { bucket: { ...bucket, vaultChannel: channel.name } }
+    const store = await open({ ...others, ...withChannel } as O).catch((error: unknown) => {
+      channel?.close()
+      throw error
+    })
+    store.shutdown.onClosed = channel?.close
     try {
       await unlessAborted(attach(store, vault, declared, verified), options.signal)
       return store

@@ -31,6 +31,7 @@ import { withTree } from '../log/proofs/tree.js'
 import { checkFilters } from '../log/read/filter.js'
 import { setValues } from '../log/set-values.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
+import { unconfigured } from '../log/upload.js'
 import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
 import type { StoreStats } from '../types/index.js'
 import type { EmbeddedContext } from './context.js'
@@ -83,6 +84,11 @@ async function sync(open: EmbeddedContext): Promise<void> {
 export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(logCalls.APPEND_CALL, (open, submission) => open.submissions.append(submission)),
   handle(logCalls.SYNC, sync),
+  handle(logCalls.UPLOAD, async (open) => {
+    if (open.bucket === undefined) throw unconfigured()
+    await sync(open)
+    await open.bucket.upload()
+  }),
   handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
   handle(
     logCalls.CLUSTER_STATS,
@@ -90,9 +96,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   ),
   handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedIndex),
   handle(logCalls.NOTE_BACKUP, (open, appliedIndex) => clusterOf(open).noteBackup(appliedIndex)),
-  handle(logCalls.UNSYNCED, async ({ addon }) => {
+  handle(logCalls.WRITER_STATS, async ({ addon, bucket }) => {
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
-    return { syncedPosition, pendingBytes }
+    return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
   handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
   handleOnce(REMOVE_NODE, (open, id, effect) =>
@@ -226,8 +232,9 @@ export function ownWriter(openOf: () => EmbeddedContext): Writer {
       openOf().cluster?.node.beginClosing()
     },
     async close() {
-      const { cluster, submissions } = openOf()
+      const { cluster, bucket, submissions } = openOf()
       if (cluster !== undefined) await cluster.node.close()
+      if (bucket !== undefined) await bucket.close()
       submissions.close()
     },
   }

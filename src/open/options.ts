@@ -20,6 +20,7 @@ import { DURABILITY } from '../native/layouts.js'
 import { type MovedTime, movedTime } from '../native/manual-time.js'
 import type { ProgressOptions } from '../native/progress.js'
 import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
+import { type BucketSettings, bucketSettings } from './bucket/options.js'
 
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
@@ -30,6 +31,7 @@ export interface EngineOptions extends NativeOptions {
   readonly schemas: PayloadSchemas | undefined
   /** Not checked yet: `openEncrypting` takes it out. */
   readonly encryption?: unknown
+  readonly bucket?: BucketSettings | undefined
   /** Not read yet: `openWithKeys` makes `integrity` of it. */
   readonly givenIntegrity?: GivenIntegrity | undefined
 }
@@ -69,6 +71,7 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     ...PROGRESS_KEYS,
     ...NODE_KEYS,
     'shared',
+    'bucket',
   ])
   const { lockTimeoutMs, shared = false } = fields
   const given = settings(fields)
@@ -99,6 +102,7 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     ...given,
     // The journal keeps appends safe, and what the node's own disk loses is read from there again.
     ...(node && { node, durability: given.durability || DURABILITY.interval }),
+    ...(fields.bucket !== undefined && { bucket: bucketSettings(fields.bucket, 'options.bucket') }),
     ...(lockTimeoutMs !== undefined && {
       lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
     }),

@@ -2,6 +2,7 @@
 import { resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
 import type { StoreContext } from '../log/context.js'
+import { restoreIfVacant } from './bucket/restore.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
 import type { OpenOptions } from './options.js'
@@ -10,6 +11,7 @@ import { openShared } from './shared/open.js'
 
 export function openPath(path: string, { shared, ...options }: OpenOptions): Promise<StoreContext> {
   return tracedOpening(path, options.readOnly, async () => {
+    if (options.bucket !== undefined) await restoreIfVacant(path, { ...options, shared })
     if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
     return await (shared ? openShared(path, options, false) : openAlone(path, options, false))
   })

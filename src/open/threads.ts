@@ -1,4 +1,4 @@
-// Starts the worker threads of shared and served stores.
+// Starts the worker threads of shared and served stores, and of buckets.
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
@@ -20,7 +20,15 @@ const PROGRAMS = {
   writer: 'dist/src/open/shared/writer-thread.js',
   blocking: 'dist/src/open/shared/blocking-thread.js',
   server: 'dist/src/server/thread.js',
+  bucket: 'dist/src/open/bucket/thread.js',
 } as const
+
+const NEEDED_BY: Readonly<Record<keyof typeof PROGRAMS, string>> = {
+  writer: 'options.shared',
+  blocking: 'options.shared',
+  server: 'serve()',
+  bucket: 'options.bucket',
+}
 
 /**
  * V8 collects the whole heap when buffers grow by about 8 MB between two collections of the young generation. With the default
@@ -35,7 +43,7 @@ const hasMuchMemory = (): boolean =>
 
 function programOf(name: keyof typeof PROGRAMS): string {
   const { resolve } = requireInstalled(
-    name === 'server' ? 'serve()' : 'options.shared',
+    NEEDED_BY[name],
     'needs threads, whose programs are not in a bundle',
   )
   return join(resolve('tetralog/package.json'), '..', PROGRAMS[name])

@@ -5,6 +5,7 @@ import type { ClusterStats, Journal, NodeLink } from './cluster.js'
 import type { RecordedEvent } from './events.js'
 import type { EncryptionOptions, IntegrityOptions, IntegrityStats, Secret } from './keys.js'
 import type { Schemas } from './schemas.js'
+import type { BucketOptions, BucketStats } from './uploads.js'
 
 /**
  * Returns the payload that a program sees instead of the stored one, which is `event.payload` here; `undefined` leaves it as it
@@ -70,6 +71,11 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
    * Each node must serve the store at its address.
    */
   readonly link?: NodeLink | undefined
+  /**
+   * Backs the store up continuously, to S3 or another bucket. An empty directory is restored from it. Only the process that writes
+   * uploads, so with `readOnly` the option has no effect.
+   */
+  readonly bucket?: BucketOptions | undefined
   /** Whether a store is created if there is none. With `false` a mistyped path is an error. Default: `true`. */
   readonly create?: boolean | undefined
   /** The longest time between syncs with durability `'interval'`. Default: 100. */
@@ -99,7 +105,7 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
   readonly signal?: AbortSignal | undefined
   /**
    * Called every 100 ms while opening reads the part of the log that no index covers, after a crash or when index files
-   * are missing, and while a node catches up with its journal. Not called when there is no such part.
+   * are missing, while an empty directory is restored, and while a node catches up with its journal. Otherwise it is not called.
    */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
@@ -352,6 +358,8 @@ export interface StoreStats {
   readonly integrity?: IntegrityStats
   /** Present only if the store is a node. */
   readonly cluster?: ClusterStats
+  /** Present only if the store's writer has a bucket. */
+  readonly bucket?: BucketStats
 }
 
 /** A report of the work that opening a store had to do. */

@@ -2,6 +2,7 @@
 // contents only the folds know.
 
 import { isOutdatedDecision, keyError } from '../../base/errors.js'
+import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import {
@@ -21,6 +22,7 @@ import { watched } from '../../native/progress.js'
 import type { Compacted, Progress } from '../../types/index.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
 import type { DeletionContext } from './context.js'
+import { withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
 
 interface PurgeOptions {
@@ -90,15 +92,19 @@ export async function compactHere(
     })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
-  for (;;) {
-    const deletionEpoch = await purgeStates(open, signal)
-    try {
-      return await compactFiles(session, what, deletionEpoch, { signal, onProgress })
-    } catch (error) {
-      // Another node has undeleted something meanwhile.
-      if (!isOutdatedDecision(error)) throw error
+  const { result, purged } = await withBucketPurge(open, async () => {
+    for (;;) {
+      const deletionEpoch = await purgeStates(open, signal)
+      try {
+        return await compactFiles(session, what, deletionEpoch, { signal, onProgress })
+      } catch (error) {
+        // Another node has undeleted something meanwhile.
+        if (!isOutdatedDecision(error)) throw error
+      }
     }
-  }
+  })
+  await unlessAborted(purged, signal)
+  return result
 }
 
 const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
@@ -118,15 +124,12 @@ export function compactExpired(session: Session): Promise<Compacted> {
 }
 
 /** Removes from the files of a node what the compaction of any node has made final. */
-export async function compactFinal({
-  session,
-  models,
-  recentStates,
-}: DeletionContext): Promise<void> {
+export async function compactFinal(open: DeletionContext): Promise<void> {
+  const { session, models, recentStates } = open
   const { deletionEpoch } = session.native
   await models.renew()
   await traced(channels.compaction, { path: session.path }, () =>
-    compactFiles(session, 'final', deletionEpoch),
+    withBucketPurge(open, () => compactFiles(session, 'final', deletionEpoch)),
   )
   recentStates.clear()
 }

@@ -5,15 +5,16 @@ import { type ErrorData, toData } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
 import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
-import { type NativeOptions, type NativeStore, openNative } from '../../native/binding.js'
+import { type NativeStore, openNative } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
 import { end, parent, toldToEnd } from '../parent-thread.js'
+import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
 
 export interface Candidacy {
   readonly directory: string
-  readonly options: NativeOptions
+  readonly options: Omit<WritingOptions, 'node'>
   readonly node: ProxiedSettings | undefined
   /** Its only number becomes 1 when the parent has found another writer. */
   readonly isNeedless: Int32Array

@@ -3,6 +3,7 @@
 import { systemTime } from '../../base/loop/time.js'
 import { closeStore } from '../../log/close.js'
 import { attach, type NativeStore } from '../../native/binding.js'
+import { beginBackup } from '../bucket/backup.js'
 import { becomeNode, openOwn } from '../embedded.js'
 import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
@@ -25,6 +26,7 @@ export async function writeForAll(
   )
   locked.detach()
   if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
+  await beginBackup(open, options.bucket, undefined)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)

@@ -1,0 +1,130 @@
+// Writes the files of a restore point into a folder.
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { fromNative, fromSystem, hasCode } from '../base/errors.js'
+import { finishRestore, restoreRange } from '../native/binding.js'
+import { indexName } from './files.js'
+import {
+  damaged,
+  type Increment,
+  isOfStateLog,
+  type LogEnd,
+  lengthOf,
+  objectsOf,
+  type Range,
+  type StoredFile,
+} from './format.js'
+import type { Plan, Reached } from './plan.js'
+import { inParallel } from './work.js'
+
+/** Each is in memory while it is written. */
+const FILES_AT_ONCE = 4
+
+interface Written {
+  readonly salt: string
+  readonly length: number
+  /** Set if the file is a sealed segment as a manifest lists it, so that another plan can keep it. */
+  readonly identity?: string
+}
+
+const identityOf = (file: StoredFile): string =>
+  [file.compressed, ...objectsOf({ files: [file] }).map(({ key }) => key)].join()
+
+export class Download {
+  readonly #folder: string
+  readonly #written = new Map<string, Written>()
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  /** Makes the folder a store. It may be called again with another plan after a failure. */
+  async restore(plan: Plan): Promise<Reached> {
+    const reached = await this.#fetch(plan)
+    const { log, state } = reached.point
+    const endOf = ({ events, manifest }: LogEnd) => ({
+      events,
+      manifest: Buffer.from(manifest, 'hex'),
+    })
+    await finishRestore(this.#folder, {
+      log: endOf(log),
+      ...(state && { state: endOf(state), current: Buffer.from(state.current, 'hex') }),
+    }).catch((error: unknown) => Promise.reject(fromNative(error)))
+    return reached
+  }
+
+  async #fetch(plan: Plan): Promise<Reached> {
+    const { files } = plan.manifest
+    const identities = new Set(files.map(identityOf))
+    await this.#remove(
+      (name) => isOfStateLog(name) || !identities.has(this.#written.get(name)?.identity ?? ''),
+    )
+    await inParallel(files, FILES_AT_ONCE, async (file) => {
+      if (!this.#written.has(file.name)) await this.#fetchFile(plan, file)
+      else for (const { size } of objectsOf({ files: [file] })) plan.advance(size)
+    })
+    return await plan.replay((increment, key) => this.#append(increment, plan.history.where(key)))
+  }
+
+  async #fetchFile(plan: Plan, file: StoredFile): Promise<void> {
+    const { name, salt, objects, index, sealed, compressed } = file
+    const where = (key: string): string => plan.history.where(key)
+    this.#written.set(name, { salt, length: 0 })
+    for (const object of objects) {
+      const bytes = await plan.fetch(object)
+      if (compressed) await this.#writeAsItIs(`${name}.zst`, bytes)
+      else await this.#expand(name, object, bytes, where(object.key))
+    }
+    if (index !== undefined)
+      await this.#expand(indexName(name), index, await plan.fetch(index), where(index.key))
+    this.#written.set(name, {
+      salt,
+      length: lengthOf(file),
+      ...(sealed && { identity: identityOf(file) }),
+    })
+  }
+
+  async #append({ replacesState, ranges, parts }: Increment, where: string): Promise<void> {
+    if (replacesState) await this.#remove(isOfStateLog)
+    for (const [nth, range] of ranges.entries()) {
+      const { name, salt, offset, length } = range
+      const before = this.#written.get(name) ?? { salt, length: 0 }
+      if (before.salt !== salt || before.length !== offset) throw damaged(where)
+      this.#written.set(name, { salt, length: offset + length })
+      await this.#expand(name, range, parts[nth] as Uint8Array, where)
+    }
+  }
+
+  async #expand(
+    name: string,
+    { offset, length }: Range,
+    bytes: Uint8Array,
+    where: string,
+  ): Promise<void> {
+    try {
+      await restoreRange(join(this.#folder, name), offset, length, bytes)
+    } catch (thrown) {
+      const error = fromNative(thrown)
+      throw hasCode(error, 'ERR_FORMAT') ? damaged(where) : error
+    }
+  }
+
+  async #writeAsItIs(name: string, bytes: Uint8Array): Promise<void> {
+    const path = join(this.#folder, name)
+    try {
+      await mkdir(dirname(path), { recursive: true })
+      await writeFile(path, bytes, { flush: true })
+    } catch (error) {
+      throw fromSystem(path, error)
+    }
+  }
+
+  async #remove(isRemoved: (name: string) => boolean): Promise<void> {
+    const remove = (name: string) => rm(join(this.#folder, name), { recursive: true, force: true })
+    for (const name of [...this.#written.keys()].filter(isRemoved)) {
+      await Promise.all([name, `${name}.zst`, indexName(name)].map(remove))
+      this.#written.delete(name)
+    }
+    await remove('state')
+  }
+}

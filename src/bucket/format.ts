@@ -1,0 +1,246 @@
+// The contents of a bucket's manifests and increments, as docs/format.md specifies them. Nothing that comes from a bucket is
+// trusted: its names become paths, and its lengths become files.
+import { createHash } from 'node:crypto'
+import { isRecord } from '../base/describe.js'
+import { fromData } from '../base/error-data.js'
+import { bucketError } from '../base/errors.js'
+import { parseJson, stringifyJson } from '../base/platform.js'
+import { isKeyIn } from './keys.js'
+
+export const FORMAT = 1
+
+/** The end of the log or of the state log. */
+export interface LogEnd {
+  readonly events: number
+  /** Its `MANIFEST` in hexadecimal digits, listing only the last segment. */
+  readonly manifest: string
+}
+
+/** A moment of the store, to which it can be restored. */
+export interface Point {
+  /** The store's id. */
+  readonly store: string
+  /** Milliseconds since 1970. */
+  readonly at: number
+  readonly log: LogEnd
+  /** `current` is the file `state/CURRENT`. */
+  readonly state?: LogEnd & { readonly current: string }
+  readonly tombstones: number
+  /** The beginning of the last event's link, and the id of the last tombstone. */
+  readonly link?: string
+  readonly tombstone?: string
+  /** Number of the events that were lost to damage. */
+  readonly lost: number
+}
+
+/** A range of a file, whose compressed bytes have a `size`. */
+export interface Range {
+  readonly offset: number
+  readonly length: number
+  readonly size: number
+}
+
+export interface StoredRange extends Range {
+  readonly key: string
+  readonly sha256: string
+}
+
+export interface StoredFile {
+  readonly name: string
+  readonly salt: string
+  /** They follow each other from offset 0. A sealed segment has one. */
+  readonly objects: readonly StoredRange[]
+  /** The last bytes of the last object. */
+  readonly fingerprint: string
+  readonly sealed: boolean
+  /** Whether it is compressed on the disk, and so is restored in that form. */
+  readonly compressed: boolean
+  readonly index?: StoredRange
+}
+
+/** A manifest with its increments up to a number, which is not included. */
+export interface Span {
+  readonly manifest: string
+  readonly end: number
+}
+
+export interface Manifest {
+  readonly point: Point
+  /** The number of the first increment after it. */
+  readonly next: number
+  /** What came before it, unless that was purged. */
+  readonly parent?: Span
+  readonly files: readonly StoredFile[]
+}
+
+export interface AppendedRange extends Range {
+  readonly name: string
+  readonly salt: string
+}
+
+export interface IncrementHeader {
+  /** Whether the state log was replaced, so that the files of the earlier one go first. */
+  readonly replacesState: boolean
+  readonly ranges: readonly AppendedRange[]
+  /** Only the last part of an increment that was split has one. */
+  readonly point?: Point
+}
+
+export interface Increment extends IncrementHeader {
+  /** The compressed bytes of each range. */
+  readonly parts: readonly Uint8Array[]
+}
+
+const SKIPPABLE_FRAME = 0x184d2a50
+const FRAME_HEADER_BYTES = 8
+const FILE_MAX_BYTES = 2 ** 32
+const NAME = /^(?:state\/\d{10}\/)?segments\/\d{10}(?:\.\d{1,20})?\.seg$/
+
+export const isOfStateLog = (name: string): boolean => name.startsWith('state/')
+
+export const lengthOf = ({ objects }: StoredFile): number =>
+  objects.reduce((sum, { length }) => sum + length, 0)
+
+export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
+  files.flatMap(({ objects, index }) => (index === undefined ? objects : [...objects, index]))
+
+/** Returns the last member of a JSON object, which has the checksum of the text before it. */
+const checksumOf = (before: Buffer | string): string =>
+  `,"sha256":"${createHash('sha256').update(before).digest('hex')}"}`
+const CHECKSUM_BYTES = 77
+
+function encodeJson(value: Manifest | IncrementHeader): Buffer {
+  const before = stringifyJson({ format: FORMAT, ...value }).slice(0, -1)
+  return Buffer.from(before + checksumOf(before))
+}
+
+export const encodeManifest = (manifest: Manifest): Buffer => encodeJson(manifest)
+
+export function encodeIncrement({ parts, ...header }: Increment): Buffer {
+  const json = encodeJson(header)
+  const frame = Buffer.alloc(FRAME_HEADER_BYTES)
+  frame.writeUInt32LE(SKIPPABLE_FRAME, 0)
+  frame.writeUInt32LE(json.length, 4)
+  return Buffer.concat([frame, json, ...parts])
+}
+
+/** `where` names the object in messages. */
+export function decodeManifest(bytes: Buffer, where: string): Manifest {
+  return decodeJson<Manifest>(bytes, where, isManifest)
+}
+
+export function decodeIncrement(bytes: Buffer, where: string): Increment {
+  if (bytes.length < FRAME_HEADER_BYTES || bytes.readUInt32LE(0) !== SKIPPABLE_FRAME)
+    throw damaged(where)
+  let end = FRAME_HEADER_BYTES + bytes.readUInt32LE(4)
+  const json = bytes.subarray(FRAME_HEADER_BYTES, end)
+  const { replacesState, ranges, point } = decodeJson<IncrementHeader>(
+    json,
+    where,
+    isIncrementHeader,
+  )
+  const parts = ranges.map(({ size }) => {
+    end += size
+    return bytes.subarray(end - size, end)
+  })
+  if (end !== bytes.length) throw damaged(where)
+  return { replacesState, ranges, parts, ...(point && { point }) }
+}
+
+export const damaged = (where: string): Error =>
+  bucketError(
+    'missing',
+    `The object ${where} is damaged. Restore an earlier point with asOf, or an earlier version of the object. A store that is intact can start again with an empty prefix.`,
+  )
+
+function decodeJson<T>(bytes: Buffer, where: string, isValid: Check): T {
+  if (bytes.subarray(-CHECKSUM_BYTES).toString() !== checksumOf(bytes.subarray(0, -CHECKSUM_BYTES)))
+    throw damaged(where)
+  let value: unknown
+  try {
+    value = parseJson(bytes.toString())
+  } catch {
+    throw damaged(where)
+  }
+  const { format } = (isRecord(value) ? value : {}) as { readonly format?: unknown }
+  if (typeof format === 'number' && format > FORMAT) {
+    const message = `The object ${where} has format ${format}, and this version reads format ${FORMAT}: use a newer version.`
+    throw fromData({ code: 'ERR_FORMAT', message, path: where })
+  }
+  if (format !== FORMAT || !isValid(value)) throw damaged(where)
+  return value as T
+}
+
+type Check = (value: unknown) => boolean
+
+const shape =
+  (members: Readonly<Record<string, Check>>): Check =>
+  (value) =>
+    isRecord(value) &&
+    Object.entries(members).every(([name, check]) => check((value as never)[name]))
+const listOf =
+  (check: Check): Check =>
+  (value) =>
+    Array.isArray(value) && value.every(check)
+const optional =
+  (check: Check): Check =>
+  (value) =>
+    value === undefined || check(value)
+const matches =
+  (pattern: RegExp): Check =>
+  (value) =>
+    typeof value === 'string' && pattern.test(value)
+const upTo =
+  (most: number): Check =>
+  (value) =>
+    Number.isInteger(value) && (value as number) >= 0 && (value as number) <= most
+
+const isCount = upTo(Number.MAX_SAFE_INTEGER)
+const isFlag: Check = (value) => typeof value === 'boolean'
+const isHex = matches(/^(?:[0-9a-f]{2}){1,256}$/)
+const isId = matches(/^[0-9a-f-]{36}$/)
+const END = { events: isCount, manifest: isHex }
+const RANGE = { offset: upTo(FILE_MAX_BYTES), length: upTo(FILE_MAX_BYTES), size: isCount }
+const FILE = { name: matches(NAME), salt: isHex }
+
+const isPoint = shape({
+  store: isId,
+  at: upTo(8.64e15),
+  log: shape(END),
+  state: optional(shape({ ...END, current: isHex })),
+  tombstones: isCount,
+  link: optional(isHex),
+  tombstone: optional(isId),
+  lost: isCount,
+})
+
+const isStoredRange = shape({ ...RANGE, key: (key) => isKeyIn('files/', key), sha256: isHex })
+
+const areContiguous: Check = (objects) => {
+  if (!listOf(isStoredRange)(objects)) return false
+  let end = 0
+  for (const { offset, length } of objects as Range[]) end = offset === end ? end + length : -1
+  return end > 0
+}
+
+const isManifest = shape({
+  point: isPoint,
+  next: isCount,
+  parent: optional(shape({ manifest: (key) => isKeyIn('manifests/', key), end: isCount })),
+  files: listOf(
+    shape({
+      ...FILE,
+      objects: areContiguous,
+      fingerprint: isHex,
+      sealed: isFlag,
+      compressed: isFlag,
+      index: optional(isStoredRange),
+    }),
+  ),
+})
+
+const isIncrementHeader = shape({
+  replacesState: isFlag,
+  ranges: listOf(shape({ ...FILE, ...RANGE })),
+  point: optional(isPoint),
+})

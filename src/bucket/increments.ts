@@ -1,0 +1,125 @@
+// Sends what both logs have gained. One increment is in flight at a time, so the bucket never has a gap.
+import type { Bucket } from './backends/bucket.js'
+import { type AppendedRange, encodeIncrement, isOfStateLog, type Point } from './format.js'
+import { incrementKey } from './keys.js'
+import type { LocalFile, Moment } from './source.js'
+
+const PART_BYTES = 16 << 20
+/** From this backlog on a manifest is cheaper, because it uploads a sealed segment only once. */
+const BACKLOG_BYTES = 256 << 20
+
+/** How far a log has been sent. */
+interface Cursor {
+  readonly name: string
+  readonly salt: string
+  readonly end: number
+}
+
+interface Sent {
+  readonly log: Cursor
+  readonly state: Cursor | undefined
+  /** Undefined in the middle of an increment that was split. */
+  readonly point: Point | undefined
+}
+
+interface Unsent {
+  readonly file: LocalFile
+  offset: number
+}
+
+export interface Backlog {
+  readonly replacesState: boolean
+  readonly files: Unsent[]
+}
+
+export class Increments {
+  /** The number of the next one. */
+  next = 1
+  readonly #bucket: Bucket
+  readonly #lease: string
+  readonly #signal: AbortSignal
+  /** Undefined while increments cannot continue what the bucket has, so that a manifest is needed. */
+  #sent: Sent | undefined
+  /** A request that has failed may still arrive, so its key must never get other bytes. */
+  #inFlight: { readonly body: Buffer; readonly sent: Sent } | undefined
+
+  constructor(bucket: Bucket, lease: string, signal: AbortSignal) {
+    this.#bucket = bucket
+    this.#lease = lease
+    this.#signal = signal
+  }
+
+  /** Goes on after a moment that a manifest has. */
+  startAfter(moment: Moment): void {
+    const ends = moment.files().filter(({ isSealed }) => !isSealed)
+    const [log, state] = ends.map(({ name, salt, length }) => ({ name, salt, end: length }))
+    this.#sent = { log: log as Cursor, state, point: moment.point }
+  }
+
+  /** Returns what a moment has beyond the bucket, if anything, or that only a manifest can bring it there. */
+  backlogOf(moment: Moment): Backlog | 'none' | 'manifest' {
+    const sent = this.#sent
+    if (sent === undefined) return 'manifest'
+    const all = moment.files(sent.log.name)
+    const ofState = all.filter(({ name }) => isOfStateLog(name))
+    // A compaction may have replaced the segment before its end was sent.
+    const log = after(sent.log, all.slice(0, all.length - ofState.length))
+    const state = sent.state && after(sent.state, ofState)
+    const files = [...(log ?? []), ...(state ?? ofState.map((file) => ({ file, offset: 0 })))]
+    const bytes = files.reduce((sum, { file, offset }) => sum + file.length - offset, 0)
+    if (log === undefined || bytes > BACKLOG_BYTES) {
+      this.#sent = undefined
+      return 'manifest'
+    }
+    if (files.length === 0 && sent.point?.log.manifest === moment.point.log.manifest) return 'none'
+    return { replacesState: state === undefined && ofState.length > 0, files }
+  }
+
+  async send(moment: Moment, backlog: Backlog): Promise<void> {
+    let { replacesState } = backlog
+    const { files } = backlog
+    do {
+      let { log, state } = this.#sent as Sent
+      if (replacesState) state = undefined
+      const ranges: AppendedRange[] = []
+      const parts: Uint8Array[] = []
+      for (let room = PART_BYTES; files[0] !== undefined && room > 0; ) {
+        const [unsent] = files
+        const { offset } = unsent
+        const { name, salt } = unsent.file
+        const { bytes, end, isLast } = await moment.pin.read(name, offset, room)
+        ranges.push({ name, salt, offset, length: end - offset, size: bytes.length })
+        parts.push(bytes)
+        if (isOfStateLog(name)) state = { name, salt, end }
+        else log = { name, salt, end }
+        room -= end - offset
+        unsent.offset = end
+        if (isLast) files.shift()
+      }
+      const point = files.length === 0 ? moment.point : undefined
+      const body = encodeIncrement({ replacesState, ranges, parts, ...(point && { point }) })
+      this.#inFlight = { body, sent: { log, state, point } }
+      await this.flush()
+      replacesState = false
+    } while (files.length > 0)
+  }
+
+  /** Repeats the request that has failed, if there is one. */
+  async flush(): Promise<void> {
+    if (this.#inFlight === undefined) return
+    await this.#bucket.put(incrementKey(this.#lease, this.next), this.#inFlight.body, this.#signal)
+    this.next++
+    this.#sent = this.#inFlight.sent
+    this.#inFlight = undefined
+  }
+}
+
+/** Returns what the files of a log have after a cursor, or undefined if its file is gone. */
+function after(cursor: Cursor, files: readonly LocalFile[]): Unsent[] | undefined {
+  const nth = files.findIndex(({ name, salt }) => name === cursor.name && salt === cursor.salt)
+  if (nth < 0) return undefined
+  return files
+    .slice(nth)
+    .map((file) => ({ file, offset: file.name === cursor.name ? cursor.end : 0 }))
+    .filter(({ file, offset }) => file.isSealed || offset < file.length)
+}

@@ -1,0 +1,42 @@
+// The keys of a bucket's objects. Each names the lease under which it was written, and they sort by age.
+import { randomBytes } from 'node:crypto'
+
+export const FOLDERS = ['manifests/', 'increments/', 'files/', 'leases/'] as const
+export type Folder = (typeof FOLDERS)[number]
+
+const LEASE = String.raw`\d{10}-[0-9a-f]{16}`
+const NUMBER_DIGITS = 12
+const PATTERNS: Readonly<Record<Folder, RegExp>> = {
+  'leases/': new RegExp(`^leases/${LEASE}$`),
+  'manifests/': new RegExp(String.raw`^manifests/${LEASE}-\d{12}\.json$`),
+  'increments/': new RegExp(String.raw`^increments/${LEASE}-\d{12}$`),
+  'files/': new RegExp(String.raw`^files/${LEASE}-[0-9a-f]{16}/[\d.]+\.(?:seg|idx)\.zst$`),
+}
+
+const randomId = (): string => randomBytes(8).toString('hex')
+const padded = (number: number, digits: number): string => String(number).padStart(digits, '0')
+
+/** Whether a key is one of ours. Other objects under the prefix are never read or deleted. */
+export const isKeyIn = (folder: Folder, key: unknown): key is string =>
+  typeof key === 'string' && PATTERNS[folder].test(key)
+
+/** Returns the id of a lease that is greater than another one. */
+export const leaseAfter = (lease: string | undefined): string =>
+  `${padded(Number(lease?.slice(0, 10) ?? 0) + 1, 10)}-${randomId()}`
+
+/** Returns the id of the lease under which a key was written. */
+export const leaseOf = (key: string): string => key.slice(key.indexOf('/') + 1).slice(0, 27)
+
+export const leaseKey = (lease: string): string => `leases/${lease}`
+
+export const manifestKey = (lease: string, number: number): string =>
+  `manifests/${lease}-${padded(number, NUMBER_DIGITS)}.json`
+
+export const incrementKey = (lease: string, number: number): string =>
+  `increments/${lease}-${padded(number, NUMBER_DIGITS)}`
+
+export const incrementNumber = (key: string): number => Number(key.slice(-NUMBER_DIGITS))
+
+/** Returns a new key for bytes of a file of the store. */
+export const fileKey = (lease: string, name: string): string =>
+  `files/${lease}-${randomId()}/${name.slice(name.lastIndexOf('/') + 1)}.zst`

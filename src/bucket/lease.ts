@@ -1,0 +1,164 @@
+// The lease that gives a prefix one writer. It needs no conditional request: whoever has put the greatest key has the lease.
+//
+// A writer confirms by listing the leases. A successor puts its lease before it reads the backup, so it sees everything that was
+// put before a confirmation. That is why a writer confirms before it reports an upload, and before it deletes anything.
+import { isRecord } from '../base/describe.js'
+import { bucketError } from '../base/errors.js'
+import { dateNow, now, parseJson, stringifyJson } from '../base/platform.js'
+import { printable } from '../base/printable.js'
+import type { Bucket } from './backends/bucket.js'
+import { isKeyIn, leaseAfter, leaseKey, leaseOf } from './keys.js'
+import type { Times } from './times.js'
+import { sleep } from './work.js'
+
+export interface Holder {
+  /** The id of the store's directory. No copy of it has the same. */
+  readonly directory: string
+  readonly host: string
+}
+
+interface LeaseRecord extends Holder {
+  readonly at: number
+  readonly released: boolean
+  /** The time of the last garbage collection, which each lease inherits. */
+  readonly collectedAt: number
+}
+
+export interface FoundLease extends LeaseRecord {
+  readonly id: string
+}
+
+export interface Waiting {
+  /** The directory whose lease need not be waited for, because it is the caller's own. */
+  readonly own: string | undefined
+  readonly times: Times
+  readonly signal: AbortSignal | undefined
+  readonly onWait?: (() => void) | undefined
+}
+
+async function greatestId(bucket: Bucket, signal?: AbortSignal): Promise<string | undefined> {
+  const key = (await bucket.list('leases/', signal)).findLast((one) => isKeyIn('leases/', one))
+  return key && leaseOf(key)
+}
+
+/** A lease that cannot be read counts as one that has just been renewed. */
+async function greatestLease(
+  bucket: Bucket,
+  signal?: AbortSignal,
+): Promise<FoundLease | undefined> {
+  const id = await greatestId(bucket, signal)
+  if (id === undefined) return undefined
+  const bytes = await bucket.get(leaseKey(id), undefined, signal)
+  let given: Partial<Record<keyof LeaseRecord, unknown>> = {}
+  try {
+    const value: unknown = parseJson(String(bytes))
+    if (isRecord(value)) given = value
+  } catch {
+    // All members have defaults.
+  }
+  const { directory, host, at, released, collectedAt } = given
+  return {
+    id,
+    directory: String(directory),
+    host: printable(String(host).slice(0, 255)),
+    at: typeof at === 'number' ? at : Number.POSITIVE_INFINITY,
+    released: released === true,
+    collectedAt: typeof collectedAt === 'number' ? Math.min(collectedAt, dateNow()) : 0,
+  }
+}
+
+/** Returns the greatest lease once it is free. Rejects with 'locked' if its holder renews it meanwhile. */
+export async function awaitFreeLease(
+  bucket: Bucket,
+  { own, times, signal, onWait }: Waiting,
+): Promise<FoundLease | undefined> {
+  const first = await greatestLease(bucket, signal)
+  const since = now()
+  for (let found = first; found !== undefined; found = await greatestLease(bucket, signal)) {
+    if (found.released || found.directory === own) return found
+    if (found.id !== first?.id || found.at !== first.at) throw locked(bucket, found.host)
+    if (Math.max(dateNow() - found.at, now() - since) >= times.leaseMs) return found
+    onWait?.()
+    await sleep(times.pollMs, signal)
+  }
+  return undefined
+}
+
+const locked = ({ label }: Bucket, host?: string): Error =>
+  bucketError(
+    'locked',
+    `Another store${host === undefined ? '' : ` on ${host}`} writes to ${label}, and a prefix has one writer at a time. Stop one of the two, or give each its own prefix.`,
+  )
+
+/** Returns the record of a lease that nobody holds. */
+export const releasedLease = (): Buffer =>
+  Buffer.from(stringifyJson({ directory: '', host: '', at: dateNow(), released: true }))
+
+export class Lease {
+  readonly id: string
+  collectedAt: number
+  readonly #bucket: Bucket
+  readonly #holder: Holder
+
+  private constructor(bucket: Bucket, holder: Holder, before: FoundLease | undefined) {
+    this.id = leaseAfter(before?.id)
+    this.collectedAt = before?.collectedAt ?? 0
+    this.#bucket = bucket
+    this.#holder = holder
+  }
+
+  /** Takes the lease after one that is free. */
+  static async take(
+    bucket: Bucket,
+    holder: Holder,
+    before: FoundLease | undefined,
+    signal: AbortSignal | undefined,
+  ): Promise<Lease> {
+    const lease = new Lease(bucket, holder, before)
+    await lease.#put(false, signal)
+    await lease.confirm(signal)
+    return lease
+  }
+
+  /** Rejects with 'locked' if another writer has taken over. */
+  async confirm(signal: AbortSignal | undefined): Promise<void> {
+    const greatest = await greatestId(this.#bucket, signal)
+    if (greatest === this.id) return
+    if (greatest !== undefined && greatest > this.id) throw locked(this.#bucket)
+    throw new LeaseVanished()
+  }
+
+  /** Renews it until the signal is aborted. Each outcome goes to `report`: an error, or undefined. */
+  async keep(
+    { renewMs, retryMs }: Times,
+    signal: AbortSignal,
+    report: (error: unknown) => void,
+  ): Promise<void> {
+    for (let pause = renewMs; !signal.aborted; ) {
+      try {
+        await sleep(pause, signal)
+        // The put would hide that the lease has vanished.
+        await this.confirm(signal)
+        await this.#put(false, signal)
+        pause = renewMs
+        report(undefined)
+      } catch (error) {
+        pause = Math.min(renewMs, retryMs)
+        if (!signal.aborted) report(error)
+      }
+    }
+  }
+
+  release(): Promise<void> {
+    return this.#put(true, undefined)
+  }
+
+  #put(released: boolean, signal: AbortSignal | undefined): Promise<void> {
+    const { collectedAt } = this
+    const record: LeaseRecord = { ...this.#holder, at: dateNow(), released, collectedAt }
+    return this.#bucket.put(leaseKey(this.id), Buffer.from(stringifyJson(record)), signal)
+  }
+}
+
+/** Somebody has deleted the lease, and probably the whole prefix, so nothing that was uploaded can be relied on. */
+export class LeaseVanished extends Error {}

@@ -1,0 +1,170 @@
+// Chooses the restore point for a time or a position, and fetches its objects.
+import { bucketError, bucketReason, invalidArgument } from '../base/errors.js'
+import {
+  damaged,
+  type Increment,
+  objectsOf,
+  type Point,
+  type Span,
+  type StoredRange,
+} from './format.js'
+import type { History, KeyedManifest } from './history.js'
+import { incrementKey, leaseOf } from './keys.js'
+import { SMALL_AT_ONCE, sha256 } from './work.js'
+
+/** The newest restore point up to a time or a position, or else the newest of all. */
+export type AsOf = { readonly time: number } | { readonly position: number } | undefined
+
+export interface Reached {
+  readonly point: Point
+  readonly span: Span
+}
+
+export interface Transferred {
+  readonly bytes: number
+  readonly share: number
+}
+
+/** An increment is small, and its size is not known before it is fetched. */
+const INCREMENT_WEIGHT = 64 << 10
+
+/** Returns how far a point is beyond `asOf`. */
+function excess({ at, log }: Point, asOf: AsOf): number {
+  if (asOf === undefined) return -1
+  return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
+}
+
+const describe = ({ at, log }: Point): string =>
+  `${new Date(at).toISOString()}, at position ${log.events - 1}`
+
+export async function newestOrMissing(history: History): Promise<KeyedManifest> {
+  const newest = await history.newest()
+  if (newest !== undefined) return newest
+  const message = `${history.bucket.label} has no backup. Check the bucket's name and the prefix.`
+  throw bucketError('missing', message)
+}
+
+/** Returns the oldest and the newest restore point. */
+export async function availablePoints(history: History): Promise<readonly [Point, Point]> {
+  const newest = await newestOrMissing(history)
+  let oldest = newest
+  for await (const manifest of history.ancestry(newest)) oldest = manifest
+  return [oldest.point, (await history.headOf(newest)).point]
+}
+
+/** Runs a transfer. If objects vanish because the writer has collected garbage meanwhile, it runs again with a new plan. */
+export async function transfer<T>(
+  history: History,
+  asOf: AsOf,
+  onProgress: (progress: Transferred) => void,
+  run: (plan: Plan) => Promise<T>,
+): Promise<T> {
+  for (;;) {
+    const newest = await newestOrMissing(history)
+    try {
+      return await run(await Plan.of(history, newest, asOf, onProgress))
+    } catch (error) {
+      if (bucketReason(error) !== 'missing' || (await history.newestKey()) === newest.key)
+        throw error
+    }
+  }
+}
+
+/** A manifest, and the increments that may follow it. */
+export class Plan {
+  readonly history: History
+  readonly manifest: KeyedManifest
+  readonly #end: number
+  readonly #asOf: AsOf
+  readonly #onProgress: (progress: Transferred) => void
+  readonly #weight: number
+  #done = 0
+  #bytes = 0
+
+  private constructor(
+    history: History,
+    manifest: KeyedManifest,
+    end: number,
+    asOf: AsOf,
+    onProgress: (progress: Transferred) => void,
+  ) {
+    this.history = history
+    this.manifest = manifest
+    this.#end = end
+    this.#asOf = asOf
+    this.#onProgress = onProgress
+    const sizes = objectsOf(manifest).reduce((sum, { size }) => sum + size, 0)
+    this.#weight = sizes + Math.max(end - manifest.next, 0) * INCREMENT_WEIGHT
+  }
+
+  static async of(
+    history: History,
+    newest: KeyedManifest,
+    asOf: AsOf,
+    onProgress: (progress: Transferred) => void,
+  ): Promise<Plan> {
+    let oldest = newest
+    for await (const manifest of history.ancestry(newest)) {
+      if (excess(manifest.point, asOf) <= 0)
+        return new Plan(history, manifest, await history.endOf(manifest), asOf, onProgress)
+      oldest = manifest
+    }
+    throw invalidArgument(
+      'options.asOf',
+      `is before the oldest restore point of ${history.bucket.label}, which is ${describe(oldest.point)}. The history reaches back for historyMs, and not beyond the last compact()`,
+    )
+  }
+
+  async fetch({ key, size, sha256: hash }: StoredRange): Promise<Buffer> {
+    const { history } = this
+    const bytes = await history.bucket.get(key, undefined, history.signal)
+    if (bytes === undefined) throw history.missing(key)
+    if (bytes.length !== size || (await sha256(bytes)) !== hash) throw damaged(history.where(key))
+    this.advance(size, size)
+    return bytes
+  }
+
+  advance(weight: number, bytes = 0): void {
+    this.#done += weight
+    this.#bytes += bytes
+    this.#onProgress({ bytes: this.#bytes, share: Math.min(this.#done / this.#weight, 1) })
+  }
+
+  /** Passes on the increments up to the restore point, in their order, and returns that point. */
+  async replay(apply: (increment: Increment, key: string) => Promise<void>): Promise<Reached> {
+    const { history, manifest } = this
+    const keyOf = (number: number): string => incrementKey(leaseOf(manifest.key), number)
+    let reached = { point: manifest.point, span: { manifest: manifest.key, end: manifest.next } }
+    const ahead: Promise<Increment | undefined>[] = []
+    const parts: Increment[] = []
+    for (let number = manifest.next; number < this.#end; number++) {
+      while (ahead.length < SMALL_AT_ONCE && number + ahead.length < this.#end) {
+        ahead.push(history.increment(manifest, number + ahead.length))
+        // It may be beyond the restore point.
+        ahead.at(-1)?.catch(() => {})
+      }
+      const isAtPoint = excess(reached.point, this.#asOf) === 0
+      const increment = await ahead.shift()?.catch((error: unknown) => {
+        if (!isAtPoint || bucketReason(error) !== 'missing') throw error
+        return undefined
+      })
+      if (increment === undefined && isAtPoint) break
+      if (increment === undefined) {
+        const advice = `The last restore point before it is ${describe(reached.point)}: pass that time as asOf.`
+        throw history.missing(keyOf(number), advice)
+      }
+      const { point, ranges } = increment
+      if (point !== undefined && excess(point, this.#asOf) > 0) break
+      parts.push(increment)
+      this.advance(
+        INCREMENT_WEIGHT,
+        ranges.reduce((sum, { size }) => sum + size, 0),
+      )
+      if (point === undefined) continue
+      for (const [nth, part] of parts.splice(0).entries())
+        await apply(part, keyOf(reached.span.end + nth))
+      reached = { point, span: { manifest: manifest.key, end: number + 1 } }
+    }
+    return reached
+  }
+}

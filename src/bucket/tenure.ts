@@ -1,0 +1,154 @@
+// What a writer does under one lease: it takes over the history in the bucket, and continues it with manifests and increments.
+import { bucketError } from '../base/errors.js'
+import { dateNow, now } from '../base/platform.js'
+import type { Bucket } from './backends/bucket.js'
+import { StoredFiles } from './files.js'
+import { encodeManifest, type Span } from './format.js'
+import { collectGarbage } from './garbage.js'
+import { type Head, History, type KeyedManifest } from './history.js'
+import { Increments } from './increments.js'
+import { leaseOf, manifestKey } from './keys.js'
+import { awaitFreeLease, type Holder, Lease, type Waiting } from './lease.js'
+import type { Moment } from './source.js'
+import type { Times } from './times.js'
+
+/** The part of the history from which a directory was restored, under a lease that it took for that. */
+export interface Origin extends Span {
+  readonly lease: string
+}
+
+export interface Candidate extends Waiting {
+  readonly holder: Holder
+  readonly origin: Origin | undefined
+  pin(): Promise<Moment>
+}
+
+export class Tenure {
+  readonly lease: Lease
+  readonly increments: Increments
+  /** The position of the newest event that the bucket had when the lease was taken. */
+  readonly adoptedPosition: number
+  readonly #bucket: Bucket
+  readonly #files: StoredFiles
+  readonly #ending = new AbortController()
+  /** The history that was there before the first manifest. */
+  readonly #adopted: Span | undefined
+  #newest: KeyedManifest | undefined
+  #manifests = 0
+  #writtenAt = 0
+  #comparedAt = 0
+  #lacksObjects = false
+
+  private constructor(bucket: Bucket, lease: Lease, head: Head | undefined) {
+    this.lease = lease
+    this.increments = new Increments(bucket, lease.id, this.signal)
+    this.adoptedPosition = (head?.point.log.events ?? 0) - 1
+    this.#bucket = bucket
+    this.#files = new StoredFiles(bucket, lease.id)
+    this.#adopted = head?.span
+  }
+
+  /** The order of these steps is what makes a takeover safe. See docs/internals/bucket.md. */
+  static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
+    const history = new History(bucket, candidate.signal)
+    const before = await awaitFreeLease(bucket, candidate)
+    // A stale copy must displace nobody.
+    await withHead(history, candidate, async () => {})
+    const lease = await Lease.take(bucket, candidate.holder, before, candidate.signal)
+    try {
+      return await withHead(history, candidate, async (head, moment) => {
+        const tenure = new Tenure(bucket, lease, head)
+        await tenure.#files.adopt(head?.manifest.files ?? [], moment)
+        return tenure
+      })
+    } catch (error) {
+      void lease.release().catch(() => {})
+      throw error
+    }
+  }
+
+  /** Aborted when the tenure ends. */
+  get signal(): AbortSignal {
+    return this.#ending.signal
+  }
+
+  end(reason: unknown): void {
+    this.#ending.abort(reason)
+  }
+
+  /** Whether the increments have become many, or the files have changed, since the last manifest. */
+  needsManifest(moment: Moment, { sealedMs, manifestMs }: Times): boolean {
+    if (this.#lacksObjects) return true
+    if (now() - this.#writtenAt >= manifestMs && this.increments.next !== this.#newest?.next)
+      return true
+    if (now() - this.#comparedAt < sealedMs) return false
+    if (this.#files.differFrom(moment)) return true
+    this.#comparedAt = now()
+    return false
+  }
+
+  /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. */
+  async putManifest(moment: Moment, purges: boolean, signal: AbortSignal): Promise<void> {
+    const { next } = this.increments
+    const parent = this.#newest ? { manifest: this.#newest.key, end: next } : this.#adopted
+    const files = await this.#files.upload(moment, signal)
+    const manifest = { point: moment.point, next, ...(parent && !purges && { parent }), files }
+    // A request that has failed may still arrive, so each attempt has a key of its own.
+    const key = manifestKey(this.lease.id, ++this.#manifests)
+    await this.#bucket.put(key, encodeManifest(manifest), signal)
+    this.#newest = { ...manifest, key, end: undefined }
+    this.#writtenAt = this.#comparedAt = now()
+    this.#lacksObjects = false
+  }
+
+  /** Follows a manifest and a confirmation. Rejects with 'missing' if that manifest has lost objects. */
+  async collect(historyMs: number, signal: AbortSignal): Promise<void> {
+    const history = new History(this.#bucket, signal)
+    const newest = this.#newest as KeyedManifest
+    const missing = await collectGarbage(history, newest, dateNow() - historyMs)
+    this.lease.collectedAt = dateNow()
+    const [first] = missing
+    if (first === undefined) return
+    this.#files.forget(missing)
+    this.#lacksObjects = true
+    throw history.missing(first, 'The store uploads its files again.')
+  }
+}
+
+/** Reads the newest state in the bucket, and rejects unless the store has all of it. */
+async function withHead<T>(
+  history: History,
+  { origin, pin }: Candidate,
+  work: (head: Head | undefined, moment: Moment) => Promise<T>,
+): Promise<T> {
+  let manifest = await history.newest()
+  // What the earlier writer has sent since the restore began was never confirmed, and is not part of the history.
+  if (manifest !== undefined && origin !== undefined && leaseOf(manifest.key) < origin.lease)
+    manifest = (await history.manifest(origin.manifest, origin.end)) ?? manifest
+  const head = manifest && (await history.headOf(manifest))
+  const moment = await pin()
+  try {
+    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment)
+    return await work(head, moment)
+  } finally {
+    moment.release()
+  }
+}
+
+async function refuseOtherHistory(
+  { label }: Bucket,
+  { point }: Head,
+  moment: Moment,
+): Promise<void> {
+  if (point.store !== moment.point.store) {
+    throw bucketError(
+      'diverged',
+      `${label} has the backup of another store, with the id ${point.store}. Give this store an empty prefix, or open an empty directory to restore that one.`,
+    )
+  }
+  if (await moment.contains(point)) return
+  throw bucketError(
+    'diverged',
+    `${label} has events or deletions that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}. To go on with the bucket's history, open an empty directory. To go on with this copy, give it an empty prefix.`,
+  )
+}

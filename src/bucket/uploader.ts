@@ -1,0 +1,310 @@
+// Keeps a bucket up with a store. Each round pins the store's files, and sends what is new. Manifests and garbage collection run
+// beside the rounds, except for a manifest that increments are waiting for.
+import { type ErrorData, toData } from '../base/error-data.js'
+import { bucketError, bucketReason, closed, hasCode } from '../base/errors.js'
+import { dateNow, now } from '../base/platform.js'
+import type { Bucket } from './backends/bucket.js'
+import { type Holder, LeaseVanished } from './lease.js'
+import { type Engine, Moment } from './source.js'
+import { type Origin, Tenure } from './tenure.js'
+import type { Times } from './times.js'
+import { sleep } from './work.js'
+
+export interface UploaderSettings {
+  /** The store's id. */
+  readonly store: string
+  readonly holder: Holder
+  readonly origin: Origin | undefined
+  /** A node has its writes from the journal, so it goes on without its bucket. */
+  readonly isNode: boolean
+  readonly intervalMs: number
+  readonly historyMs: number
+  readonly times: Times
+}
+
+export interface UploadStatus {
+  /** The newest event in the bucket. */
+  readonly position: number
+  /** The bucket has all writes before this time. */
+  readonly completeAt: number
+  /** Whether it is known to lack later ones. */
+  readonly isBehind: boolean
+  /** The number of the last purge that is done. */
+  readonly purged: number
+  readonly problem: ErrorData | undefined
+}
+
+export interface UploaderHooks {
+  report(status: UploadStatus): void
+  /** Called when it begins to wait for the lease of another writer. */
+  onWait(): void
+  /** Awaited after a moment is pinned, before any of it is sent. */
+  beforeSending(signal: AbortSignal): Promise<unknown>
+  /** Awaited before a moment is pinned. What it returns is called if a manifest of that moment is confirmed. */
+  beforePinning(): Promise<() => void>
+}
+
+interface Waiter {
+  resolve(): void
+  reject(error: unknown): void
+}
+
+type Task = 'round' | 'manifest' | 'lease'
+
+export const isConflict = (error: unknown): boolean =>
+  bucketReason(error) === 'locked' || bucketReason(error) === 'diverged'
+
+export class Uploader {
+  /** Settles with the first attempt to take the lease. */
+  readonly started: Promise<void>
+  readonly #bucket: Bucket
+  readonly #engine: Engine
+  readonly #settings: UploaderSettings
+  readonly #hooks: UploaderHooks
+  readonly #ended: Promise<void>
+  readonly #problems = new Map<Task, ErrorData>()
+  readonly #closing = new AbortController()
+  #starting: Waiter | undefined
+  #status = { position: -1, completeAt: dateNow(), isBehind: true, purged: 0 }
+  #tenure: Tenure | undefined
+  #wasDisplaced = false
+  /** The manifest and garbage collection that are under way. It never rejects. */
+  #background: Promise<void> | undefined
+  #backgroundFailedAt = Number.NEGATIVE_INFINITY
+  #uploads: Waiter[] = []
+  #purges: (Waiter & { readonly number: number })[] = []
+  #wantedPurge = 0
+  #pause = new AbortController()
+
+  constructor(bucket: Bucket, engine: Engine, settings: UploaderSettings, hooks: UploaderHooks) {
+    this.#bucket = bucket
+    this.#engine = engine
+    this.#settings = settings
+    this.#hooks = hooks
+    this.started = new Promise((resolve, reject) => {
+      this.#starting = { resolve, reject }
+    })
+    this.#ended = this.#run()
+  }
+
+  /** Resolves when the bucket has everything that is synced at the call, and no other writer has taken over before. */
+  upload(): Promise<void> {
+    return this.#await((waiter) => this.#uploads.push(waiter))
+  }
+
+  /** Removes all earlier restore points. After a failure it goes on by itself. The numbers of purges grow. */
+  purge(number: number): Promise<void> {
+    this.#wantedPurge = number
+    this.#backgroundFailedAt = Number.NEGATIVE_INFINITY
+    return this.#await((waiter) => this.#purges.push({ ...waiter, number }))
+  }
+
+  /** Sends the rest, and releases the lease. It gives up at the first failure. */
+  close(): Promise<void> {
+    this.#closing.abort(closed())
+    this.#pause.abort()
+    return this.#ended
+  }
+
+  #await(add: (waiter: Waiter) => void): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#closing.signal.throwIfAborted()
+      add({ resolve, reject })
+      this.#pause.abort()
+    })
+  }
+
+  async #run(): Promise<void> {
+    const { intervalMs, times } = this.#settings
+    for (let failures = 0; ; ) {
+      const [isLast, beganAt] = [this.#closing.signal.aborted, now()]
+      this.#pause = new AbortController()
+      failures = (await this.#tryRound()) ? 0 : failures + 1
+      if (this.#closing.signal.aborted && failures > 0) break
+      if (isLast && (await this.#finish())) break
+      const backoff = Math.min(times.retryMs, (times.retryMs / 16) * 2 ** failures)
+      const pause = failures > 0 ? backoff : beganAt + intervalMs - now()
+      if (!isLast) await sleep(Math.max(pause, 0), this.#pause.signal).catch(() => {})
+    }
+    const tenure = this.#tenure
+    tenure?.end(closed())
+    await this.#background
+    const [problem] = this.#problems.values()
+    for (const waiter of [...this.#uploads, ...this.#purges]) waiter.reject(closed())
+    if (bucketReason(problem) !== 'unreachable') await tenure?.lease.release().catch(() => {})
+  }
+
+  /** Waits for a purge, but for no other work in the background. Returns false if the purge needs another round. */
+  async #finish(): Promise<boolean> {
+    if (!this.#isPurgeWanted) return true
+    await this.#background
+    return !this.#isPurgeWanted || this.#problems.size > 0
+  }
+
+  get #isPurgeWanted(): boolean {
+    return this.#wantedPurge > this.#status.purged
+  }
+
+  async #tryRound(): Promise<boolean> {
+    const uploads = this.#uploads.splice(0)
+    let tenure = this.#tenure
+    try {
+      tenure ??= await this.#begin()
+      await this.#round(tenure)
+      if (uploads.length > 0) await tenure.lease.confirm(tenure.signal)
+      this.#note('round', undefined, tenure)
+      for (const waiter of uploads) waiter.resolve()
+      return true
+    } catch (thrown) {
+      const error = this.#note('round', thrown, tenure)
+      this.#starting?.reject(error)
+      for (const waiter of [...uploads, ...this.#purges.splice(0)]) waiter.reject(error)
+      return false
+    }
+  }
+
+  async #begin(): Promise<Tenure> {
+    const { holder, origin, times } = this.#settings
+    const waiting = new AbortController()
+    await this.#background
+    const tenure = await Tenure.begin(this.#bucket, {
+      holder,
+      origin,
+      times,
+      // A disk image has the same id, and the two would take the lease from each other.
+      own: this.#wasDisplaced ? undefined : holder.directory,
+      signal: waiting.signal,
+      onWait: () => {
+        if (this.#closing.signal.aborted) waiting.abort(closed())
+        this.#hooks.onWait()
+      },
+      pin: () => this.#pin(),
+    })
+    this.#tenure = tenure
+    this.#wasDisplaced = false
+    this.#engine.fence(undefined, false)
+    this.#problems.clear()
+    this.#update({ position: tenure.adoptedPosition })
+    this.#starting?.resolve()
+    void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))
+    return tenure
+  }
+
+  #pin(): Promise<Moment> {
+    return Moment.of(this.#engine, this.#settings.store)
+  }
+
+  async #round(tenure: Tenure): Promise<void> {
+    const { increments } = tenure
+    await increments.flush()
+    const [completeAt, purge] = [dateNow(), this.#isPurgeWanted ? this.#wantedPurge : undefined]
+    const onConfirmed = await this.#hooks.beforePinning()
+    const moment = await this.#pin()
+    let isHandedOver = false
+    try {
+      const backlog = increments.backlogOf(moment)
+      if (backlog !== 'none') {
+        this.#update({ isBehind: true })
+        await this.#hooks.beforeSending(tenure.signal)
+      }
+      if (backlog === 'manifest') {
+        await this.#background
+        await tenure.putManifest(moment, purge !== undefined, tenure.signal)
+        increments.startAfter(moment)
+      } else if (backlog !== 'none') await increments.send(moment, backlog)
+      this.#update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
+      const isPut = backlog === 'manifest'
+      if (!isPut && !this.#isManifestDue(tenure, moment, purge)) return
+      isHandedOver = true
+      this.#inBackground(tenure, async (signal) => {
+        try {
+          if (!isPut) await tenure.putManifest(moment, purge !== undefined, signal)
+        } finally {
+          moment.release()
+        }
+        await tenure.lease.confirm(signal)
+        onConfirmed()
+        if (purge !== undefined || this.#isCollectionDue(tenure))
+          await tenure.collect(this.#settings.historyMs, signal)
+        if (purge !== undefined) this.#notePurged(purge)
+      })
+    } finally {
+      if (!isHandedOver) moment.release()
+    }
+  }
+
+  #isManifestDue(tenure: Tenure, moment: Moment, purge: number | undefined): boolean {
+    const { times } = this.#settings
+    if (this.#background !== undefined || now() - this.#backgroundFailedAt < times.retryMs)
+      return false
+    if (purge !== undefined) return this.#isPurgeWanted
+    if (this.#closing.signal.aborted) return false
+    return (
+      this.#problems.has('manifest') ||
+      this.#isCollectionDue(tenure) ||
+      tenure.needsManifest(moment, times)
+    )
+  }
+
+  #isCollectionDue({ lease }: Tenure): boolean {
+    const { historyMs, times } = this.#settings
+    const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
+    return dateNow() - lease.collectedAt >= everyMs
+  }
+
+  #inBackground(tenure: Tenure, work: (signal: AbortSignal) => Promise<void>): void {
+    const done = work(tenure.signal).then(
+      () => void this.#note('manifest', undefined, tenure),
+      (thrown: unknown) => {
+        this.#backgroundFailedAt = now()
+        const error = this.#note('manifest', thrown, tenure)
+        for (const waiter of this.#purges.splice(0)) waiter.reject(error)
+      },
+    )
+    this.#background = done.then(() => {
+      this.#background = undefined
+      if (this.#purges.length > 0) this.#pause.abort()
+    })
+  }
+
+  #notePurged(purged: number): void {
+    this.#update({ purged })
+    for (const waiter of this.#purges) if (waiter.number <= purged) waiter.resolve()
+    this.#purges = this.#purges.filter(({ number }) => number > purged)
+  }
+
+  /** Records the outcome of a task, and ends the tenure if the lease is gone. Returns the error for callers. */
+  #note(task: Task, thrown: unknown, tenure: Tenure | undefined): unknown {
+    // What fails after the end of its tenure has nothing new to say.
+    if (tenure?.signal.aborted) return tenure.signal.reason
+    const error = thrown instanceof LeaseVanished ? this.#vanished() : thrown
+    if (error === undefined) this.#problems.delete(task)
+    else if (isConflict(error) || thrown instanceof LeaseVanished) this.#resign(error as Error)
+    else if (!hasCode(error, 'ERR_CLOSED')) this.#problems.set(task, toData(error))
+    this.#update({})
+    return error
+  }
+
+  #vanished(): Error {
+    const message = `Objects have vanished from ${this.#bucket.label}, so the store uploads its files again. Make sure that no lifecycle rule deletes objects there.`
+    return bucketError('missing', message)
+  }
+
+  #resign(error: Error): void {
+    this.#wasDisplaced ||= this.#tenure !== undefined && isConflict(error)
+    this.#tenure?.end(error)
+    this.#tenure = undefined
+    const problem = toData(error)
+    this.#problems.clear()
+    this.#problems.set('round', problem)
+    this.#status.isBehind = true
+    if (isConflict(error) && !this.#settings.isNode)
+      this.#engine.fence(problem.message, bucketReason(error) === 'diverged')
+  }
+
+  #update(change: Partial<UploadStatus>): void {
+    const [problem] = this.#problems.values()
+    this.#status = { ...this.#status, ...change }
+    this.#hooks.report({ ...this.#status, problem })
+  }
+}

@@ -1,0 +1,45 @@
+// Small tools for work with a bucket.
+import { webcrypto } from 'node:crypto'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import { clearTimeout, setTimeout } from '../base/platform.js'
+
+/** Requests for small objects that run at once. */
+export const SMALL_AT_ONCE = 8
+
+/** Resolves after some time, or rejects with the signal's reason. */
+export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted()
+    const abort = (): void => {
+      clearTimeout(timer)
+      reject(signal?.reason)
+    }
+    const timer = setTimeout(() => {
+      offAbort(signal, abort)
+      resolve()
+    }, ms)
+    onAbort(signal, abort)
+  })
+}
+
+/** Works on some items at a time. After an error it begins no more, and rejects when the others have ended. */
+export async function inParallel<T>(
+  items: readonly T[],
+  atOnce: number,
+  work: (item: T) => Promise<void>,
+): Promise<void> {
+  const errors: unknown[] = []
+  let next = 0
+  const run = async (): Promise<void> => {
+    while (next < items.length && errors.length === 0)
+      await work(items[next++] as T).catch((error: unknown) => void errors.push(error))
+  }
+  await Promise.all(Array.from({ length: atOnce }, run))
+  if (errors.length > 0) throw errors[0]
+}
+
+export async function sha256(bytes: Uint8Array): Promise<string> {
+  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes as never)).toString('hex')
+}
+
+export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')

@@ -1,0 +1,40 @@
+// Lets a compaction reach the bucket, whose earlier restore points have what it purges.
+import { CodedError } from '../../base/errors.js'
+import { warn } from '../../base/warnings.js'
+import { BUCKET_FILE, readBucketRecord, writeBucketRecord } from '../../log/bucket-record.js'
+import type { WriterContext } from '../../log/context.js'
+
+export interface Purging<T> {
+  readonly result: T
+  /** Resolves when the bucket is purged too. Nobody has to wait for it. */
+  readonly purged: Promise<void>
+}
+
+export async function withBucketPurge<T>(
+  { bucket, directory, info }: WriterContext,
+  compact: () => Promise<T>,
+): Promise<Purging<T>> {
+  if (bucket !== undefined) {
+    const { result, purged } = await bucket.purgeAfter(compact)
+    const explained = purged.catch(explain)
+    explained.catch(() => {})
+    return { result, purged: explained }
+  }
+  const record =
+    directory === undefined || info.readOnly ? undefined : await readBucketRecord(directory)
+  if (directory !== undefined && record !== undefined) {
+    await writeBucketRecord(directory, { ...record, purge: true })
+    warn(
+      'TETRALOG_BUCKET',
+      `The compaction does not reach ${record.url}, because the store was opened without its bucket. The next opening with it purges it. If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`,
+    )
+  }
+  return { result: await compact(), purged: Promise.resolve() }
+}
+
+function explain(error: unknown): never {
+  if (!(error instanceof CodedError)) throw error
+  const { code, written: _, ...details } = error
+  const message = `The store's files are compacted, but its bucket still has what was purged. The store purges it as soon as it can. ${error.message}`
+  throw new CodedError({ code, message, retryable: error.retryable }, details, { cause: error })
+}

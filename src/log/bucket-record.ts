@@ -1,0 +1,44 @@
+// The file BUCKET, by which a directory remembers its bucket, also while it is opened without one.
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fromSystem } from '../base/errors.js'
+import { syncFolder } from '../base/folders.js'
+import { parseJson, stringifyJson } from '../base/platform.js'
+
+export const BUCKET_FILE = 'BUCKET'
+
+export interface BucketRecord {
+  /** The bucket's URL, without secrets. */
+  readonly url: string
+  /** Whether a compaction has begun whose purge has not reached the bucket. */
+  readonly purge: boolean
+  /** The part of the history from which the directory was restored, and the lease that it took for that. */
+  readonly origin?: { readonly lease: string; readonly manifest: string; readonly end: number }
+}
+
+export async function readBucketRecord(directory: string): Promise<BucketRecord | undefined> {
+  const path = join(directory, BUCKET_FILE)
+  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) =>
+    error.code === 'ENOENT' ? undefined : Promise.reject(fromSystem(path, error)),
+  )
+  try {
+    const record = text === undefined ? undefined : (parseJson(text) as BucketRecord)
+    if (record === undefined || typeof record.url === 'string') return record
+  } catch {
+    // Handled like any other damage.
+  }
+  // A needless purge costs restore points. A missed one would keep what somebody has erased.
+  return { url: '', purge: true }
+}
+
+export async function writeBucketRecord(directory: string, record: BucketRecord): Promise<void> {
+  const path = join(directory, BUCKET_FILE)
+  try {
+    await rm(`${path}.tmp`, { force: true })
+    await writeFile(`${path}.tmp`, `${stringifyJson(record)}\n`, { flag: 'wx', flush: true })
+    await rename(`${path}.tmp`, path)
+    await syncFolder(directory)
+  } catch (error) {
+    throw fromSystem(path, error)
+  }
+}

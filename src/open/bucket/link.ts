@@ -1,0 +1,81 @@
+// Calls between a bucket's thread and the thread that has started it.
+import { type ErrorData, fromData, toData } from '../../base/error-data.js'
+
+type Handlers<H> = { readonly [Name in keyof H]: (argument: never) => unknown }
+
+type Message =
+  | { readonly call: string; readonly id?: number; readonly argument: unknown }
+  | { readonly answer: number; readonly result?: unknown; readonly error?: ErrorData }
+
+interface Port {
+  postMessage(message: Message): void
+  on(event: 'message', listener: (message: Message) => void): unknown
+}
+
+type ArgumentOf<F> = F extends (argument: infer A) => unknown ? A : never
+type ResultOf<F> = F extends (argument: never) => infer R ? Awaited<R> : never
+
+/** `Other` is what the other side offers. */
+export class Link<Other extends Handlers<Other>> {
+  /** Called when the first call begins to wait for its answer, and when the last one has it. */
+  onWaiting: ((isWaiting: boolean) => void) | undefined
+  readonly #port: Port
+  readonly #pending = new Map<
+    number,
+    { resolve(result: never): void; reject(error: unknown): void }
+  >()
+  #calls = 0
+  #failure: Error | undefined
+
+  constructor(port: Port, own: object) {
+    this.#port = port
+    port.on('message', (message) => {
+      if ('answer' in message) this.#settle(message)
+      else if ('call' in message) void this.#answer(message, own)
+    })
+  }
+
+  call<Name extends keyof Other & string>(
+    call: Name,
+    argument: ArgumentOf<Other[Name]>,
+  ): Promise<ResultOf<Other[Name]>> {
+    return new Promise((resolve, reject) => {
+      if (this.#failure !== undefined) throw this.#failure
+      const id = ++this.#calls
+      this.#port.postMessage({ call, id, argument })
+      this.#pending.set(id, { resolve, reject })
+      this.onWaiting?.(true)
+    })
+  }
+
+  /** Makes a call that gets no answer. */
+  notify<Name extends keyof Other & string>(call: Name, argument: ArgumentOf<Other[Name]>): void {
+    this.#port.postMessage({ call, argument })
+  }
+
+  /** Rejects all calls, because the other side has ended. */
+  fail(error: Error): void {
+    this.#failure ??= error
+    for (const { reject } of this.#pending.values()) reject(this.#failure)
+    this.#pending.clear()
+  }
+
+  #settle({ answer, result, error }: Extract<Message, { answer: number }>): void {
+    const pending = this.#pending.get(answer)
+    this.#pending.delete(answer)
+    this.onWaiting?.(this.#pending.size > 0)
+    if (error === undefined) pending?.resolve(result as never)
+    else pending?.reject(fromData(error))
+  }
+
+  async #answer(
+    { call, id, argument }: Extract<Message, { call: string }>,
+    own: object,
+  ): Promise<void> {
+    const handler = (own as Record<string, (argument: unknown) => unknown>)[call]
+    const outcome = await (async () => ({ result: await handler?.(argument) }))().catch(
+      (error: unknown) => ({ error: toData(error) }),
+    )
+    if (id !== undefined) this.#port.postMessage({ answer: id, ...outcome })
+  }
+}

@@ -1,0 +1,208 @@
+// Store.restore(), and the restore of an empty directory when it is opened.
+import { resolve } from 'node:path'
+import { isRecord } from '../../base/describe.js'
+import { bucketError, fromSystem, invalidArgument } from '../../base/errors.js'
+import { checkIntegrity, type Integrity, readIntegrity } from '../../base/integrity.js'
+import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
+import { directoryOf, isUrl } from '../../base/validate/directory.js'
+import { optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import type { Point } from '../../bucket/format.js'
+import type { BucketLocation } from '../../bucket/location.js'
+import type { AsOf, Reached } from '../../bucket/plan.js'
+import { writeBucketRecord } from '../../log/bucket-record.js'
+import { closeStore } from '../../log/close.js'
+import type { StoreContext } from '../../log/context.js'
+import { compareSince } from '../../log/proofs/since.js'
+import { verify } from '../../log/read/verify.js'
+import { checkWindow } from '../../log/read/window.js'
+import type { OpenProgress, RestorePoint } from '../../types/index.js'
+import { openDirectory } from '../embedded.js'
+import { type OpenOptions, settings } from '../options.js'
+import { abandon, fillForOpening, fillVacant, install, isVacant, newStage } from '../staging.js'
+import { holderOf } from './backup.js'
+import { bucketSettings } from './options.js'
+import { type BucketWorker, startBucketThread } from './worker.js'
+
+/** The share of a restore that the download stands for. Verifying is the rest. */
+const DOWNLOAD_SHARE = 0.8
+const OCCUPIED = 'a restore never replaces files. Give a new directory, or move this one away'
+
+interface Watch {
+  readonly signal: AbortSignal | undefined
+  readonly onProgress: ((progress: OpenProgress) => void) | undefined
+}
+
+const publicPoint = ({ log, at }: Point): RestorePoint => ({
+  position: log.events - 1,
+  at: new Date(at),
+})
+
+export async function restore(from: unknown, to: unknown, options: unknown): Promise<RestorePoint> {
+  const { location } = bucketSettings(from, 'bucket')
+  const fields = readFields(options ?? {}, 'options', ['asOf', 'integrity', 'signal', 'onProgress'])
+  const asOf = asOfIn(fields.asOf)
+  const given = checkIntegrity(fields.integrity)
+  const signal = optionalSignal(fields.signal)
+  const watch = { signal, onProgress: progressListener<OpenProgress>(fields.onProgress) }
+  if (isRecord(to) && !isUrl(to)) {
+    if (given !== undefined) {
+      const problem = 'is checked only in a restore to a directory: leave it out'
+      throw invalidArgument('options.integrity', problem)
+    }
+    const target = bucketSettings(to, 'target').location
+    return publicPoint(await withThread(location, watch, (work) => work.copy(target, asOf)))
+  }
+  if (/^s3:/i.test(String(to))) throw invalidArgument('target', 'is a bucket: pass it as { url }')
+  const directory = resolve(directoryOf(to, 'target'))
+  const integrity = given && (await unlessAborted(readIntegrity(given, directory), signal))
+  const check = async (copy: StoreContext): Promise<void> => {
+    if (given?.since !== undefined && given.since.size > 0) await compareSince(copy, given.since)
+  }
+  const fill = async (work: Restore): Promise<Point> => {
+    const stage = await newStage(directory)
+    const { point } = await work.download(stage, asOf, integrity, check)
+    await install(stage, directory)
+    return point
+  }
+  const filling = fillVacant(directory, OCCUPIED, () => withThread(location, watch, fill))
+  return publicPoint(
+    await filling.catch((error: unknown) => Promise.reject(fromSystem(directory, error))),
+  )
+}
+
+/** Returns the oldest and the newest restore point. */
+export async function restorePoints(
+  from: unknown,
+  signal: AbortSignal | undefined,
+): Promise<readonly [RestorePoint, RestorePoint]> {
+  const { location } = bucketSettings(from, 'bucket')
+  const list = ({ worker }: Restore) => worker.link.call('points', undefined)
+  const [oldest, newest] = await withThread(location, { signal, onProgress: undefined }, list)
+  return [publicPoint(oldest), publicPoint(newest)]
+}
+
+/**
+ * The lease is taken before the download. So a store that is running is noticed at once, and one that was only cut off cannot add
+ * to the history meanwhile.
+ */
+export async function restoreIfVacant(path: string, options: OpenOptions): Promise<void> {
+  const { bucket, readOnly, integrity } = options
+  if (bucket === undefined || readOnly || !(await isVacant(path))) return
+  const directory = resolve(path)
+  const fill = async (work: Restore): Promise<void> => {
+    const stage = await newStage(directory)
+    const lease = await work.worker.link.call('takeLease', await holderOf(directory))
+    if (lease === undefined) return abandon(directory)
+    const { span } = await work.download(stage, undefined, integrity)
+    const record = { url: bucket.location.label, purge: false, origin: { ...span, lease } }
+    await writeBucketRecord(directory, record)
+    await install(stage, directory)
+  }
+  await fillForOpening(directory, options, () =>
+    fillVacant(directory, OCCUPIED, () => withThread(bucket.location, options, fill)),
+  ).catch((error: unknown) => Promise.reject(fromSystem(directory, error)))
+}
+
+function asOfIn(given: unknown): AsOf {
+  if (given === undefined) return undefined
+  const asOf = checkWindow.asOf(given, 'options.asOf')
+  return typeof asOf === 'number' ? { position: asOf } : { time: asOf.getTime() }
+}
+
+async function withThread<T>(
+  location: BucketLocation,
+  watch: Watch,
+  run: (work: Restore) => Promise<T>,
+): Promise<T> {
+  watch.signal?.throwIfAborted()
+  const work = new Restore(location, watch)
+  const abort = (): void => work.abort(watch.signal?.reason)
+  onAbort(watch.signal, abort)
+  try {
+    return await run(work)
+  } catch (error) {
+    // It has stopped writing files by now, and only gives its lease back.
+    await work.worker.link.call('close', true).catch(() => {})
+    throw work.signal.aborted ? work.signal.reason : error
+  } finally {
+    offAbort(watch.signal, abort)
+    await work.worker.end()
+  }
+}
+
+/** One restore, with its thread and its progress. */
+class Restore {
+  readonly worker: BucketWorker
+  readonly #label: string
+  readonly #onProgress: Watch['onProgress']
+  readonly #stop = new AbortController()
+  #progress: OpenProgress = { events: 0, bytes: 0, share: 0 }
+
+  constructor(location: BucketLocation, { onProgress }: Watch) {
+    this.#label = location.label
+    this.#onProgress = onProgress
+    this.worker = startBucketThread(location, {
+      progress: ({ bytes, share }) => this.#report({ bytes, share: share * DOWNLOAD_SHARE }),
+    })
+  }
+
+  get signal(): AbortSignal {
+    return this.#stop.signal
+  }
+
+  abort(reason: unknown): void {
+    this.#stop.abort(reason)
+    this.worker.link.notify('abort', undefined)
+  }
+
+  async copy(to: BucketLocation, asOf: AsOf): Promise<Point> {
+    const { point } = await this.worker.link.call('copy', { to, asOf })
+    this.#finish(point)
+    return point
+  }
+
+  async download(
+    folder: string,
+    asOf: AsOf,
+    integrity: Integrity | undefined,
+    check?: (copy: StoreContext) => Promise<void>,
+  ): Promise<Reached> {
+    const reached = await this.worker.link.call('download', { folder, asOf })
+    const { signal } = this
+    const reading = { ...settings({ readOnly: true }), integrity, signal, onProgress: undefined }
+    const copy = await openDirectory(folder, reading)
+    try {
+      const { ok, damage } = await verify(copy.session, {
+        entity: undefined,
+        since: undefined,
+        signal,
+        onProgress: ({ events, share }) =>
+          this.#report({ events, share: DOWNLOAD_SHARE + share * (1 - DOWNLOAD_SHARE) }),
+      })
+      if (!ok) {
+        const message = `The backup in ${this.#label} is damaged: ${damage[0]?.reason}. Restore an earlier point with asOf.`
+        throw bucketError('missing', message)
+      }
+      await check?.(copy)
+    } finally {
+      await closeStore(copy)
+    }
+    this.#finish(reached.point)
+    return reached
+  }
+
+  #finish({ log }: Point): void {
+    this.#report({ events: log.events, share: 1 })
+    this.signal.throwIfAborted()
+  }
+
+  #report(change: Partial<OpenProgress>): void {
+    const share = Math.max(this.#progress.share, change.share ?? 0)
+    this.#progress = { ...this.#progress, ...change, share }
+    try {
+      this.#onProgress?.(this.#progress)
+    } catch (error) {
+      this.abort(error)
+    }
+  }
+}

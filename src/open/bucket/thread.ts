@@ -1,0 +1,119 @@
+// The thread that talks to a bucket. It either uploads an open store, or restores one.
+import { workerData } from 'node:worker_threads'
+import { closed } from '../../base/errors.js'
+import { now } from '../../base/platform.js'
+import { openBucket } from '../../bucket/backends/open.js'
+import { copyTo } from '../../bucket/copy.js'
+import { Download } from '../../bucket/download.js'
+import { History } from '../../bucket/history.js'
+import { awaitFreeLease, type Holder, Lease } from '../../bucket/lease.js'
+import type { BucketLocation } from '../../bucket/location.js'
+import { type AsOf, availablePoints, type Plan, type Reached, transfer } from '../../bucket/plan.js'
+import { TIMES } from '../../bucket/times.js'
+import { isConflict, Uploader, type UploaderSettings } from '../../bucket/uploader.js'
+import { sleep } from '../../bucket/work.js'
+import { attach, type NativeStore } from '../../native/binding.js'
+import { parent } from '../parent-thread.js'
+import { Link } from './link.js'
+import { askVault } from './vault-channel.js'
+import type { BucketParent } from './worker.js'
+
+/** An existing store waits this long for its bucket before it opens without an answer. */
+const OPENING_MS = 2000
+const PROGRESS_MS = 100
+
+export interface Start extends Omit<UploaderSettings, 'times'> {
+  /** The key of the engine. */
+  readonly key: string
+  readonly vaultChannel: string | undefined
+}
+
+const stop = new AbortController()
+const { signal } = stop
+const opening = openBucket(workerData as BucketLocation)
+// Each call reports it.
+opening.catch(() => {})
+let engine: NativeStore | undefined
+let uploader: Uploader | undefined
+let lease: Lease | undefined
+
+const history = async (): Promise<History> => new History(await opening, signal)
+
+async function transferTo(asOf: AsOf, run: (plan: Plan) => Promise<Reached>): Promise<Reached> {
+  let reportedAt = 0
+  const report: BucketParent['progress'] = (progress) => {
+    if (now() - reportedAt < PROGRESS_MS) return
+    reportedAt = now()
+    link.notify('progress', progress)
+  }
+  return transfer(await history(), asOf, report, run)
+}
+
+const thread = {
+  /** Resolves when the store may open. It rejects if the bucket belongs to another writer or history. */
+  async start({ key, vaultChannel, ...settings }: Start): Promise<void> {
+    const bucket = await opening
+    let isWaiting = false
+    engine = attach(key, () => {}) as NativeStore
+    uploader = new Uploader(
+      bucket,
+      engine,
+      { ...settings, times: TIMES },
+      {
+        report: (status) => link.notify('report', status),
+        onWait() {
+          isWaiting = true
+        },
+        beforeSending: async (signal) =>
+          vaultChannel === undefined || askVault(vaultChannel, signal),
+        async beforePinning() {
+          const index = settings.isNode ? await link.call('savedIndex', undefined) : undefined
+          return () => index && link.notify('noteBackup', index)
+        },
+      },
+    )
+    const started = uploader.started.catch((error: unknown) => {
+      if (isConflict(error) && !settings.isNode) throw error
+    })
+    if (settings.isNode) return
+    await Promise.race([
+      started,
+      sleep(OPENING_MS, undefined).then(() => (isWaiting ? started : undefined)),
+    ])
+  },
+  upload: async (_: undefined) => uploader?.upload(),
+  purge: async (number: number) => uploader?.purge(number),
+
+  /** With `isClean` it sends the rest and releases the lease. */
+  async close(isClean: boolean): Promise<void> {
+    if (isClean) await uploader?.close()
+    stop.abort(closed())
+    if (isClean) await lease?.release().catch(() => {})
+    engine?.detach()
+  },
+  abort: (_: undefined) => stop.abort(closed()),
+
+  /** Takes the lease for an empty directory, and keeps it. Returns its id, or undefined if there is nothing to restore. */
+  async takeLease(holder: Holder): Promise<string | undefined> {
+    const bucket = await opening
+    const before = await awaitFreeLease(bucket, { own: holder.directory, times: TIMES, signal })
+    if ((await (await history()).newestKey()) === undefined) return undefined
+    lease = await Lease.take(bucket, holder, before, signal)
+    // The opening finds out whether it was lost meanwhile.
+    void lease.keep(TIMES, signal, () => {})
+    return lease.id
+  },
+  download({ folder, asOf }: { readonly folder: string; readonly asOf: AsOf }): Promise<Reached> {
+    const download = new Download(folder)
+    return transferTo(asOf, (plan) => download.restore(plan))
+  },
+  async copy({ to, asOf }: { readonly to: BucketLocation; readonly asOf: AsOf }): Promise<Reached> {
+    const target = await openBucket(to)
+    return transferTo(asOf, (plan) => copyTo(target, plan))
+  },
+  points: async (_: undefined) => availablePoints(await history()),
+}
+
+export type BucketThread = typeof thread
+
+const link: Link<BucketParent> = new Link<BucketParent>(parent, thread)

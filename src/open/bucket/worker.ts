@@ -1,0 +1,54 @@
+// Starts the thread that talks to a bucket, so that hashing and TLS never hold up the program.
+import { fromData } from '../../base/error-data.js'
+import { closed } from '../../base/errors.js'
+import type { BucketLocation } from '../../bucket/location.js'
+import type { Transferred } from '../../bucket/plan.js'
+import type { UploadStatus } from '../../bucket/uploader.js'
+import type { EntryId } from '../../log/calls.js'
+import { startThread } from '../threads.js'
+import { Link } from './link.js'
+import type { BucketThread } from './thread.js'
+
+/** What the thread may ask for. */
+export interface BucketParent {
+  report(status: UploadStatus): void
+  savedIndex(nothing: undefined): EntryId | undefined
+  noteBackup(index: EntryId): Promise<void>
+  progress(progress: Transferred): void
+}
+
+export interface BucketWorker {
+  readonly link: Link<BucketThread>
+  end(): Promise<void>
+}
+
+/** The thread keeps the process alive only while a call waits for it. */
+export function startBucketThread(
+  location: BucketLocation,
+  parent: Partial<BucketParent>,
+  onFailure?: (error: Error) => void,
+): BucketWorker {
+  const worker = startThread('bucket', location)
+  const link = new Link<BucketThread>(worker, parent)
+  let hasEnded = false
+  const fail = (cause: string): void => {
+    if (hasEnded) return
+    hasEnded = true
+    const message = `The thread for ${location.label} has stopped: ${cause}. Open the store again.`
+    const error = fromData({ code: 'ERR_BUCKET', message, reason: 'unreachable' })
+    link.fail(error)
+    onFailure?.(error)
+  }
+  worker.on('error', (error) => fail(String(error))).on('exit', () => fail('it has exited'))
+  worker.unref()
+  link.onWaiting = (isWaiting) => (isWaiting ? worker.ref() : worker.unref())
+  return {
+    link,
+    async end() {
+      hasEnded = true
+      link.fail(closed())
+      worker.ref()
+      await worker.terminate()
+    },
+  }
+}
