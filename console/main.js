@@ -7,6 +7,7 @@ import { hueOf, visible } from './format.js'
 import { badge, failure, heading, loading, messageOf, step } from './parts.js'
 import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
+import { bucketNotice } from './views/bucket.js'
 import { problemNotice } from './views/cluster.js'
 import { consumers } from './views/consumers.js'
 import { deletions } from './views/deletions.js'
@@ -49,7 +50,17 @@ const OF_WHOLE_STORE = ['overview', 'consumers']
 const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
 const main = part('main')
-const showProblem = showing(part('problem'), problemNotice)
+const drawProblems = showing(part('problem'), problemsNotice)
+
+/** @param {{ node?: Parameters<typeof problemNotice>[0], bucket?: Parameters<typeof bucketNotice>[0] }} problems */
+function problemsNotice({ node, bucket }) {
+  return problemNotice(node) ?? bucketNotice(bucket)
+}
+
+/** @param {typeof pulse.stats} stats */
+const showProblem = (stats) =>
+  drawProblems({ node: stats?.cluster?.problem, bucket: stats?.bucket?.problem })
+
 let leaving = new AbortController()
 let waitsForServer = false
 
@@ -85,7 +96,7 @@ async function show(movesFocus) {
     const content = await shown.body
     if (signal.aborted) return
     fill(body, content)
-    if (session.right !== null) showProblem(pulse.stats?.cluster?.problem)
+    if (session.right !== null) showProblem(pulse.stats)
     const next = staying() ?? main.querySelector('[autofocus]')
     if (document.activeElement === title) next?.focus({ preventScroll: true })
   } catch (error) {
@@ -169,6 +180,6 @@ part('skip').addEventListener('click', () => main.querySelector('h1')?.focus())
 addEventListener('hashchange', () => show(true))
 addEventListener('keydown', onKey)
 onBeat(showConnection)
-onBeat(() => showProblem(session.right === null ? undefined : pulse.stats?.cluster?.problem))
+onBeat(() => showProblem(session.right === null ? undefined : pulse.stats))
 beat(() => session.right !== null)
 show(false)

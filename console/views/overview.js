@@ -9,6 +9,7 @@ import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
 import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
+import { bucketTile } from './bucket.js'
 import { clusterCard } from './cluster.js'
 
 /** @import { Name, Stats } from '../api.js' */
@@ -201,6 +202,7 @@ function figures(first, signal) {
       ['Events', number(stats.events), `up to position ${stats.head}`, to('events')],
       ['Entities', number(stats.entities), 'each with its history', to('entities')],
       ['Size', size(stats.bytes), `in ${counted(stats.segments, 'segment')}${compressedTo(stats)}`],
+      ...(stats.bucket === undefined ? [] : [bucketTile(stats.bucket)]),
       ['Rate', now === undefined ? '…' : about(now), 'events a second', to('live')],
     ])
     rate.draw(rates)

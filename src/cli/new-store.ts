@@ -43,6 +43,8 @@ export async function makeStore(
       await shutOut()
       // The lock is still held, so nobody can come in any more. Who has joined goes on with the store, empty or not.
       if (wasJoined || before?.includes('MANIFEST') || (await store.head()) >= 0) return
+      // Its bucket may have it by now.
+      if (open.bucket !== undefined) return
       await removeNew(path, before)
     },
   }

@@ -28,6 +28,7 @@ import { keygen, protect } from './commands/protect.js'
 import { read } from './commands/read.js'
 import { redact } from './commands/redact.js'
 import { repair } from './commands/repair.js'
+import { restore } from './commands/restore.js'
 import { scavenge } from './commands/scavenge.js'
 import { serve } from './commands/serve.js'
 import { token } from './commands/token.js'
@@ -55,6 +56,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   export: exportCommand,
   import: importCommand,
   backup,
+  restore,
   consumers,
   indexes,
   delete: deleteCommand,

@@ -4,19 +4,22 @@ import { join } from 'node:path'
 import { TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
-import { isUnfinishedClone } from '../open/clone.js'
+import { bucketSettings } from '../open/bucket/options.js'
+import { restoreIfVacant } from '../open/bucket/restore.js'
 import { storeOptions } from '../open/options.js'
 import { openForCommand } from '../open/path.js'
 import { readDiscoveryFile } from '../open/shared/discovery-file.js'
+import { isUnfinishedClone } from '../open/staging.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
+import { BUCKET, bucketOf, inBucketFlags } from './buckets.js'
 import { type Call, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { makeStore } from './new-store.js'
 import { connect, problemOfServer, refuseServerOptions, SERVER } from './servers.js'
 
 /** Options of all commands that take a directory or a URL for DIR. */
-export const STORE = { ...KEYS, ...SERVER } as const
+export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
 
 type StoreCall = Call<typeof STORE & typeof SIGNER>
 type Work<T> = (store: Store) => Promise<T>
@@ -45,7 +48,14 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
   let removeIfUnused: (() => Promise<void>) | undefined
   const open = async (directory: string): Promise<Store> => {
     const path = directoryOf(directory)
-    const options = { ...given, integrity: await readKeys(call.values, path) }
+    const bucket = bucketOf(call.values)
+    const options = {
+      ...given,
+      integrity: await readKeys(call.values, path),
+      bucket: bucket && bucketSettings(bucket, 'options.bucket'),
+    }
+    // Without --create the path may be mistyped.
+    if (create) await restoreIfVacant(path, options)
     const made = create && !isStore(path) ? await makeStore(path, options) : undefined
     removeIfUnused = made?.removeIfUnused
     return made?.store ?? storeOf(await openForCommand(path, options))
@@ -76,6 +86,8 @@ async function withStore<T>(
 ): Promise<T> {
   const location = call.words[0] as string
   const isServer = isServerUrl(location)
+  if (isServer && call.values.bucket !== undefined)
+    throw new UsageError('--bucket is for a directory: a server has its own, so leave it out')
   if (isServer) refuseKeyOptions(call.values)
   else refuseServerOptions(call)
   const store = isServer
@@ -111,7 +123,7 @@ const stoppedNode = (directory: string): string =>
   `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or give the URL of a node that runs. 'tetralog journal leave' makes it an ordinary store for good`
 
 export const unfinishedClone = (directory: string): string =>
-  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again`
+  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' or 'tetralog restore' again`
 
 const DOUBT = 'The change may have been stored anyway: check before you retry.'
 
@@ -136,5 +148,5 @@ async function problemOf(directory: string, error: unknown): Promise<string> {
       return `${directory} is open for writing in ${holder}, which ${reason}`
     }
   }
-  return error instanceof Error ? error.message : String(error)
+  return error instanceof Error ? inBucketFlags(error.message) : String(error)
 }

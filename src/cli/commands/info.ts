@@ -1,9 +1,11 @@
 import { resolve } from 'node:path'
 import { stringifyJson } from '../../base/platform.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
+import { WRITER_STATS } from '../../log/calls.js'
 import { isServerUrl } from '../../rpc/address.js'
 import { contextOf, type Store } from '../../store.js'
-import type { ClusterStats } from '../../types/index.js'
-import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
+import type { BucketStats, ClusterStats } from '../../types/index.js'
+import { askWriter, reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
 import { noteWithoutKeys } from '../keys.js'
@@ -30,7 +32,7 @@ export const info = command({
       const location = words[0] as string
       const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
-      const cluster = await clusterOf(store)
+      const [cluster, bucket] = [await clusterOf(store), await bucketStatsOf(store)]
       if (cluster?.running === false)
         await noteWithoutKeys(store, terminal, 'The node was not asked whether it runs')
       const { integrity: keys, session } = contextOf(store, 'stats')
@@ -39,7 +41,7 @@ export const info = command({
         if (isUnchecked) await noteWithoutKeys(store, terminal, 'No MAC was checked')
         const checkpoint = newest?.checkpoint ?? ''
         const all = { path, id, events, entities, head, checkpoint, bytes, diskBytes, segments }
-        return terminal.line(stringifyJson({ ...all, damage, integrity, cluster }))
+        return terminal.line(stringifyJson({ ...all, damage, integrity, cluster, bucket }))
       }
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
       const compressed = diskBytes === bytes ? '' : `, compressed to ${size(diskBytes)}`
@@ -62,6 +64,7 @@ export const info = command({
       }
       for (const [name, value] of [
         ...Object.entries(lines),
+        ...(bucket ? bucketLines(bucket) : []),
         ...(cluster ? linesOf(cluster) : []),
       ]) {
         await terminal.say(`${name.padEnd(10)}${value}`)
@@ -70,6 +73,20 @@ export const info = command({
     return undefined
   },
 })
+
+/** Returns undefined if no writer is uploading the store. */
+async function bucketStatsOf(store: Store): Promise<BucketStats | undefined> {
+  const { path } = contextOf(store, 'stats')
+  if (path === undefined) return (await store.stats()).bucket
+  if ((await readBucketRecord(path).catch(() => undefined)) === undefined) return undefined
+  return (await askWriter(store, (writer) => writer.call(WRITER_STATS, undefined)))?.bucket
+}
+
+const bucketLines = ({ url, position, lagMs, problem }: BucketStats) => [
+  ['bucket', url] as const,
+  ['uploaded', `up to position ${position}; ${(lagMs / 1000).toFixed(1)} s behind`] as const,
+  ...(problem === undefined ? [] : [['', `${problem.reason}: ${problem.message}`] as const]),
+]
 
 type Cluster =
   | ({ readonly running: true } & ClusterStats)

@@ -3,11 +3,12 @@ import { messageOf } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
 import { LOG_LEVELS, Logger } from '../../base/logger.js'
 import { pid } from '../../base/platform.js'
-import { isUnfinishedClone } from '../../open/clone.js'
 import { serve as serveInThread } from '../../open/serve.js'
 import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
+import { isUnfinishedClone } from '../../open/staging.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
+import { bucketOf, inBucketFlags, UPLOADS } from '../buckets.js'
 import {
   byteCount,
   type Call,
@@ -113,6 +114,7 @@ const OPTIONS = {
   ...KEYS,
   ...SIGNER,
   ...SINCE,
+  ...UPLOADS,
   ...NODE,
   ...OUTPUT,
 } as const satisfies Options
@@ -149,7 +151,7 @@ Tokens and certificates are read again when they change. With --journal the stor
       return undefined
     } catch (error) {
       if (signal.aborted) throw error
-      const message = withoutPasswords(withKeyAdvice(messageOf(error), error))
+      const message = withoutPasswords(withKeyAdvice(inBucketFlags(messageOf(error)), error))
       logger.log('error', 'failed', { message })
       return FAILED
     } finally {
@@ -166,6 +168,7 @@ const FOR_WRITERS = [
   'schemas',
   'max-payload-bytes',
   'compress-after',
+  ...Object.keys(UPLOADS),
   ...Object.keys(NODE),
 ]
 
@@ -196,9 +199,10 @@ async function openingOf(
   if (values.vault !== undefined && !isStore(values.vault))
     throw new Error(`there is no vault in ${values.vault}`)
   const node = readOnly ? {} : await nodeOptionsOf(values, tls)
-  const mayClone = create && node.link !== undefined
+  const bucket = readOnly ? undefined : bucketOf(values)
+  const mayClone = bucket !== undefined || (create && node.link !== undefined)
   if (!mayClone && isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
-  if (!create && !isStore(directory)) {
+  if (!create && bucket === undefined && !isStore(directory)) {
     const orClone = node.journal === undefined ? '' : ', or joins the other nodes'
     const advice = readOnly ? '' : `: --create makes one${orClone}`
     throw new Error(`there is no store in ${directory}${advice}`)
@@ -209,12 +213,13 @@ async function openingOf(
     create,
     maxPayloadBytes,
     compressAfterBytes,
+    bucket,
     integrity,
     ...node,
   }
 }
 
-/** A node may need hours to clone and catch up, so it answers probes meanwhile. */
+/** A store may need hours to be cloned or restored, so the server answers probes meanwhile. */
 async function open(
   { words, signal, terminal }: ServeCall,
   opening: StoreOptions,
@@ -222,8 +227,9 @@ async function open(
 ): Promise<Store> {
   const directory = words[0] as string
   const isNode = opening.journal !== undefined
+  const mayTakeLong = isNode || opening.bucket !== undefined
   const starting =
-    isNode && settings.port !== 0 ? await import('../../server/starting.js') : undefined
+    mayTakeLong && settings.port !== 0 ? await import('../../server/starting.js') : undefined
   const freePort = await starting?.listenWhileStarting(settings).catch(throwInFlags)
   return Store.open(directory, { ...opening, signal, onProgress: terminal.progress })
     .catch((error) => explain(directory, error, isNode))

@@ -1,6 +1,15 @@
 // Whether a load balancer should send callers to a store.
 import type { Store } from '../../store.js'
-import type { NodeProblem } from '../../types/index.js'
+import type { BucketStats, NodeProblem } from '../../types/index.js'
+
+export const BUCKET_PROBLEMS: readonly NonNullable<BucketStats['problem']>['reason'][] = [
+  'unreachable',
+  'refused',
+  'locked',
+  'diverged',
+  'missing',
+  'local',
+]
 
 export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
   'away',

@@ -4,9 +4,9 @@ import { memoryUsage } from 'node:process'
 import { MEMORY_LEVELS, type MemoryBudget } from '../../base/loop/memory-budget.js'
 import { printableInQuotes } from '../../base/printable.js'
 import type { Store } from '../../store.js'
-import type { ClusterStats, ConsumerInfo } from '../../types/index.js'
+import type { BucketStats, ClusterStats, ConsumerInfo } from '../../types/index.js'
 import type { Load } from '../core/admission.js'
-import { NODE_PROBLEMS } from '../core/readiness.js'
+import { BUCKET_PROBLEMS, NODE_PROBLEMS } from '../core/readiness.js'
 
 export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 
@@ -94,6 +94,7 @@ export class Metrics {
       gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),
       gauge('read_only', '1 if the store refuses appends.', Number(store.readOnly)),
       gauge('damaged_places', 'Damaged locations that were found.', store.damage.length),
+      ...(stats.bucket === undefined ? [] : ofBucket(stats.bucket)),
       ...(stats.cluster === undefined ? [] : ofNode(stats.cluster)),
       gauge(
         'consumer_lag',
@@ -166,6 +167,21 @@ export class Metrics {
       [`_count{route="${route}"}`, counts.at(-1) as number],
     ])
   }
+}
+
+function ofBucket({ position, lagMs, problem }: BucketStats): string[] {
+  const problems = BUCKET_PROBLEMS.map(
+    (reason): Sample => [`{reason="${reason}"}`, Number(reason === problem?.reason)],
+  )
+  return [
+    gauge('bucket_position', 'Newest event in the bucket.', position),
+    gauge(
+      'bucket_lag_seconds',
+      'Time for which writes have waited for their upload.',
+      lagMs / 1000,
+    ),
+    gauge('bucket_problem', '1 for what keeps the store from uploading.', problems),
+  ]
 }
 
 function ofNode({ node, item, lag, lagMs, writer, nodes, problem }: ClusterStats): string[] {

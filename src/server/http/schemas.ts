@@ -1,7 +1,7 @@
 // The JSON Schemas of what goes over HTTP.
 
 import { PERMISSIONS } from '../../base/permissions.js'
-import { NODE_PROBLEMS } from '../core/readiness.js'
+import { BUCKET_PROBLEMS, NODE_PROBLEMS } from '../core/readiness.js'
 import type { Schema } from './route.js'
 
 export const ref = (name: string): Schema => ({ $ref: `#/components/schemas/${name}` })
@@ -192,6 +192,15 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'Present if the store is protected.',
     ),
     'cluster?': ref('Cluster'),
+    'bucket?': about(
+      objectOf({
+        url: TEXT,
+        position: about(POSITION, 'The newest event in the bucket.'),
+        lagMs: about(COUNT, 'The time for which writes have waited for their upload.'),
+        'problem?': objectOf({ reason: { type: 'string', enum: BUCKET_PROBLEMS }, message: TEXT }),
+      }),
+      'Present if the store has a bucket.',
+    ),
   }),
   Cluster: about(
     objectOf({

@@ -1,0 +1,62 @@
+// The bucket of a store, for commands.
+import type { BucketOptions } from '../types/index.js'
+import { type Options, UsageError, type Values, variable } from './command.js'
+import { secondsOf } from './filters.js'
+
+/** The option of all commands that open the files of a store. */
+export const BUCKET = {
+  bucket: {
+    type: 'string',
+    once: true,
+    value: 'URL',
+    help: "the store's bucket, like s3://acme/shop; default: TETRALOG_BUCKET",
+  },
+} as const satisfies Options
+
+/** The options of a command that keeps uploading. */
+export const UPLOADS = {
+  ...BUCKET,
+  'bucket-interval': { type: 'string', value: 'TIME', help: 'between uploads; default: 1s' },
+  'bucket-history': {
+    type: 'string',
+    value: 'TIME',
+    help: 'how far back a restore can go; default: 7d',
+  },
+} as const satisfies Options
+
+/** Returns undefined if no bucket is given. */
+export function bucketOf(values: Values<typeof UPLOADS>): BucketOptions | undefined {
+  const url = values.bucket ?? variable('TETRALOG_BUCKET')
+  const duration = (name: 'bucket-interval' | 'bucket-history'): number | undefined => {
+    const text = values[name]
+    if (text === undefined) return undefined
+    if (url === undefined) throw new UsageError(`--${name} needs --bucket or TETRALOG_BUCKET`)
+    const ms = /^\d+ms$/.test(text)
+      ? Number.parseInt(text, 10)
+      : (secondsOf(text) ?? Number.NaN) * 1000
+    if (!Number.isNaN(ms)) return ms
+    throw new UsageError(`--${name} must be a duration like 500ms, 10s, 12h or 30d, not '${text}'`)
+  }
+  const [intervalMs, historyMs] = [duration('bucket-interval'), duration('bucket-history')]
+  return url === undefined ? undefined : { url, intervalMs, historyMs }
+}
+
+const FLAGS: Readonly<Record<string, string>> = {
+  'options.bucket.url': '--bucket',
+  'options.bucket.intervalMs': '--bucket-interval',
+  'options.bucket.historyMs': '--bucket-history',
+  'options.asOf': '--as-of',
+  'bucket.url': 'URL',
+  'target.url': '--to-bucket',
+  target: '--to-bucket',
+}
+
+/** Says a message about a bucket in the words of the commands. */
+export const inBucketFlags = (message: string): string =>
+  message
+    .replace(
+      /^[\w.]+/,
+      (argument) => (Object.hasOwn(FLAGS, argument) ? FLAGS[argument] : argument) as string,
+    )
+    .replace(', or pass the option credentials', '')
+    .replace(/\b(with|as) asOf\b/, '$1 --as-of')

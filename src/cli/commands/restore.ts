@@ -1,0 +1,67 @@
+import { TetralogError } from '../../base/errors.js'
+import { restorePoints } from '../../open/bucket/restore.js'
+import { Store } from '../../store.js'
+import type { RestorePoint } from '../../types/index.js'
+import { inBucketFlags } from '../buckets.js'
+import { command, OUTPUT, UsageError } from '../command.js'
+import { AS_OF, endOf } from '../filters.js'
+import { integrityOf, KEYS, readSince, SINCE } from '../keys.js'
+
+const textOf = ({ position, at }: RestorePoint): string =>
+  `position ${position}, as of ${at.toISOString()}`
+
+function explain(error: unknown): never {
+  if (!(error instanceof TetralogError)) throw error
+  throw new Error(inBucketFlags(error.message), { cause: error })
+}
+
+export const restore = command({
+  summary: 'restore a store from its bucket',
+  words: 'URL [DIR]',
+  options: {
+    'as-of': { ...AS_OF, help: 'the last upload up to this time or position; default: the newest' },
+    'to-bucket': {
+      type: 'string',
+      once: true,
+      value: 'URL',
+      help: 'copy the backup to an empty prefix, instead of DIR',
+    },
+    list: { type: 'boolean', help: 'only show the oldest and the newest restore point' },
+    ...KEYS,
+    ...SINCE,
+    ...OUTPUT,
+  },
+  examples: [
+    'tetralog restore s3://acme/shop data',
+    'tetralog restore s3://acme/shop --list',
+    'tetralog restore s3://acme/shop before --as-of 90m',
+  ],
+  notes: `It only reads the bucket, so the store can keep running. DIR must be empty or missing, and becomes a store once the
+copy is complete and verified. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
+  async run({ words, values, terminal, signal }) {
+    const [url, directory] = words as [string, string | undefined]
+    const { list, 'to-bucket': toBucket, 'as-of': asOf } = values
+    if ([directory, toBucket, list].filter((one) => one !== undefined).length !== 1)
+      throw new UsageError('give one of DIR, --to-bucket and --list')
+    if (list) {
+      if (asOf !== undefined) throw new UsageError('--list shows all: leave --as-of out')
+      const [oldest, newest] = await restorePoints({ url }, signal).catch(explain)
+      await terminal.tell(`oldest  ${textOf(oldest)}\nnewest  ${textOf(newest)}`, {
+        oldest,
+        newest,
+      })
+      return undefined
+    }
+    const keys = directory === undefined && !('keys' in values) ? undefined : integrityOf(values)
+    if (values.since !== undefined && keys === undefined)
+      throw new UsageError('--since is for a protected store: give DIR and its keys too')
+    const point = await Store.restore({ url }, directory ?? { url: toBucket as string }, {
+      asOf: endOf(asOf),
+      integrity: keys && { ...keys, since: await readSince(values) },
+      signal,
+      onProgress: terminal.progress,
+    }).catch(explain)
+    await terminal.tell(`${directory ?? toBucket} has everything up to ${textOf(point)}`, point)
+    return undefined
+  },
+})
