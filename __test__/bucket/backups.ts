@@ -1,0 +1,71 @@
+// Stores with a folder as their bucket.
+import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { type RestoreOptions, Store, type StoreOptions } from '../../index.js'
+import { SMALL } from '../helpers/compression.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+
+export class FolderBucket {
+  readonly path = join(temporaryFolder(), 'bucket')
+  readonly url = pathToFileURL(this.path).href
+
+  /** The option for a store that uploads only when it is asked to, so that each restore point is known. */
+  get quiet() {
+    return { url: this.url, intervalMs: 3_600_000 }
+  }
+
+  /** Opens a store, by default in a new directory. */
+  open(options: StoreOptions = {}, folder = temporaryFolder()): Promise<Store> {
+    return openStore(folder, { ...SMALL, bucket: this.quiet, ...options })
+  }
+
+  async restored(options?: RestoreOptions, opening?: StoreOptions): Promise<Store> {
+    const folder = temporaryFolder()
+    await Store.restore({ url: this.url }, folder, options)
+    return openStore(folder, opening)
+  }
+
+  keys(prefix = ''): string[] {
+    const all = readdirSync(this.path, { recursive: true }) as string[]
+    return all
+      .filter((key) => key.startsWith(prefix) && statSync(join(this.path, key)).isFile())
+      .sort()
+  }
+
+  /** Lets the lease expire, as if its holder had been silent for a long time. */
+  expireLease(): void {
+    const path = join(this.path, this.keys('leases/').at(-1) as string)
+    writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), at: 0 }))
+  }
+
+  /** Makes every request fail, until the returned function is called. */
+  takeAway(): () => void {
+    renameSync(this.path, `${this.path}-away`)
+    return () => renameSync(`${this.path}-away`, this.path)
+  }
+}
+
+/** Appends about a kilobyte for each event. */
+export async function appendOrders(store: Store, count: number): Promise<void> {
+  for (let first = 0; first < count; first += 100) {
+    const events = Array.from({ length: Math.min(100, count - first) }, (_, nth) => ({
+      entity: `order:${nth % 10}`,
+      fact: 'placed',
+      payload: { number: first + nth, note: 'A long note. '.repeat(78) },
+    }))
+    await store.append(events)
+  }
+}
+
+/** The visible events, and the values that these tests set. */
+export async function contentsOf(store: Store) {
+  const events = await store.all().toArray()
+  return {
+    id: store.id,
+    events: events.map(
+      ({ checkpoint, payload }) => `${checkpoint} ${JSON.stringify(payload)?.slice(0, 30)}`,
+    ),
+    value: await store.meta.get('value'),
+  }
+}

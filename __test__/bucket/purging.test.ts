@@ -1,0 +1,156 @@
+// What is compacted or erased leaves the bucket too.
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import { generateKey, type Store } from '../../index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { nodeOf } from '../cluster/nodes.js'
+import { hasZstd, zstd } from '../helpers/compression.js'
+import { rejected } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { appendOrders, contentsOf, FolderBucket } from './backups.js'
+import { failsAs } from './buckets.js'
+
+const SECRET = 'ada@example.org'
+const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000, interval: 200 })
+
+/** Returns the objects that have some bytes once they are decompressed. */
+function objectsWith(bucket: FolderBucket, wanted: string | Uint8Array): string[] {
+  return bucket.keys().filter((key) => {
+    const bytes = readFileSync(join(bucket.path, key))
+    return (/^(files|increments)\//.test(key) ? zstd(['-d'], bytes) : bytes).includes(wanted)
+  })
+}
+
+/** Uploads the secret in an increment, and deletes it. */
+async function uploadAndDelete(store: Store): Promise<void> {
+  await store.upload()
+  await store.append({ entity: 'user:1', fact: 'registered', payload: SECRET })
+  await appendOrders(store, 1500)
+  await store.upload()
+  await store.delete('user:1')
+}
+
+describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
+  test('purges the bucket, ends earlier restore points, and spares foreign objects', async () => {
+    const bucket = new FolderBucket()
+    const store = await bucket.open()
+    await uploadAndDelete(store)
+    writeFileSync(join(bucket.path, 'manifests', 'README'), 'Not ours.')
+    expect(objectsWith(bucket, SECRET)).not.toEqual([])
+    await store.compact()
+    expect(objectsWith(bucket, SECRET)).toEqual([])
+    expect(bucket.keys()).toContain('manifests/README')
+    await rejected(() => bucket.restored({ asOf: 0 }), 'ERR_INVALID_ARGUMENT')
+    await appendOrders(store, 1)
+    await store.upload()
+    expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
+  })
+
+  test('rejects if the bucket fails, and finishes by itself, also after a restart', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    for (const restarts of [false, true]) {
+      const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+      const store = await bucket.open({}, folder)
+      await uploadAndDelete(store)
+      const bringBack = bucket.takeAway()
+      expect((await failsAs('refused', () => store.compact())).message).toMatch(
+        /files are compacted/,
+      )
+      if (restarts) await store.close()
+      bringBack()
+      if (restarts) await bucket.open({}, folder)
+      await eventually(() => expect(objectsWith(bucket, SECRET)).toEqual([]))
+    }
+  }, 60_000)
+
+  test('without the bucket warns, and the next opening with it purges once', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const store = await bucket.open({}, folder)
+    await uploadAndDelete(store)
+    await store.close()
+    const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
+      const without = await openStore(folder)
+      await without.compact()
+      await without.close()
+    })
+    expect(warnings).toContainEqual(expect.stringContaining('compaction does not reach'))
+    await (await bucket.open({}, folder)).close()
+    expect(objectsWith(bucket, SECRET)).toEqual([])
+    const keys = bucket.keys('manifests/')
+    await (await bucket.open({}, folder)).close()
+    expect(bucket.keys('manifests/')).toEqual(expect.arrayContaining(keys))
+  })
+
+  test("on one node purges the other nodes' buckets", async () => {
+    const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
+    const [a, b] = [await nodeOf(journal, { bucket: bucket.quiet }), await nodeOf(journal)]
+    await uploadAndDelete(a.store)
+    await b.store.compact()
+    await eventually(() => expect(objectsWith(bucket, SECRET)).toEqual([]))
+  })
+})
+
+describe('an encrypted store', () => {
+  const keys = generateKey()
+  const secretOf = (subject: string) => ({
+    entity: subject,
+    fact: 'f',
+    payload: SECRET,
+    encrypt: { subject },
+  })
+
+  async function encrypted(options = {}) {
+    const [ofStore, ofVault] = [new FolderBucket(), new FolderBucket()]
+    const vault = await ofVault.open()
+    const store = await ofStore.open({ encryption: { keys, vault }, ...options })
+    const restored = async () =>
+      ofStore.restored({}, { encryption: { keys, vault: await ofVault.restored() } })
+    return { ofStore, ofVault, vault, store, restored }
+  }
+
+  test.each([{}, { shared: true }])(
+    'is uploaded only after its vault, with %o',
+    async (options) => {
+      allowWarnings('TETRALOG_BUCKET')
+      const { ofStore, ofVault, vault, store, restored } = await encrypted(options)
+      await store.append(secretOf('a'))
+      await store.upload()
+      const bringBack = ofVault.takeAway()
+      await store.append(secretOf('b'))
+      expect((await failsAs('refused', () => store.upload())).message).toMatch(/until the vault/)
+      expect(await (await ofStore.restored()).head()).toBe(0)
+      bringBack()
+      await store.append(secretOf('c'))
+      await vault.close()
+      await store.close()
+      expect((await (await restored()).latest('c'))?.payload).toBe(SECRET)
+    },
+  )
+
+  test.skipIf(!hasZstd)(
+    "has an erased key removed from its vault's bucket (needs zstd)",
+    async () => {
+      const { ofVault, vault, store, restored } = await encrypted()
+      await store.append([secretOf('a'), secretOf('b')])
+      await store.upload()
+      const wrapped = Buffer.from((await vault.latest('a'))?.bytes() as Uint8Array)
+      expect(objectsWith(ofVault, wrapped)).not.toEqual([])
+      await store.erase('a')
+      expect(objectsWith(ofVault, wrapped)).toEqual([])
+      const events = await (await restored()).all().toArray()
+      expect(events.map(({ erased }) => erased)).toEqual([true, false])
+    },
+  )
+
+  test('warns if its vault has no bucket', async () => {
+    const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
+      const vault = await openStore(temporaryFolder())
+      const store = await new FolderBucket().open({ encryption: { keys, vault } })
+      await store.append(secretOf('a'))
+      await store.upload()
+    })
+    expect(warnings).toEqual([expect.stringContaining('its vault has none')])
+  })
+})
