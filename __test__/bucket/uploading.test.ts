@@ -201,6 +201,38 @@ describe('a prefix has one writer', () => {
     expect(await (await openStore(lacksEvent)).head()).toBe(0)
   })
 
+  test('a copy that lacks values of the bucket is refused', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    for (const where of [folder, temporaryFolder()]) {
+      const store = await bucket.open({}, where)
+      await store.meta.set('value', where)
+      await store.close()
+    }
+    await failsAs('diverged', () => bucket.open({}, folder))
+  })
+
+  test('new uploads are the ones that count after the leases were deleted', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    for (const _ of [1, 2]) await (await bucket.open({}, folder)).close()
+    for (const key of bucket.keys('leases/')) rmSync(join(bucket.path, key))
+    const store = await bucket.open({}, folder)
+    await store.append(EVENT)
+    await store.upload()
+    expect(await (await bucket.restored()).head()).toBe(0)
+  })
+
+  test('a writer that closes after a takeover warns that its last writes are not uploaded', async () => {
+    const bucket = new FolderBucket()
+    const first = await bucket.open()
+    await first.upload()
+    bucket.expireLease()
+    await bucket.open()
+    await first.append(EVENT)
+    expect(await warningsOf('TETRALOG_BUCKET', () => first.close())).toContainEqual(
+      expect.stringContaining('Keep the directory'),
+    )
+  })
+
   test('a writer that was cut off stops writing when it sees the new lease', async () => {
     const bucket = new FolderBucket()
     const first = await bucket.open()

@@ -7,6 +7,7 @@ import { bucketError } from '../base/errors.js'
 import { dateNow, now, parseJson, stringifyJson } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import type { Bucket } from './backends/bucket.js'
+import { History } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf } from './keys.js'
 import type { Times } from './times.js'
 import { sleep } from './work.js'
@@ -100,9 +101,9 @@ export class Lease {
   readonly #bucket: Bucket
   readonly #holder: Holder
 
-  private constructor(bucket: Bucket, holder: Holder, before: FoundLease | undefined) {
-    this.id = leaseAfter(before?.id)
-    this.collectedAt = before?.collectedAt ?? 0
+  private constructor(bucket: Bucket, holder: Holder, id: string, collectedAt: number) {
+    this.id = id
+    this.collectedAt = collectedAt
     this.#bucket = bucket
     this.#holder = holder
   }
@@ -114,7 +115,10 @@ export class Lease {
     before: FoundLease | undefined,
     signal: AbortSignal | undefined,
   ): Promise<Lease> {
-    const lease = new Lease(bucket, holder, before)
+    // If the leases were deleted, the new manifests must still sort after the old ones.
+    const newest = await new History(bucket, signal).newestKey()
+    const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
+    const lease = new Lease(bucket, holder, leaseAfter(greatest), before?.collectedAt ?? 0)
     await lease.#put(false, signal)
     await lease.confirm(signal)
     return lease

@@ -62,7 +62,9 @@ export async function transfer<T>(
   for (;;) {
     const newest = await newestOrMissing(history)
     try {
-      return await run(await Plan.of(history, newest, asOf, onProgress))
+      const plan = await Plan.of(history, newest, asOf, onProgress)
+      // Otherwise its increments may have been collected before they were listed.
+      if ((await history.newestKey()) === newest.key) return await run(plan)
     } catch (error) {
       if (bucketReason(error) !== 'missing' || (await history.newestKey()) === newest.key)
         throw error

@@ -65,6 +65,15 @@ export class Moment {
     )
   }
 
+  /** Whether the state log has come at least as far as that of a point. */
+  hasValuesOf({ state: other }: Point): boolean {
+    const { state: own } = this.point
+    if (other === undefined || own === undefined) return other === undefined
+    // The number of the state log is at byte 32 of `CURRENT`.
+    const numberOf = (current: string): number => Buffer.from(current, 'hex').readUIntLE(32, 6)
+    return (numberOf(own.current) - numberOf(other.current) || own.events - other.events) >= 0
+  }
+
   async fingerprint(name: string, offset: number): Promise<string | undefined> {
     const bytes = await this.pin.fingerprint(name, offset)
     return bytes === null ? undefined : hex(bytes)

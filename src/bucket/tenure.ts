@@ -20,6 +20,8 @@ export interface Origin extends Span {
 export interface Candidate extends Waiting {
   readonly holder: Holder
   readonly origin: Origin | undefined
+  /** The state logs of nodes differ, and their values are in the journal. */
+  readonly isNode: boolean
   pin(): Promise<Moment>
 }
 
@@ -118,7 +120,7 @@ export class Tenure {
 /** Reads the newest state in the bucket, and rejects unless the store has all of it. */
 async function withHead<T>(
   history: History,
-  { origin, pin }: Candidate,
+  { origin, isNode, pin }: Candidate,
   work: (head: Head | undefined, moment: Moment) => Promise<T>,
 ): Promise<T> {
   let manifest = await history.newest()
@@ -128,7 +130,7 @@ async function withHead<T>(
   const head = manifest && (await history.headOf(manifest))
   const moment = await pin()
   try {
-    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment)
+    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment, isNode)
     return await work(head, moment)
   } finally {
     moment.release()
@@ -139,6 +141,7 @@ async function refuseOtherHistory(
   { label }: Bucket,
   { point }: Head,
   moment: Moment,
+  isNode: boolean,
 ): Promise<void> {
   if (point.store !== moment.point.store) {
     throw bucketError(
@@ -146,9 +149,9 @@ async function refuseOtherHistory(
       `${label} has the backup of another store, with the id ${point.store}. Give this store an empty prefix, or open an empty directory to restore that one.`,
     )
   }
-  if (await moment.contains(point)) return
+  if ((await moment.contains(point)) && (isNode || moment.hasValuesOf(point))) return
   throw bucketError(
     'diverged',
-    `${label} has events or deletions that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}. To go on with the bucket's history, open an empty directory. To go on with this copy, give it an empty prefix.`,
+    `${label} has events, deletions or values that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}. To go on with the bucket's history, open an empty directory. To go on with this copy, give it an empty prefix.`,
   )
 }

@@ -49,6 +49,8 @@ interface Waiter {
   reject(error: unknown): void
 }
 
+const NOT_FAILED = { count: 0, until: 0 }
+
 type Task = 'round' | 'manifest' | 'lease'
 
 export const isConflict = (error: unknown): boolean =>
@@ -70,7 +72,8 @@ export class Uploader {
   #wasDisplaced = false
   /** The manifest and garbage collection that are under way. It never rejects. */
   #background: Promise<void> | undefined
-  #backgroundFailedAt = Number.NEGATIVE_INFINITY
+  /** The failures in a row of that work, and when it may be tried again. */
+  #failed = NOT_FAILED
   #uploads: Waiter[] = []
   #purges: (Waiter & { readonly number: number })[] = []
   #wantedPurge = 0
@@ -95,7 +98,7 @@ export class Uploader {
   /** Removes all earlier restore points. After a failure it goes on by itself. The numbers of purges grow. */
   purge(number: number): Promise<void> {
     this.#wantedPurge = number
-    this.#backgroundFailedAt = Number.NEGATIVE_INFINITY
+    this.#failed = NOT_FAILED
     return this.#await((waiter) => this.#purges.push({ ...waiter, number }))
   }
 
@@ -119,7 +122,7 @@ export class Uploader {
     for (let failures = 0; ; ) {
       const [isLast, beganAt] = [this.#closing.signal.aborted, now()]
       this.#pause = new AbortController()
-      failures = (await this.#tryRound()) ? 0 : failures + 1
+      failures = (await this.#tryRound(isLast)) ? 0 : failures + 1
       if (this.#closing.signal.aborted && failures > 0) break
       if (isLast && (await this.#finish())) break
       const backoff = Math.min(times.retryMs, (times.retryMs / 16) * 2 ** failures)
@@ -134,9 +137,11 @@ export class Uploader {
     if (bucketReason(problem) !== 'unreachable') await tenure?.lease.release().catch(() => {})
   }
 
-  /** Waits for a purge, but for no other work in the background. Returns false if the purge needs another round. */
+  /** Waits for a purge or an overdue collection. Returns false if the purge needs another round. */
   async #finish(): Promise<boolean> {
-    if (!this.#isPurgeWanted) return true
+    // Otherwise a program that never runs for long would never collect.
+    const isOverdue = this.#tenure !== undefined && this.#isCollectionDue(this.#tenure, 2)
+    if (!this.#isPurgeWanted && !isOverdue) return true
     await this.#background
     return !this.#isPurgeWanted || this.#problems.size > 0
   }
@@ -145,13 +150,13 @@ export class Uploader {
     return this.#wantedPurge > this.#status.purged
   }
 
-  async #tryRound(): Promise<boolean> {
+  async #tryRound(isLast: boolean): Promise<boolean> {
     const uploads = this.#uploads.splice(0)
     let tenure = this.#tenure
     try {
       tenure ??= await this.#begin()
       await this.#round(tenure)
-      if (uploads.length > 0) await tenure.lease.confirm(tenure.signal)
+      if (uploads.length > 0 || isLast) await tenure.lease.confirm(tenure.signal)
       this.#note('round', undefined, tenure)
       for (const waiter of uploads) waiter.resolve()
       return true
@@ -164,12 +169,13 @@ export class Uploader {
   }
 
   async #begin(): Promise<Tenure> {
-    const { holder, origin, times } = this.#settings
+    const { holder, origin, isNode, times } = this.#settings
     const waiting = new AbortController()
     await this.#background
     const tenure = await Tenure.begin(this.#bucket, {
       holder,
       origin,
+      isNode,
       times,
       // A disk image has the same id, and the two would take the lease from each other.
       own: this.#wasDisplaced ? undefined : holder.directory,
@@ -235,8 +241,7 @@ export class Uploader {
 
   #isManifestDue(tenure: Tenure, moment: Moment, purge: number | undefined): boolean {
     const { times } = this.#settings
-    if (this.#background !== undefined || now() - this.#backgroundFailedAt < times.retryMs)
-      return false
+    if (this.#background !== undefined || now() < this.#failed.until) return false
     if (purge !== undefined) return this.#isPurgeWanted
     if (this.#closing.signal.aborted) return false
     return (
@@ -246,17 +251,24 @@ export class Uploader {
     )
   }
 
-  #isCollectionDue({ lease }: Tenure): boolean {
+  #isCollectionDue({ lease }: Tenure, periods = 1): boolean {
     const { historyMs, times } = this.#settings
     const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
-    return dateNow() - lease.collectedAt >= everyMs
+    return dateNow() - lease.collectedAt >= periods * everyMs
   }
 
   #inBackground(tenure: Tenure, work: (signal: AbortSignal) => Promise<void>): void {
     const done = work(tenure.signal).then(
-      () => void this.#note('manifest', undefined, tenure),
+      () => {
+        this.#failed = NOT_FAILED
+        this.#note('manifest', undefined, tenure)
+      },
       (thrown: unknown) => {
-        this.#backgroundFailedAt = now()
+        // Each attempt adds a manifest, so one that keeps failing must become rare.
+        const { retryMs, sealedMs, manifestMs } = this.#settings.times
+        const { count } = this.#failed
+        const pause = Math.min(retryMs * 2 ** count, this.#isPurgeWanted ? sealedMs : manifestMs)
+        this.#failed = { count: count + 1, until: now() + pause }
         const error = this.#note('manifest', thrown, tenure)
         for (const waiter of this.#purges.splice(0)) waiter.reject(error)
       },

@@ -15,6 +15,8 @@ export interface BucketBackup {
    * the purge then goes on by itself.
    */
   purgeAfter<T>(compact: () => Promise<T>): Promise<{ result: T; purged: Promise<void> }>
+  /** Makes `close()` give up after some time, even if its uploads make progress. */
+  limitClosing(ms: number): void
   close(): Promise<void>
 }
 

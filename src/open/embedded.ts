@@ -72,8 +72,9 @@ export async function openDirectory(
       ? openNative(path, options, opening, onOutcomes)
       : openNodeEngine(path, options, node, signal, opening, onOutcomes),
   )
-  if (node !== undefined) await becomeNode(open, node, options)
+  // First, because a node may compact while it catches up.
   if (!options.readOnly) await beginBackup(open, options.bucket, signal)
+  if (node !== undefined) await becomeNode(open, node, options)
   return open
 }
 

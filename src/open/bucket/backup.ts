@@ -5,7 +5,9 @@ import { join } from 'node:path'
 import { type ErrorData, toData } from '../../base/error-data.js'
 import { bucketReason } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
+import { FOREVER_MS } from '../../base/loop/alive.js'
 import { Mutex } from '../../base/loop/mutex.js'
+import { within } from '../../base/loop/time.js'
 import { dateNow } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { Holder } from '../../bucket/lease.js'
@@ -65,6 +67,7 @@ class ThreadBackup implements BucketBackup {
   #warnedOf: string | undefined
   #compactions = 0
   #purges = 0
+  #closingMs = FOREVER_MS
 
   static async start(
     open: EmbeddedContext,
@@ -184,17 +187,22 @@ class ThreadBackup implements BucketBackup {
       warn('TETRALOG_BUCKET', `The backup is falling behind. ${problem.message}`)
   }
 
+  limitClosing(ms: number): void {
+    this.#closingMs = ms
+  }
+
   async close(): Promise<void> {
     // A poisoned store has nothing more to send.
     await this.#open.addon.sync().catch(() => {})
-    await this.#worker.link.call('close', true).catch(() => {})
+    const close = (isClean: boolean) => this.#worker.link.call('close', isClean).catch(() => {})
+    if ((await within(this.#closingMs, close(true), 'late')) === 'late') await close(false)
     await this.#worker.end()
     await this.#recording.run(() => {})
-    const { url, position, lagMs } = this.stats()
+    const { url, lagMs } = this.stats()
     if (lagMs === 0) return
     warn(
       'TETRALOG_BUCKET',
-      `The store has closed before its last writes reached ${url}, which is known to have the events up to position ${position}. Keep the directory: its next opening uploads the rest.`,
+      `The store has closed before its last writes reached ${url}. Keep the directory: its next opening uploads them, unless another store has taken over.`,
     )
   }
 }

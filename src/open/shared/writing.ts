@@ -8,6 +8,9 @@ import { becomeNode, openOwn } from '../embedded.js'
 import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
 
+/** The most time for which the last upload keeps the next writer waiting. That one sends the rest. */
+const HANDOVER_MS = 2000
+
 /** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Returns whether one has. */
 export async function writeForAll(
   locked: NativeStore,
@@ -25,8 +28,9 @@ export async function writeForAll(
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
-  if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
   await beginBackup(open, options.bucket, undefined)
+  open.bucket?.limitClosing(HANDOVER_MS)
+  if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)
@@ -35,6 +39,8 @@ export async function writeForAll(
   try {
     const listening = await listenLocally({ directory, open: () => open, isShared: true, resign })
     hasResigned = (await Promise.race([resigned, toEnd])) === true
+    // The other processes go on writing meanwhile, however long this takes.
+    if (!hasResigned) await open.bucket?.upload().catch(() => {})
     await listening.close()
   } finally {
     // Whoever has asked a poisoned writer for the lock knows its error.
