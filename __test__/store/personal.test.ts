@@ -201,7 +201,7 @@ test('a name in the option except is refused if it is a path or misspelt, and ma
 })
 
 describe('the content type of an envelope', () => {
-  test('is refused for plaintext of a declared fact, and not looked at for others', async () => {
+  test('is refused for plaintext, except for bytes of an undeclared fact', async () => {
     const { store } = await declaringStore()
     for (const [contentType, payload] of [
       [`${TYPE}+json`, { email: SECRET }],
@@ -211,8 +211,11 @@ describe('the content type of an envelope', () => {
     ] as const) {
       const event = { entity: 'a', fact: 'registered', contentType, payload }
       await expect(store.append(event)).rejects.toMatchObject(refusal('events[0].payload'))
-      if (payload === undefined) continue
-      expect(await store.append({ ...event, fact: 'other' })).toMatchObject({ count: 1 })
+      for (const one of [store, await memoryStore()]) {
+        const other = one.append({ ...event, fact: 'other' })
+        if (contentType === TYPE && payload) expect(await other).toMatchObject({ count: 1 })
+        else await expect(other).rejects.toMatchObject(refusal('events[0].payload'))
+      }
     }
   })
 

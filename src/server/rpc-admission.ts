@@ -173,10 +173,9 @@ async function validateEvents(
   for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
     const event = events[nth] as Unchecked
     const { fact, payload, contentType } = event
-    const declared = isEnvelopeType(contentType) ? schemas.personal?.facts.get(fact) : undefined
-    if (declared !== undefined) {
+    if (isEnvelopeType(contentType)) {
       const envelope = { ...event, tags: tagsOf(packed[nth] as Buffer) }
-      checkEnvelope(envelope, declared, schemas, `events[${nth}]`)
+      checkEnvelope(envelope, schemas.personal?.facts.get(fact), schemas, `events[${nth}]`)
     }
     if (output === payload) continue
     results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)

@@ -165,7 +165,7 @@ export class EventPacker {
     if (isEnvelope) {
       const envelope = { fact: fact as string, contentType, payload, tags }
       const known = declared ?? this.#schemas?.personal?.facts.get(envelope.fact)
-      if (known !== undefined) checkEnvelope(envelope, known, this.#schemas, this.argument)
+      checkEnvelope(envelope, known, this.#schemas, this.argument)
     }
     let kind: number
     if (encrypts) {

@@ -1,4 +1,4 @@
-// Checks an event of a declared fact that is appended under the content type of an envelope, as by an import. It is stored as it
+// Checks a payload that is appended under the content type of an envelope, as by an import. It is stored as it
 // is, so it must not be plaintext, which no erasure would reach.
 
 import { isRecord } from '../../base/describe.js'
@@ -32,10 +32,12 @@ export interface GivenEnvelope {
 /** `event` is what messages call the event. */
 export function checkEnvelope(
   { fact, contentType, payload, tags }: GivenEnvelope,
-  declared: DeclaredFact,
+  declared: DeclaredFact | undefined,
   schemas: PayloadSchemas | undefined,
   event: string,
 ): void {
+  // Programs of earlier releases append arbitrary bytes under this type, so only a declaration makes that an error.
+  if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}
   if (envelope === undefined || subjectOf(envelope, 0, envelope.length) === undefined) {
     throw invalidArgument(
@@ -43,7 +45,7 @@ export function checkEnvelope(
       `is not an envelope, but has the content type '${contentType}'. To copy an encrypted event, pass event.bytes() as the payload. To append plaintext, leave the content type out`,
     )
   }
-  const exposed = Object.keys(clear).find((name) => !declared.except.includes(name))
+  const exposed = declared && Object.keys(clear).find((name) => !declared.except.includes(name))
   if (exposed !== undefined) {
     const problem = `has the field '${exposed}' in the clear, but the declaration of its fact does not list that in except`
     throw invalidArgument(`${event}.payload`, problem)
