@@ -1,6 +1,6 @@
 // Writes the files of a restore point into a folder.
 import { mkdir, rm, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { fromNative, fromSystem, hasCode } from '../base/errors.js'
 import { finishRestore, restoreRange } from '../native/binding.js'
 import { indexName } from './files.js'
@@ -30,17 +30,30 @@ interface Written {
 const identityOf = (file: StoredFile): string =>
   [file.compressed, ...objectsOf({ files: [file] }).map(({ key }) => key)].join()
 
+/** Some of the files of a store: segments of its log by their numbers, and perhaps all of its state log. */
+export interface Selection {
+  readonly segments: readonly number[]
+  readonly stateLog: boolean
+}
+
 export class Download {
   readonly #folder: string
+  readonly #selection: Selection | undefined
   readonly #written = new Map<string, Written>()
 
-  constructor(folder: string) {
+  constructor(folder: string, selection?: Selection) {
     this.#folder = folder
+    this.#selection = selection
+  }
+
+  /** The names of the segments in the folder. */
+  get names(): string[] {
+    return [...this.#written.keys()]
   }
 
   /** Makes the folder a store. It may be called again with another plan after a failure. */
   async restore(plan: Plan): Promise<Reached> {
-    const reached = await this.#fetch(plan)
+    const reached = await this.fetch(plan)
     const { log, state } = reached.point
     const endOf = ({ events, manifest }: LogEnd) => ({
       events,
@@ -53,17 +66,25 @@ export class Download {
     return reached
   }
 
-  async #fetch(plan: Plan): Promise<Reached> {
+  /** Only writes the segments. It may be called again with another plan after a failure. */
+  async fetch(plan: Plan): Promise<Reached> {
     const { files } = plan.manifest
     const identities = new Set(files.map(identityOf))
     await this.#remove(
       (name) => isOfStateLog(name) || !identities.has(this.#written.get(name)?.identity ?? ''),
     )
     await inParallel(files, FILES_AT_ONCE, async (file) => {
-      if (!this.#written.has(file.name)) await this.#fetchFile(plan, file)
+      if (this.#isWanted(file.name) && !this.#written.has(file.name))
+        await this.#fetchFile(plan, file)
       else for (const { size } of objectsOf({ files: [file] })) plan.advance(size)
     })
     return await plan.replay((increment, key) => this.#append(increment, plan.history.where(key)))
+  }
+
+  #isWanted(name: string): boolean {
+    if (this.#selection === undefined) return true
+    const { segments, stateLog } = this.#selection
+    return isOfStateLog(name) ? stateLog : segments.includes(Number.parseInt(basename(name), 10))
   }
 
   async #fetchFile(plan: Plan, file: StoredFile): Promise<void> {
@@ -88,6 +109,7 @@ export class Download {
     if (replacesState) await this.#remove(isOfStateLog)
     for (const [nth, range] of ranges.entries()) {
       const { name, salt, offset, length } = range
+      if (!this.#isWanted(name)) continue
       const before = this.#written.get(name) ?? { salt, length: 0 }
       if (before.salt !== salt || before.length !== offset) throw damaged(where)
       this.#written.set(name, { salt, length: offset + length })

@@ -416,6 +416,12 @@ export interface NativeStatePage {
   readonly next?: string
 }
 
+/** Copies of damaged segments: a folder, and their names in it. */
+export interface SegmentCopies {
+  readonly folder: string
+  readonly names: readonly string[]
+}
+
 /** An open or a repair that is in progress. */
 export interface NativeOpening {
   /** Returns the progress as JSON, or null at the beginning. */
@@ -517,6 +523,7 @@ interface Tools {
     path: string,
     dryRun: boolean,
     cut: boolean,
+    copies: SegmentCopies | undefined,
     integrity: Integrity | undefined,
     opening: NativeOpening,
   ): Promise<string>

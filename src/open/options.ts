@@ -147,6 +147,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
 export interface CheckedRepairOptions extends ProgressOptions {
   readonly dryRun: boolean
   readonly cut: boolean
+  readonly bucket: BucketSettings | undefined
   readonly givenIntegrity: GivenIntegrity | undefined
 }
 
@@ -154,6 +155,7 @@ export function repairOptions(options: RepairOptions | undefined): CheckedRepair
   const given = readFields(options ?? {}, 'options', [
     'dryRun',
     'cut',
+    'bucket',
     'keys',
     'legacy',
     'signal',
@@ -164,6 +166,7 @@ export function repairOptions(options: RepairOptions | undefined): CheckedRepair
     givenIntegrity: hasKeys ? integrityIn(given, 'options') : undefined,
     dryRun: given.dryRun === undefined ? false : boolean(given.dryRun, 'options.dryRun'),
     cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
+    bucket: given.bucket === undefined ? undefined : bucketSettings(given.bucket, 'options.bucket'),
     signal: optionalSignal(given.signal),
     onProgress: progressListener(given.onProgress),
   }

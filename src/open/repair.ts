@@ -1,14 +1,15 @@
 // Repair of a store that nobody has open.
 
 import { toDamage } from '../base/errors.js'
-import { readIntegrity } from '../base/integrity.js'
+import { type Integrity, readIntegrity } from '../base/integrity.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { parseJson } from '../base/platform.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
 import { repair as nativeRepair } from '../native/binding.js'
-import { watched } from '../native/progress.js'
+import { type ProgressOptions, watched } from '../native/progress.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
+import { type RepairRun, repairFromBucket } from './bucket/repair.js'
 import type { CheckedRepairOptions } from './options.js'
 
 /** The report as the engine has it. */
@@ -28,16 +29,27 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
 
 export async function repair(
   directory: string,
-  { dryRun, cut, givenIntegrity, ...progressOptions }: CheckedRepairOptions,
+  { dryRun, cut, bucket, givenIntegrity, ...progressOptions }: CheckedRepairOptions,
 ): Promise<RepairReport> {
   const integrity =
     givenIntegrity &&
     (await unlessAborted(readIntegrity(givenIntegrity, directory), progressOptions.signal))
+  const run = (how: RepairRun) => repairFiles(directory, how, integrity, progressOptions)
+  if (bucket === undefined) return run({ dryRun, cut })
+  return repairFromBucket(bucket.location, { dryRun, cut }, progressOptions, run)
+}
+
+async function repairFiles(
+  directory: string,
+  { dryRun, cut, copies }: RepairRun,
+  integrity: Integrity | undefined,
+  progressOptions: ProgressOptions,
+): Promise<RepairReport> {
   // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
       progressOptions,
-      (opening) => nativeRepair(directory, dryRun, cut, integrity, opening),
+      (opening) => nativeRepair(directory, dryRun, cut, copies, integrity, opening),
       async () => {},
     ),
   )

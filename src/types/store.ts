@@ -221,6 +221,8 @@ export interface RepairOptions {
   readonly dryRun?: boolean | undefined
   /** Ends the log before the first damage that cannot be corrected, and drops the intact events after it. */
   readonly cut?: boolean | undefined
+  /** The store's bucket. Damaged segments are fetched from it, so that their events and values are not lost. */
+  readonly bucket?: BucketOptions | undefined
   /** The keys of a protected store. Only bytes whose MAC holds are kept. */
   readonly keys?: Secret | undefined
   /** As in the option `integrity`. */
@@ -257,6 +259,7 @@ export interface RepairStep {
    *
    * - `correct`: changed bytes, or the first page of a segment, are corrected, as checksums prove.
    * - `seal`, `manifest`: it is written again from the intact data.
+   * - `fetch`: the segment is restored from the bucket.
    * - `rename`: the file gets the name of the segment that it contains.
    * - `deletions`: what was deleted, redacted or hidden by a rule would be seen again, so it is hidden again.
    * - `clear`: a damaged record without events is replaced by one that does nothing. It may have been a deletion.
@@ -269,6 +272,7 @@ export interface RepairStep {
     | 'correct'
     | 'seal'
     | 'manifest'
+    | 'fetch'
     | 'rename'
     | 'deletions'
     | 'clear'

@@ -99,7 +99,7 @@ pub use query::{
 };
 pub use raw::StoreStats;
 pub use recovery::Recovery;
-pub use repair::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
+pub use repair::{Action, Copies, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
 pub use replication::{ChangedValue, Node, Proposal};
 pub use state::{StateLog, StatePage};
 pub use store::{

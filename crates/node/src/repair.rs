@@ -4,12 +4,21 @@ use napi::Result;
 use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use serde_json::json;
-use tetralog_core::{Action, RepairOptions, RepairReport};
+use tetralog_core::{Action, Copies, RepairOptions, RepairReport};
 
 use crate::convert::{all_damage_json, losses_json};
 use crate::integrity::{NativeIntegrity, integrity_of};
 use crate::opening::NativeOpening;
 use crate::work::Work;
+
+/// Copies of damaged segments.
+#[napi(object)]
+pub struct SegmentCopies {
+    /// The folder that has them.
+    pub folder: String,
+    /// Their names in that folder.
+    pub names: Vec<String>,
+}
 
 /// Repairs the store in a directory, or only plans the repair if `dry_run` is set. Returns the
 /// report as JSON.
@@ -18,10 +27,13 @@ pub fn repair(
     path: String,
     dry_run: bool,
     cut: bool,
+    copies: Option<SegmentCopies>,
     integrity: Option<NativeIntegrity>,
     opening: &NativeOpening,
 ) -> Result<AsyncTask<Work<String, String>>> {
-    let options = RepairOptions { dry_run, cut, integrity: integrity_of(integrity)? };
+    let copies =
+        copies.map(|SegmentCopies { folder, names }| Copies { folder: folder.into(), names });
+    let options = RepairOptions { dry_run, cut, copies, integrity: integrity_of(integrity)? };
     let watched = opening.watched();
     let repair = move || {
         let report = tetralog_core::repair(path, options, &*watched)?;
@@ -51,6 +63,7 @@ fn report_json(report: &RepairReport, dry_run: bool) -> String {
             Action::Correct => "correct",
             Action::Seal => "seal",
             Action::Manifest => "manifest",
+            Action::Fetch => "fetch",
             Action::Rename => "rename",
             Action::Deletions => "deletions",
             Action::Clear => "clear",

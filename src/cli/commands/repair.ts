@@ -1,6 +1,9 @@
 import { stringifyJson } from '../../base/platform.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
+import { losesData } from '../../open/bucket/repair.js'
 import { Store } from '../../store.js'
 import type { LostValue, RepairReport } from '../../types/index.js'
+import { BUCKET, bucketOf } from '../buckets.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
 import { integrityOf, KEYS } from '../keys.js'
 import { counted, grouped, type Terminal } from '../terminal.js'
@@ -16,18 +19,21 @@ export const repair = command({
       type: 'boolean',
       help: 'end the log at the first damage, and drop the intact events after it',
     },
+    ...BUCKET,
     ...OUTPUT,
     ...KEYS,
   },
-  examples: ['tetralog repair data', 'tetralog repair data --yes'],
+  examples: ['tetralog repair data', 'tetralog repair data --bucket s3://acme/shop --yes'],
   notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs replace the lost ones.
+With --bucket, damaged segments are fetched from there first.
 Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED} if there is something to repair.`,
   async run({ words, values, terminal, signal }) {
     const dryRun = values.yes !== true
     if (dryRun) terminal.endWithReader()
     const { keys, legacy } = integrityOf(values) ?? {}
     const options = { dryRun, cut: values.cut, signal, onProgress: terminal.progress }
-    const report = await Store.repair(words[0] as string, { ...options, keys, legacy })
+    const [directory, bucket] = [words[0] as string, bucketOf(values)]
+    const report = await Store.repair(directory, { ...options, bucket, keys, legacy })
     const { damage, steps, lost, kept } = report
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')
@@ -47,12 +53,22 @@ Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED
         )
       }
       if (kept !== undefined) await terminal.say(`The old files are in ${kept}`)
+      if (dryRun && bucket === undefined && losesData(report))
+        await suggestBucket(terminal, directory)
       if (dryRun) await terminal.line("Run this with '--yes' to do it")
     }
     if (terminal.isTable) await writeLost(terminal, lost.values ?? [])
     return dryRun && steps.length > 0 ? DAMAGED : undefined
   },
 })
+
+async function suggestBucket(terminal: Terminal, directory: string): Promise<void> {
+  const record = await readBucketRecord(directory)
+  if (record === undefined) return
+  await terminal.say(
+    `The store has a backup in ${record.url || 'a bucket'}: add '--bucket' to fetch the damaged files from it`,
+  )
+}
 
 async function writeLosses(
   terminal: Terminal,

@@ -6,6 +6,7 @@ import { checkIntegrity, type Integrity, readIntegrity } from '../../base/integr
 import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
 import { optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import type { Selection } from '../../bucket/download.js'
 import type { Point } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { AsOf, Reached } from '../../bucket/plan.js'
@@ -80,6 +81,15 @@ export async function restorePoints(
   const [oldest, newest] = await withThread(location, { signal, onProgress: undefined }, list)
   return [publicPoint(oldest), publicPoint(newest)]
 }
+
+/** Downloads the newest copies of some segments, and returns the names of those that the bucket has. */
+export const fetchSegments = (
+  location: BucketLocation,
+  folder: string,
+  selection: Selection,
+  watch: Watch,
+): Promise<string[]> =>
+  withThread(location, watch, ({ worker }) => worker.link.call('fetch', { folder, selection }))
 
 /**
  * The lease is taken before the download. So a store that is running is noticed at once, and one that was only cut off cannot add

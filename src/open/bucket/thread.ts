@@ -4,7 +4,7 @@ import { closed } from '../../base/errors.js'
 import { now } from '../../base/platform.js'
 import { openBucket } from '../../bucket/backends/open.js'
 import { copyTo } from '../../bucket/copy.js'
-import { Download } from '../../bucket/download.js'
+import { Download, type Selection } from '../../bucket/download.js'
 import { History } from '../../bucket/history.js'
 import { awaitFreeLease, type Holder, Lease } from '../../bucket/lease.js'
 import type { BucketLocation } from '../../bucket/location.js'
@@ -106,6 +106,11 @@ const thread = {
   download({ folder, asOf }: { readonly folder: string; readonly asOf: AsOf }): Promise<Reached> {
     const download = new Download(folder)
     return transferTo(asOf, (plan) => download.restore(plan))
+  },
+  async fetch({ folder, selection }: { readonly folder: string; readonly selection: Selection }) {
+    const download = new Download(folder, selection)
+    await transferTo(undefined, (plan) => download.fetch(plan))
+    return download.names
   },
   async copy({ to, asOf }: { readonly to: BucketLocation; readonly asOf: AsOf }): Promise<Reached> {
     const target = await openBucket(to)

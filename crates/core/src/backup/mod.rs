@@ -69,7 +69,7 @@ impl Part {
 }
 
 /// Length of the copy of a segment that ends at an offset. A writer that goes on there needs room for a seal.
-fn with_room_for_seal(segment: &Segment, end: u64) -> u64 {
+pub(crate) fn with_room_for_seal(segment: &Segment, end: u64) -> u64 {
     (end + segment.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
 }
 

@@ -3,14 +3,15 @@
 //! and nothing has changed. The second phase only renames. After each of its steps the store is as
 //! it was, still damaged and repairable, or repaired.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::changed::{Change, Changes, Edit, is_of_log};
 use super::names::SegmentNames;
 use crate::error::{AtPath, Error, Result};
-use crate::format::manifest;
 use crate::format::published::Notice;
+use crate::format::{manifest, state};
 use crate::fs::{Fs, Kind, OpenMode, compressed_path};
 use crate::recovery::{DAMAGED, new_directory};
 
@@ -104,11 +105,17 @@ impl Repair<'_> {
             self.made.push(segments.clone());
             self.fs.create_dir_all(&segments).at(&segments)?;
         }
+        let inner = self.inner_folders(&aside);
+        for folder in &inner {
+            self.made.push(folder.clone());
+            self.fs.create_dir_all(folder).at(folder)?;
+        }
         let stays = |change: &Change| !matches!(change, Change::Remove);
         for (path, _) in self.changes.iter().filter(|(_, change)| stays(change)) {
             self.copy(path, &aside)?;
         }
-        for folder in [&aside.join("segments"), &aside, &self.directory.join(DAMAGED)] {
+        let outer = [aside.join("segments"), aside.clone(), self.directory.join(DAMAGED)];
+        for folder in inner.iter().chain(&outer) {
             self.fs.sync_dir(folder).at(folder)?;
         }
         self.fs.sync_dir(self.directory).at(self.directory)?;
@@ -135,6 +142,19 @@ impl Repair<'_> {
         };
         let (first, second) = (notice(self.directory)?, notice(&segments)?);
         Ok((aside, first, second))
+    }
+
+    /// The changed files that belong to the state log.
+    fn files_of_state(&self) -> impl Iterator<Item = &PathBuf> {
+        let state = self.directory.join(state::DIRECTORY);
+        self.changes.keys().filter(move |path| path.starts_with(&state))
+    }
+
+    /// The folders that their copies need below `aside`, each after its parent.
+    fn inner_folders(&self, aside: &Path) -> BTreeSet<PathBuf> {
+        let folders = self.files_of_state().flat_map(|path| path.ancestors().skip(1));
+        let inner = folders.map(|folder| self.path_aside(aside, folder));
+        inner.filter(|folder| folder != aside && folder.starts_with(aside)).collect()
     }
 
     fn path_aside(&self, aside: &Path, path: &Path) -> PathBuf {
@@ -186,6 +206,10 @@ impl Repair<'_> {
                 }
                 fs.rename(&path.with_extension("tmp"), path).at(path)?;
             }
+        }
+        for path in self.files_of_state() {
+            fs.rename(&path.with_extension("tmp"), path).at(path)?;
+            path.parent().map_or(Ok(()), |folder| fs.sync_dir(folder).at(folder))?;
         }
         if let Some(notice) = notice {
             notice.give(fs, self.directory)?;

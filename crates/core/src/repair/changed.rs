@@ -144,6 +144,12 @@ impl Fs for ChangedFs {
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let mut names = self.base.list(path)?;
         names.retain(|name| !matches!(self.changes.get(&path.join(name)), Some(Change::Remove)));
+        for (file, change) in self.changes.iter().filter(|(file, _)| file.parent() == Some(path)) {
+            let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            if matches!(change, Change::Replace(_)) && !names.contains(&name) {
+                names.push(name);
+            }
+        }
         Ok(names)
     }
 

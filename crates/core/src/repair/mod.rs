@@ -6,6 +6,7 @@
 
 mod apply;
 mod changed;
+mod copies;
 mod corrected;
 mod cut;
 mod deletions;
@@ -28,6 +29,8 @@ use crate::progress::{Progress, Unobserved};
 use crate::raw::RawStore;
 
 use apply::apply;
+pub use copies::Copies;
+pub(crate) use copies::Restored;
 pub(crate) use corrected::{Corrected, correct, verify};
 pub(crate) use manifest::check_keys;
 use plan::Plan;

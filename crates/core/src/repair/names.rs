@@ -147,17 +147,26 @@ impl SegmentNames {
     }
 }
 
-/// The header of a file that no manifest may list. With keys, a forged one does not say which segment that is.
+/// The header of a file that no manifest may list.
 pub(super) fn header_of(
     fs: &dyn Fs,
     path: &Path,
     integrity: Option<&Integrity>,
 ) -> Result<std::result::Result<SegmentHeader, HeaderPage>> {
+    Ok(open_unlisted(fs, path, integrity)?.map(|segment| segment.header))
+}
+
+/// Opens a file that no manifest may list. With keys, a forged header does not say which segment that is.
+pub(super) fn open_unlisted(
+    fs: &dyn Fs,
+    path: &Path,
+    integrity: Option<&Integrity>,
+) -> Result<std::result::Result<Segment, HeaderPage>> {
     let integrity = integrity
         .map(|own| own.with(if own.allows_legacy { Legacy::EVERYTHING } else { Legacy::NOTHING }));
     match Segment::open(fs, path, OpenMode::Read, integrity.as_ref()) {
         Err(Error::Key { .. }) => Ok(Err(HeaderPage::Damaged(ELSEWHERE))),
-        opened => Ok(opened?.map(|segment| segment.header)),
+        opened => opened,
     }
 }
 

@@ -15,6 +15,8 @@ pub enum Action {
     Seal,
     /// The manifest is written again from the segments. Nothing is lost.
     Manifest,
+    /// The segment is restored from a copy in a backup. Nothing is lost.
+    Fetch,
     /// The file gets the name of the segment that it holds. Nothing is lost.
     Rename,
     /// What hides events, and was damaged or is after a cut, is written again from its copy. Nothing

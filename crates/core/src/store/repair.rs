@@ -13,7 +13,7 @@ use crate::options::StoreOptions;
 use crate::progress::Progress;
 use crate::raw::RawStore;
 use crate::recovery::Lock;
-use crate::repair::{Goal, Repair, RepairReport, StateReport, check_keys};
+use crate::repair::{Copies, Goal, Repair, RepairReport, Restored, StateReport, check_keys};
 use crate::state::{StateLog, StateSlot, note_if_there};
 
 /// Options of a repair.
@@ -25,6 +25,8 @@ pub struct RepairOptions {
     pub cut: bool,
     /// The keys of a protected store. Nothing is kept or corrected unless its MAC matches.
     pub integrity: Option<Integrity>,
+    /// Copies of damaged segments, which restore them before anything else is planned.
+    pub copies: Option<Copies>,
 }
 
 /// Repairs the store in a directory.
@@ -44,7 +46,8 @@ pub fn empty_log(
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    run(&fs, &host, &directory, false, Goal::Empty, integrity, progress)
+    let options = RepairOptions { integrity, ..RepairOptions::default() };
+    run(&fs, &host, &directory, Goal::Empty, options, progress)
 }
 
 fn system() -> (Arc<dyn Fs>, Arc<dyn Host>) {
@@ -63,15 +66,7 @@ pub fn repair_with(
     options: RepairOptions,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
-    run(
-        fs,
-        host,
-        directory,
-        options.dry_run,
-        Goal::Repair { cut: options.cut },
-        options.integrity,
-        progress,
-    )
+    run(fs, host, directory, Goal::Repair { cut: options.cut }, options, progress)
 }
 
 /// Plans a repair under the store's lock, and applies it.
@@ -79,22 +74,32 @@ fn run(
     fs: &Arc<dyn Fs>,
     host: &Arc<dyn Host>,
     directory: &Path,
-    dry_run: bool,
     goal: Goal,
-    integrity: Option<Integrity>,
+    RepairOptions { dry_run, integrity, copies, .. }: RepairOptions,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     if fs.kind(directory).at(directory)?.is_none() {
         return Err(Error::no_directory(directory));
     }
+    let outside = CompressedFs::over(Arc::clone(fs), 0);
     // New files get the permissions of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
     let fs = &CompressedFs::over(held.unwrap_or_else(|| Arc::clone(fs)), CACHE_DEFAULT_BYTES);
     check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
-    let repair = Repair::plan(fs, host, directory, goal, integrity.clone(), progress)?;
-    let report = repair.report(verify_state)?;
-    let kept = if dry_run { None } else { repair.apply(fs, directory)? };
+    let restored = match &copies {
+        Some(copies) => Restored::plan(&**fs, &*outside, directory, copies, integrity.as_ref())?,
+        None => Restored::default(),
+    };
+    let repair =
+        Repair::plan(&restored.over(fs), host, directory, goal, integrity.clone(), progress)?;
+    let mut report = repair.report(verify_state)?;
+    report.steps.splice(..0, restored.steps.clone());
+    let kept = if dry_run {
+        None
+    } else {
+        restored.apply(fs, directory)?.or(repair.apply(fs, directory)?)
+    };
     if !dry_run && !report.state.damage.is_empty() {
         renew_state(fs, host, directory, integrity, lock)?;
     }

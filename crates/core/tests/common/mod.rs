@@ -16,9 +16,9 @@ use tetralog_core::{
 };
 
 pub(crate) const REPAIR: RepairOptions =
-    RepairOptions { dry_run: false, cut: false, integrity: None };
+    RepairOptions { dry_run: false, cut: false, integrity: None, copies: None };
 pub(crate) const DRY_RUN: RepairOptions =
-    RepairOptions { dry_run: true, cut: false, integrity: None };
+    RepairOptions { dry_run: true, cut: false, integrity: None, copies: None };
 
 /// Whether the report of a repair names a position as lost.
 pub(crate) fn is_lost(report: &RepairReport, position: u64) -> bool {

@@ -1,0 +1,138 @@
+//! Restores damaged segments from copies that were fetched from a backup, before the rest of a repair is planned.
+//!
+//! A copy is the beginning of its segment, because segments only grow. Local bytes after its end stay.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::apply::apply;
+use super::changed::{Change, ChangedFs, Changes};
+use super::names::{SegmentNames, open_unlisted};
+use super::report::{Action, RepairStep};
+use crate::backup::with_room_for_seal;
+use crate::error::{AtPath, Error, Result};
+use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader};
+use crate::format::manifest::Manifest;
+use crate::fs::{Fs, Kind, OpenMode, read_around};
+use crate::integrity::Integrity;
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
+
+/// Intact copies of segments of the log or the state log.
+#[derive(Debug, Clone)]
+pub struct Copies {
+    /// The folder that has them.
+    pub folder: PathBuf,
+    /// Their names, both in that folder and in the store's directory.
+    pub names: Vec<String>,
+}
+
+/// The segments as their copies restore them. No file has changed yet.
+#[derive(Debug, Default)]
+pub(crate) struct Restored {
+    changes: Changes,
+    pub(crate) steps: Vec<RepairStep>,
+}
+
+impl Restored {
+    /// Fails with a format error that names a copy if that belongs to another history. `outside` reads the copies,
+    /// because `fs` is confined to the store's directory.
+    pub(crate) fn plan(
+        fs: &dyn Fs,
+        outside: &dyn Fs,
+        directory: &Path,
+        Copies { folder, names }: &Copies,
+        integrity: Option<&Integrity>,
+    ) -> Result<Self> {
+        let mut restored = Self::default();
+        for name in names {
+            let (from, path) = (folder.join(name), directory.join(name));
+            let foreign = || Error::format(&from, "it is not a copy of the store's segment");
+            let copy = open_unlisted(outside, &from, integrity)?.map_err(|_| foreign())?;
+            let log = path.ancestors().nth(2).unwrap_or(directory);
+            let manifest = Manifest::read(fs, log).ok().flatten();
+            let (header, local) = (&copy.header, read_if_there(fs, &path)?);
+            // Otherwise a compaction has replaced it on one side.
+            let is_used = manifest.as_ref().map_or(!local.is_empty(), |manifest| {
+                manifest.segments.contains(&(header.number, header.generation))
+            });
+            if !is_used {
+                continue;
+            }
+            let copied = read_if_there(outside, &from)?;
+            let is_of_store = manifest.is_none_or(|one| one.store_id == header.store_id);
+            let bytes = merge(&copy, copied, &local).filter(|_| is_of_store).ok_or_else(foreign)?;
+            if let Some((offset, length)) = difference(&bytes, &local) {
+                let (action, segment, file) = (Action::Fetch, header.number, name.clone());
+                restored.steps.push(RepairStep { action, segment, offset, length, file });
+                restored.changes.insert(path, Change::Replace(bytes.into()));
+            }
+        }
+        Ok(restored)
+    }
+
+    /// A view of the files with the restored segments.
+    pub(crate) fn over(&self, base: &Arc<dyn Fs>) -> Arc<dyn Fs> {
+        if self.changes.is_empty() {
+            return Arc::clone(base);
+        }
+        Arc::new(ChangedFs { base: Arc::clone(base), changes: self.changes.clone() })
+    }
+
+    /// Changes the files. Returns the directory in which the damaged ones are kept.
+    pub(crate) fn apply(&self, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Option<PathBuf>> {
+        if self.changes.is_empty() {
+            return Ok(None);
+        }
+        apply(fs, directory, &SegmentNames::default(), &self.changes)
+    }
+}
+
+/// Reads a file, with zeros for bytes that the device cannot read.
+fn read_if_there(fs: &dyn Fs, path: &Path) -> Result<Vec<u8>> {
+    if fs.kind(path).at(path)? != Some(Kind::File) {
+        return Ok(Vec::new());
+    }
+    let file = fs.open(path, OpenMode::Read).at(path)?;
+    let mut bytes = vec![0; file.length().at(path)? as usize];
+    let read = read_around(&*file, &mut bytes, 0, &mut Vec::new()).at(path)?;
+    bytes.truncate(read);
+    Ok(bytes)
+}
+
+/// Returns the bytes of the copy, followed by the later local ones. `None` if intact local bytes contradict the copy.
+fn merge(copy: &Segment, mut bytes: Vec<u8>, local: &[u8]) -> Option<Vec<u8>> {
+    let (own, end) = (&copy.header, bytes.len());
+    let header = local.get(..HEADER_PAGE as usize).and_then(SegmentHeader::decode_whole);
+    // A file that was overwritten by another segment has nothing to keep.
+    if header.as_ref().is_none_or(|one| one.belongs_to(&own.store_id, (own.number, own.generation)))
+    {
+        if header.is_some_and(|one| one != *own) || has_other_frame(copy, &bytes, local) {
+            return None;
+        }
+        bytes.extend(local.get(end..).unwrap_or_default());
+    }
+    bytes.resize(bytes.len().max(with_room_for_seal(copy, end as u64) as usize), 0);
+    Some(bytes)
+}
+
+/// Whether the local file has an intact frame where the copy has other bytes. Two stores that continue from one
+/// restore point share the header of that segment, so only its frames tell them apart.
+fn has_other_frame(copy: &Segment, copied: &[u8], local: &[u8]) -> bool {
+    (HEADER_PAGE..copied.len() as u64).step_by(ALIGNMENT as usize).any(|offset| {
+        let [ours, theirs] =
+            [local, copied].map(|bytes| bytes.get(offset as usize..).unwrap_or_default());
+        ours.first_chunk().is_some_and(FrameHeader::may_be)
+            && CheckedFrame::check(ours, &copy.checksum, offset).is_ok_and(|frame| {
+                let length = frame.over(ours).header.length as usize;
+                ours.get(..length) != theirs.get(..length)
+            })
+    })
+}
+
+/// Returns the offset and length of the range that has all changes. Zeros after the end of the local file are none.
+fn difference(bytes: &[u8], local: &[u8]) -> Option<(u64, u64)> {
+    let differs = |(at, byte): &(usize, &u8)| local.get(*at).unwrap_or(&0) != *byte;
+    let mut changed = bytes.iter().enumerate().filter(differs).map(|(at, _)| at as u64);
+    let first = changed.next()?;
+    Some((first, changed.next_back().unwrap_or(first) + 1 - first))
+}
