@@ -1,0 +1,126 @@
+// The objects of a bucket: those of an earlier release, and damaged ones.
+import { createHash } from 'node:crypto'
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { Store, TetralogError } from '../../index.js'
+import { decodeIncrement, decodeManifest } from '../../src/bucket/format.js'
+import { cases, SCALE } from '../helpers/seeded.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import { FolderBucket } from './backups.js'
+
+const fixture = (name: string) => JSON.parse(readFileSync(`fixtures/bucket-1/${name}.json`, 'utf8'))
+const OBJECTS: Record<string, Buffer> = Object.fromEntries(
+  Object.entries<string>(fixture('objects')).map(([key, text]) => [
+    key,
+    Buffer.from(text, 'base64'),
+  ]),
+)
+const POINTS: { value: number; checkpoints: string[] }[] = fixture('points')
+const DESCRIBING = Object.keys(OBJECTS).filter((key) => !key.startsWith('files/'))
+
+function bucketWith(changed: Record<string, Buffer> = {}): FolderBucket {
+  const bucket = new FolderBucket()
+  for (const [key, bytes] of Object.entries({ ...OBJECTS, ...changed })) {
+    mkdirSync(dirname(join(bucket.path, key)), { recursive: true })
+    writeFileSync(join(bucket.path, key), bytes)
+  }
+  return bucket
+}
+
+const pointOf = async (store: Store) => ({
+  value: await store.meta.get('value'),
+  checkpoints: (await store.all().toArray()).map(({ checkpoint }) => checkpoint),
+})
+
+/** Replaces the nth value of an object's JSON. The checksum is made to fit, so that the parser looks further. */
+function withValue(key: string, nth: number, replacement: unknown): Buffer {
+  const bytes = OBJECTS[key] as Buffer
+  const [start, end] = key.startsWith('manifests/')
+    ? [0, bytes.length]
+    : [8, 8 + bytes.readUInt32LE(4)]
+  const { sha256: _, ...header } = JSON.parse(bytes.toString('utf8', start, end))
+  let values = 0
+  JSON.stringify(header, (_, value) => {
+    values++
+    return value
+  })
+  let left = 1 + (nth % (values - 1))
+  const text = JSON.stringify(header, (_, value) => (left-- === 0 ? replacement : value)).slice(
+    0,
+    -1,
+  )
+  const json = Buffer.from(`${text},"sha256":"${createHash('sha256').update(text).digest('hex')}"}`)
+  const changed = Buffer.concat([bytes.subarray(0, start), json, bytes.subarray(end)])
+  if (start > 0) changed.writeUInt32LE(json.length, 4)
+  return changed
+}
+
+function withByte(key: string, at: number, flip: number): Buffer {
+  const bytes = Buffer.from(OBJECTS[key] as Buffer)
+  bytes.writeUInt8(bytes.readUInt8(at % bytes.length) ^ flip, at % bytes.length)
+  return bytes
+}
+
+const values = fc.oneof(
+  fc.jsonValue({ maxDepth: 1 }),
+  fc.constantFrom(undefined, 0, 1, -1, 4096, 2 ** 32, 2 ** 53, true, false, '00', []),
+  fc.constantFrom('../outside', 'segments/../../0000000001.seg', 'segments/0000000002.seg'),
+  fc.constantFrom(...Object.keys(OBJECTS)),
+)
+const damage = fc.oneof(
+  fc
+    .tuple(fc.constantFrom(...DESCRIBING), fc.nat(), values)
+    .map(([key, nth, value]) => ({ key, bytes: withValue(key, nth, value) })),
+  fc
+    .tuple(fc.constantFrom(...Object.keys(OBJECTS)), fc.nat(), fc.integer({ min: 1, max: 255 }))
+    .map(([key, at, flip]) => ({ key, bytes: withByte(key, at, flip) })),
+)
+
+function expectRefusal(error: unknown): void {
+  expect(error).toBeInstanceOf(TetralogError)
+  expect(['ERR_BUCKET', 'ERR_FORMAT', 'ERR_CORRUPT']).toContain((error as TetralogError).code)
+}
+
+test('each point of a bucket of format 1 is restored, and a store goes on from it', async () => {
+  const bucket = bucketWith()
+  for (const [asOf, point] of POINTS.entries())
+    expect(await pointOf(await bucket.restored({ asOf }))).toEqual(point)
+  const store = await bucket.open()
+  await store.append({ entity: 'order:1', fact: 'paid' })
+  await store.upload()
+  expect(await pointOf(await bucket.restored())).toEqual(await pointOf(store))
+})
+
+test('the parsers refuse a damaged object with a coded error, or accept it', () => {
+  const parse = ({ key, bytes }: { key: string; bytes: Buffer }, length: number | null) => {
+    const decode = key.startsWith('manifests/') ? decodeManifest : decodeIncrement
+    try {
+      decode(bytes.subarray(0, length ?? undefined), key)
+    } catch (error) {
+      expectRefusal(error)
+    }
+  }
+  fc.assert(fc.property(damage, fc.option(fc.nat(2000), { freq: 2 }), parse), cases(2000))
+})
+
+test(
+  'a restore from damaged objects gives a beginning of the log, or nothing',
+  async () => {
+    const restore = async ({ key, bytes }: { key: string; bytes: Buffer }) => {
+      const parent = temporaryFolder()
+      const target = join(parent, 'copy')
+      const point = await Store.restore(bucketWith({ [key]: bytes }).quiet, target).catch(
+        expectRefusal,
+      )
+      expect(readdirSync(parent)).toEqual(point ? ['copy'] : [])
+      if (!point) return
+      await using copy = await Store.open(target, { readOnly: true })
+      const { checkpoints } = await pointOf(copy)
+      expect(checkpoints).toEqual(POINTS.at(-1)?.checkpoints.slice(0, point.position + 1))
+    }
+    await fc.assert(fc.asyncProperty(damage, restore), cases(15))
+  },
+  120_000 * SCALE,
+)
