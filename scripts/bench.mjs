@@ -16,7 +16,7 @@ const SUITES = {
   commands: suite('an order service beside better-sqlite3, PostgreSQL and Redis', 'commands'),
   follow: suite('subscriptions', 'follow'),
   keep: suite('deletions, compaction and backups', 'keep'),
-  storage: suite('compressed segments beside plain ones', 'storage'),
+  storage: suite('compression, and the backup to a bucket', 'storage'),
   indexes: suite('a declared index beside a tag and better-sqlite3', 'indexes'),
   trust: suite('protected stores and encrypted payloads', 'trust'),
   link: suite('shared directories, and clients of a server', 'link'),
