@@ -13,8 +13,14 @@ type Disturbance = (run: Run, slot: Slot) => Promise<void>
 /** The files of a frozen node, as a crash at that moment would leave them. */
 const frozenCopies = new WeakMap<Run, string>()
 
-const restart = async (run: Run, slot: Slot, folder = slot.folder): Promise<void> => {
+const restart = async (
+  run: Run,
+  slot: Slot,
+  folder = slot.folder,
+  keepsBucket = false,
+): Promise<void> => {
   await run.crash(slot)
+  if (keepsBucket) run.buckets.handOver(slot.folder as string, folder as string)
   // Another disk may divide the events into other segments, so it cannot continue the backup.
   if (folder !== slot.folder) Object.assign(slot, { folder, backup: temporaryFolder() })
   await run.start(slot)
@@ -64,7 +70,11 @@ const DISTURBANCES = {
     await restart(run, slot, older)
   },
 
-  'empty disk': (run, slot) => restart(run, slot, temporaryFolder()),
+  /** The node gets its events from the journal, or most of them from its bucket. */
+  async 'empty disk'(run, slot) {
+    const folder = temporaryFolder()
+    await restart(run, slot, folder, run.random(2) === 0)
+  },
 
   /** A tenant looks for the other's streams in KurrentDB's protocol. The lanes do that in the other protocols. */
   async 'intruding tenant'(run) {

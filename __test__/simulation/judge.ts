@@ -10,7 +10,7 @@ import { folders } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { secretsIn } from './domain.mjs'
-import { contentOf } from './files.mjs'
+import { contentOf, hasZstd } from './files.mjs'
 import { historyOf } from './lanes.mjs'
 import { memberNotesIn } from './members.mjs'
 import { checkMembers, checkSearches, type MemberNote } from './members-check.js'
@@ -41,6 +41,8 @@ export const EXPECTED_WARNINGS = [
   // A rule expires some timers on purpose.
   'TETRALOG_TIMERS_MAY_EXPIRE',
   'TETRALOG_EVENTS_MISSED',
+  // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
+  'TETRALOG_BUCKET',
 ]
 
 const stepsBefore = ({ steps }: History, member: 'begunAt' | 'endedAt', time: number): number =>
@@ -89,7 +91,10 @@ export class Judge {
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
     this.#checkNoPlaintext(warnings)
     expect(warnings.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
+    expect(warnings.filter(({ message }) => message.includes('falling behind'))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
+    for (const folder of hasZstd ? run.folders : [])
+      await this.#checkFinal(await run.buckets.restore(folder), run.buckets.of(folder).path)
     if (run.way === 'nodes') await this.#checkNodesAgree()
     for (const backup of this.#notes.filter(({ is }) => is === 'backup'))
       await this.#checkBackup(backup)
@@ -140,13 +145,18 @@ export class Judge {
     return shown
   }
 
-  /** After the last compaction, only the newest key is needed, and the files have nothing but what reads show. */
-  #checkFinal(folder: string): Promise<void> {
+  /**
+   * After the last compaction, only the newest key is needed, and the files have nothing but what reads show. Nor has the
+   * bucket from which they were restored.
+   */
+  #checkFinal(folder: string, bucket?: string): Promise<void> {
     const { keys, signing } = this.#run
     const integrity = { keys: keys[0] as string }
     return this.#opened(folder, { readOnly: true, integrity }, async (store) => {
       const end = { folder, begunAt: Infinity, endedAt: Infinity }
-      expectNoOthers(folder, await this.#checkLanes(store, end))
+      const shown = await this.#checkLanes(store, end)
+      expectNoOthers(folder, shown)
+      if (bucket !== undefined) expectNoOthers(bucket, shown)
       await checkCounts(store)
       await checkCalls(store, this.#notes)
       await checkEffects(store)

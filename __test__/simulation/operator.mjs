@@ -39,6 +39,17 @@ export function operatorOf(store, given, { random, note, onWriting }) {
     note('backup', { ...moment, endedAt, folder, of: backup, isBeside })
   }
 
+  /** Restores the bucket beside the running store, and keeps the copy for the judge. */
+  async function restore() {
+    const moment = { begunAt: now(), compactedAt }
+    await store.sync()
+    await store.upload()
+    const folder = join(scratch, `restored-${by}-${backups++}`)
+    await Store.restore(given.options.bucket, folder, { integrity: { keys: ring } })
+    note('backup', { ...moment, endedAt: now(), folder })
+    note('restored from the bucket')
+  }
+
   async function audit() {
     note('head', { head: await store.signHead() })
     const event = await store.latest('common:0')
@@ -95,5 +106,6 @@ export function operatorOf(store, given, { random, note, onWriting }) {
     resetConsumer,
     removeDeadNodes,
     ...ofFiles,
+    ...(given.options.bucket ? [restore] : []),
   ]
 }

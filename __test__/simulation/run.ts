@@ -1,5 +1,5 @@
 // One run of the simulation: a new store, its processes, and all that happens to them from outside.
-import { readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, vi } from 'vitest'
@@ -14,6 +14,7 @@ import { temporaryFolder } from '../helpers/stores.js'
 import { stop } from '../rpc/processes.js'
 import { randomOf } from '../rpc/random.mjs'
 import { TOKENS, tokensFile } from '../server/servers.js'
+import { Buckets } from './buckets.js'
 import { secretsIn, TENANTS } from './domain.mjs'
 import { contentOf, hasZstd } from './files.mjs'
 import { now, readNotes, writeNote } from './notes.mjs'
@@ -69,6 +70,7 @@ export class Run {
   readonly slots: Slot[]
   readonly notes = temporaryFolder()
   readonly vault = temporaryFolder()
+  readonly buckets = new Buckets()
   readonly journal = new RememberingJournal()
   readonly counts: Record<string, number>
   readonly jwtKey = generateKey()
@@ -217,7 +219,12 @@ export class Run {
   #settingsOf({ folder, lanes, backup }: Slot, relay: Relay | undefined) {
     const { random, way } = this
     const shared = way === 'shared' || (way !== 'embedded' && random(3) === 0)
+    const bucketOf = (directory: string | undefined) =>
+      hasZstd && directory !== undefined
+        ? { url: this.buckets.of(directory).url, intervalMs: this.pick([100, 1000]) }
+        : undefined
     const options = {
+      bucket: bucketOf(folder),
       durability: this.pick(['sync', 'interval', 'none']),
       segmentMaxBytes: this.pick([1 << 20, 1 << 20, 3 << 20, 64 << 20]),
       compressAfterBytes: hasZstd ? this.pick([0, 0, 1 << 20, undefined]) : undefined,
@@ -235,7 +242,10 @@ export class Run {
       ...{ tokens: this.#tokens, adminToken: TOKENS.admin, jwt: this.#jwt, jwtKey: this.jwtKey },
       ...{ ...this.signing, ring: this.keys.join(' '), masterRing: this.masterKeys.join(' ') },
       vault: this.vault,
-      vaultOptions: way === 'embedded' ? {} : { shared: true, lockTimeoutMs: STUCK_MS },
+      vaultOptions: {
+        bucket: bucketOf(this.vault),
+        ...(way !== 'embedded' && { shared: true, lockTimeoutMs: STUCK_MS }),
+      },
     }
   }
 
@@ -291,22 +301,37 @@ export class Run {
     journal.isCut = false
   }
 
-  /** With all processes stopped: damages and repairs a store, swaps one for its backup, and adds new keys. */
+  /** With all processes stopped: damages and repairs a store, may swap one for its backup or an empty directory, and adds new keys. */
   async maintain(): Promise<void> {
     await this.#damageAndRepair(this.pick(this.folders))
-    if (this.random(2) === 0) await this.#restore(this.pick(this.folders))
+    if (hasZstd) await this.#damageAndFetch(this.pick(this.folders))
+    const [folder, choice] = [this.pick(this.folders), this.random(3)]
+    if (choice === 0) await this.#restore(folder)
+    if (choice === 1 && hasZstd) this.#replace(folder, temporaryFolder(), 'start from the bucket')
     this.keys.unshift(generateKey())
     this.masterKeys.unshift(generateKey())
   }
 
+  #segmentWithSecrets(folder: string): string {
+    const names = readdirSync(join(folder, 'segments')).filter((one) => /\.seg(\.zst)?$/.test(one))
+    const paths = names.map((one) => join(folder, 'segments', one))
+    return this.pick(paths.filter((one) => secrets(one).length > 0))
+  }
+
+  /** Overwrites more bytes than checksums can correct. */
+  async #damageAndFetch(folder: string): Promise<void> {
+    const path = this.#segmentWithSecrets(folder)
+    const bytes = readFileSync(path)
+    const at = path.endsWith('.zst') ? bytes.length >> 1 : bytes.indexOf(this.pick(secrets(path)))
+    writeFileSync(path, bytes.fill(0x55, at, at + 16))
+    const options = { keys: this.keys.join(' '), bucket: this.buckets.of(folder).quiet }
+    const { steps, lost } = await Store.repair(folder, options)
+    expect([steps[0]?.action, lost.events]).toEqual(['fetch', 0])
+    this.count('repair from the bucket')
+  }
+
   async #damageAndRepair(folder: string): Promise<void> {
-    const segments = readdirSync(join(folder, 'segments')).map((one) =>
-      join(folder, 'segments', one),
-    )
-    const secrets = (path: string): string[] => secretsIn(contentOf(path).toString('latin1'))
-    const path = this.pick(
-      segments.filter((one) => /\.seg(\.zst)?$/.test(one) && secrets(one).length > 0),
-    )
+    const path = this.#segmentWithSecrets(folder)
     const bytes: Buffer = contentOf(path)
     const at = bytes.indexOf(this.pick(secrets(path)))
     bytes.writeUInt8(bytes.readUInt8(at) ^ (1 << this.random(8)), at)
@@ -326,8 +351,13 @@ export class Run {
       integrity: { keys: this.keys.join(' ') },
     })
     await store.backup(restored).finally(() => store.close())
-    for (const slot of this.slots) if (slot.folder === folder) slot.folder = restored
-    this.count('restore')
+    this.#replace(folder, restored, 'restore')
+  }
+
+  #replace(folder: string, by: string, how: string): void {
+    this.buckets.handOver(folder, by)
+    for (const slot of this.slots) if (slot.folder === folder) slot.folder = by
+    this.count(how)
   }
 
   async end(): Promise<void> {
@@ -335,6 +365,8 @@ export class Run {
     for (const slot of this.slots) if (slot.process) await this.kill(slot)
   }
 }
+
+const secrets = (path: string): string[] => secretsIn(contentOf(path).toString('latin1'))
 
 /** Files are freed, and sockets closed, in the background. */
 export const SETTLING = { timeout: 20_000, interval: 200 }

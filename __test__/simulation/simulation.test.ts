@@ -11,6 +11,7 @@ import { SCALE, SEED } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { disturbancesOf } from './disturbances.js'
+import { hasZstd } from './files.mjs'
 import { EXPECTED_WARNINGS, Judge } from './judge.js'
 import { Run, SETTLING, type Slot, WAYS } from './run.js'
 
@@ -59,7 +60,8 @@ async function simulate(run: Run): Promise<void> {
   )
   await run.closeAll()
 
-  const vault = await Store.open(vaultBackup)
+  const fromBucket = hasZstd && run.random(2) === 0
+  const vault = await Store.open(fromBucket ? await run.buckets.restore(run.vault) : vaultBackup)
   await new Judge(run, vault).checkAll(backup).finally(() => vault.close())
 }
 
