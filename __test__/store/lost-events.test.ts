@@ -1,5 +1,5 @@
 // A store after a repair has replaced lost events by stubs, and backups beside damage.
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Fold, Store, verifyLinks } from '../../index.js'
@@ -183,4 +183,26 @@ test('a backup gets a whole copy of the deletions, although that of the store is
   writeFileSync(file(path), Buffer.from(whole).fill(0, 40, 60))
   await store.backup(target)
   expect(readFileSync(file(target))).toEqual(whole)
+})
+
+test('a repair is planned although the key index leads through the damage', async () => {
+  const path = temporaryFolder()
+  const store = await Store.open(path, { durability: 'none', segmentMaxBytes: 1 << 20 })
+  const payload = 'x'.repeat(4000)
+  const add = (entity: string, length: number) =>
+    store.append(Array.from({ length }, () => ({ entity, fact: 'noted', payload })))
+  await add('a', 10)
+  for (const length of [240, 50, 50]) await add('b', length)
+  await store.delete('a')
+  await add('a', 10)
+  for (const length of [100, 240]) await add('b', length)
+  await add('a', 10)
+  await store.compact()
+  await add('b', 10)
+  await store.close()
+  await (await Store.open(path)).close()
+  truncateSync(join(path, 'segments', '0000000002.seg'), 300_000)
+  rmSync(join(path, 'segments', '0000000002.idx'))
+  expect((await Store.repair(path)).lost.replaced?.entities).toContain('a')
+  expect(await (await openStore(path)).verify()).toMatchObject({ ok: true })
 })

@@ -202,9 +202,10 @@ impl<'a> Writer<'a> {
         let head = if is_certain || own.is_some_and(|(at, _)| at >= header.base_position) {
             own
         } else {
-            let earlier = self
-                .store
-                .with_view(|view| view.cut(header.base_position).head_of(&stub.entity))?;
+            let earlier = self.store.with_view(|view| {
+                let before = view.cut(header.base_position);
+                before.head_of(&stub.entity).or_else(|_| before.head_in_parts(&stub.entity))
+            })?;
             own.max(earlier.map(|head| (head.position, head.version)))
         };
         let (previous, next_version) =
