@@ -101,7 +101,7 @@ export class Importer {
   /** Waits for more of the source. If it does not come soon, the events that are here are appended meanwhile. */
   async waitFor<T>(more: T | Promise<T>): Promise<T> {
     if (this.#batch.length > 0) {
-      const restMs = this.#begunAt + LINGER_MS - now()
+      const restMs = Math.max(this.#begunAt + LINGER_MS - now(), 0)
       if (!(await isSettledWithin(restMs, Promise.resolve(more)))) await this.finish()
     }
     return more
