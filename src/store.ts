@@ -1359,7 +1359,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /**
    * Purges deleted and redacted data from the files, with everything else that no reader sees: outdated snapshots and values,
    * and, if the store ever hid an event or a part of one, the copies that recovery and repair have kept. Purged data cannot be
-   * restored. Reads and appends continue meanwhile.
+   * restored. Reads and appends continue meanwhile. With a bucket, each call also ends all earlier restore points.
    *
    * @param options `dryRun` only reports how much would be purged.
    *
@@ -1373,8 +1373,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.compact()
    * await store.close()
    * ```
-   * @throws {TetralogError} ERR_READ_ONLY, also if the store is damaged; ERR_DISK_FULL, ERR_IO, ERR_CLOSED,
-   * ERR_INVALID_ARGUMENT.
+   * @throws {TetralogError} ERR_READ_ONLY, also if the store is damaged; ERR_BUCKET if only the local files were purged;
+   * ERR_DISK_FULL, ERR_IO, ERR_CLOSED, ERR_INVALID_ARGUMENT.
    */
   async compact(options?: CompactOptions): Promise<Compacted> {
     return await compactStore(Store.#of(this, 'compact'), options)

@@ -1,6 +1,7 @@
 // Buckets on the command line and on a server.
+import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { tetralog } from '../helpers/command.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -27,7 +28,50 @@ test('commands upload what they change, and restore brings back any of it', asyn
   expect(await printed('info', next)).toMatchObject({ id: (await printed('info', data)).id })
 })
 
+test('TETRALOG_BUCKET does not restore a store into the directory of an import', async () => {
+  const [{ url }, data] = [new FolderBucket(), newPath()]
+  vi.stubEnv('TETRALOG_BUCKET', url)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  await printed('import', data, '--create')
+  const { code, stderr } = await tetralog(['import', newPath(), '--create'], '')
+  expect([code, stderr]).toEqual([2, expect.stringContaining('unset it')])
+  expect((await tetralog(['restore', url, '--list', '--table'])).stdout).toMatch(
+    /^oldest .*\nnewest +position 0,/,
+  )
+  expect((await tetralog(['info', data, '--table'])).stdout).toContain(url)
+})
+
+test('repair names the bucket, and fetches from it', async () => {
+  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+  const store = await bucket.open({}, folder)
+  await appendOrders(store, 20)
+  await store.close()
+  truncateSync(join(folder, 'segments', '0000000001.seg'), 9000)
+  expect((await tetralog(['repair', folder, '--table'])).stdout).toContain("add '--bucket'")
+  const report = await printed('repair', folder, '--bucket', bucket.url, '--yes')
+  expect(report).toMatchObject({ events: 20, lost: { events: 0 } })
+})
+
+test('a server whose bucket was taken over is not ready, and closes without waiting for the lease', async () => {
+  allowWarnings('TETRALOG_BUCKET')
+  const bucket = new FolderBucket()
+  const store = await bucket.open({ shared: true })
+  const { url } = await store.serve({ port: 0 })
+  await store.upload()
+  bucket.expireLease()
+  await bucket.open()
+  // The second call finds it waiting for the lease.
+  for (const _ of [1, 2]) await failsAs('locked', () => store.upload())
+  const answer = await fetch(`${url}/health/ready`)
+  expect([answer.status, await answer.json()]).toMatchObject([
+    503,
+    { code: 'ERR_BUCKET', reason: 'locked' },
+  ])
+  await store.close()
+})
+
 test.each([
+  [['restore', 'file:none', 's3://acme/shop'], 2, /give it as --to-bucket/],
   [['restore', 'file:none'], 2, /one of DIR/],
   [['restore', 'backups', 'data'], 1, /tetralog: URL must be s3:/],
   [['restore', 's3://key:hunter2@acme/shop', 'data'], 1, /^(?!.*hunter2).*must not contain cred/],

@@ -19,7 +19,9 @@ const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000
 function objectsWith(bucket: FolderBucket, wanted: string | Uint8Array): string[] {
   return bucket.keys().filter((key) => {
     const bytes = readFileSync(join(bucket.path, key))
-    return (/^(files|increments)\//.test(key) ? zstd(['-d'], bytes) : bytes).includes(wanted)
+    return (/^(files|increments)\//.test(key) ? zstd(['-d'], bytes) : bytes).includes(
+      Buffer.from(wanted),
+    )
   })
 }
 
@@ -56,7 +58,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
       await uploadAndDelete(store)
       const bringBack = bucket.takeAway()
       expect((await failsAs('refused', () => store.compact())).message).toMatch(
-        /files are compacted/,
+        /are compacted, but/,
       )
       if (restarts) await store.close()
       bringBack()

@@ -97,6 +97,28 @@ describe('a repair with the bucket', () => {
     expect(await contentsOf(await bucket.open(options, folder))).toEqual(contents)
   })
 
+  test('restores the state log of a protected store', async () => {
+    const options = { integrity: { keys: KEY } }
+    const { bucket, folder, contents } = await uploaded(options, 100)
+    DAMAGE['a value in the state log']?.(folder)
+    await Store.repair(folder, { bucket: bucket.quiet, keys: KEY })
+    expect(await contentsOf(await bucket.open(options, folder))).toEqual(contents)
+  })
+
+  test('restores a segment that a retention rule has rewritten just before the store closed', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const store = await bucket.open({}, folder)
+    await store.append({ entity: 'customer:1', fact: 'registered', payload: 'kept' })
+    await appendOrders(store, 2500)
+    await store.upload()
+    await store.retention.set({ name: 'orders', match: { fact: 'placed' }, maxCount: 10 })
+    await expect.poll(() => segment(folder, 1), { timeout: 20_000 }).toMatch(/\d\.\d+\.seg$/)
+    await store.close()
+    rmSync(segment(folder, 1))
+    expect((await Store.repair(folder, { bucket: bucket.quiet })).lost.events).toBe(0)
+    expect((await (await bucket.open({}, folder)).latest('customer:1'))?.payload).toBe('kept')
+  })
+
   test('restores the only segment of a store, and reports the events that the bucket lacks', async () => {
     const { bucket, folder, contents } = await uploaded({}, 100)
     rmSync(segment(folder, 1))

@@ -1,4 +1,5 @@
 // Store.restore(), and an empty directory that restores itself.
+import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
@@ -7,13 +8,15 @@ import { type OpenProgress, Store } from '../../index.js'
 import { encodeManifest } from '../../src/bucket/format.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
 /** Three sessions, each with two uploads of 600 events and a value. */
 async function history() {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-  const points = []
+  const points: { at: Date; position: number; contents: Awaited<ReturnType<typeof contentsOf>> }[] =
+    []
   for (const _ of [1, 2, 3]) {
     const store = await bucket.open({}, folder)
     await store.upload()
@@ -45,6 +48,7 @@ describe('Store.restore()', () => {
       () => bucket.restored({ asOf: new Date(0) }),
       'ERR_INVALID_ARGUMENT',
     )
+    await rejected(() => bucket.restored({ asOf: Date.now() }), 'ERR_INVALID_ARGUMENT')
     expect(early.message).toMatch(/before the oldest restore point .* at position -1/)
   }, 120_000)
 
@@ -155,11 +159,29 @@ describe('an empty directory', () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const first = await bucket.open()
     await appendOrders(first, 1)
-    const signal = AbortSignal.timeout(300)
-    await expect(bucket.open({ signal }, folder)).rejects.toMatchObject({ name: 'TimeoutError' })
-    const opening = bucket.open({}, folder)
-    await first.close()
-    expect(await (await opening).head()).toBe(0)
+    const stop = new AbortController()
+    const messages = await warningsOf('TETRALOG_BUCKET', async () => {
+      const warned = () => once(process, 'warning')
+      void warned().then(() => stop.abort('enough'))
+      await expect(bucket.open({ signal: stop.signal }, folder)).rejects.toBe('enough')
+      const opening = bucket.open({}, folder)
+      await warned()
+      await first.close()
+      expect(await (await opening).head()).toBe(0)
+    })
+    expect(messages[0]).toMatch(/waits up to 90 seconds/)
+  })
+
+  test('becomes one new store if several processes open it with an empty prefix', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const stores = await Promise.all([1, 2, 3, 4].map(() => bucket.open({ shared: true }, folder)))
+    expect(new Set(stores.map(({ id }) => id)).size).toBe(1)
+  })
+
+  test('does not take a backup without manifests for an empty prefix', async () => {
+    const { bucket } = await history()
+    rmSync(join(bucket.path, 'manifests'), { recursive: true })
+    await failsAs('missing', () => bucket.open())
   })
 
   test('becomes a new store only if it may', async () => {

@@ -1,6 +1,7 @@
 // A store that uploads to its bucket, and what happens when the bucket fails or belongs to somebody else.
-import { existsSync, rmSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { describe, expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -201,6 +202,47 @@ describe('a prefix has one writer', () => {
     expect(await (await openStore(lacksEvent)).head()).toBe(0)
   })
 
+  test('a complete backup goes on with the prefix, although it numbers its state log anew', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const store = await bucket.open()
+    for (const value of [1, 2]) await store.meta.set('value', value)
+    await store.compact()
+    await store.backup(folder)
+    await store.close()
+    expect(
+      bucket
+        .keys('manifests/')
+        .map((key) => readFileSync(join(bucket.path, key), 'utf8'))
+        .join(),
+    ).toContain('state/0000000002')
+    expect(await (await bucket.open({}, folder)).meta.get('value')).toBe(2)
+  })
+
+  test('a copy that has set other values, or lacks a compaction, is refused', async () => {
+    for (const change of [(one: Store) => one.meta.set('paid', 1), (one: Store) => one.compact()]) {
+      const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+      const store = await bucket.open()
+      await store.append(EVENT)
+      await store.delete(EVENT.entity)
+      await store.meta.set('value', 1)
+      await store.backup(folder)
+      await change(store)
+      await store.close()
+      const copy = await openStore(folder)
+      for (const value of [2, 3, 4, 5]) await copy.meta.set('value', value)
+      await copy.close()
+      await failsAs('diverged', () => bucket.open({}, folder))
+    }
+  })
+
+  test("a bucket inside the store's directory, and the vault's prefix, are refused", async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const inside = { url: pathToFileURL(join(folder, 'backup')).href }
+    await rejected(() => Store.open(folder, { bucket: inside }), 'ERR_INVALID_ARGUMENT')
+    const encryption = { keys: generateKey(), vault: await bucket.open() }
+    await rejected(() => bucket.open({ encryption }, folder), 'ERR_INVALID_ARGUMENT')
+  })
+
   test('a copy that lacks values of the bucket is refused', async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     for (const where of [folder, temporaryFolder()]) {
@@ -250,20 +292,23 @@ describe('a prefix has one writer', () => {
     expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(second))
   })
 
-  test('a copy that has appended other values does not reuse the objects of its twin', async () => {
-    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-    const set = async (where: string, value: string, options = {}): Promise<void> => {
-      const store = await bucket.open(options, where)
-      await store.meta.set('value', value)
+  test('an older disk of a node does not reuse the objects of its twin, whose files have other bytes', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const [journal, bucket, folder] = [new MemoryJournal(), new FolderBucket(), temporaryFolder()]
+    const session = async (where: string, values: number[]) => {
+      const store = await bucket.open({ journal: journal.way() }, where)
+      for (const value of values) await store.meta.set('value', value)
+      await store.sync()
+      await vi.waitFor(() => store.upload(), 20_000)
       await store.close()
     }
-    await set(folder, 'first')
+    await session(folder, [1])
     const twin = copyOf(folder)
-    await set(twin, 'twin', { bucket: undefined })
-    await set(folder, 'mine')
-    await (await bucket.open({}, folder)).close()
-    await (await bucket.open({}, twin)).close()
-    expect(await (await bucket.restored()).meta.get('value')).toBe('twin')
+    await session(folder, [2, 3])
+    await session(folder, [])
+    await session(twin, [4, 5, 6, 7, 8, 9])
+    await session(twin, [])
+    expect(await (await bucket.restored({}, { readOnly: true })).meta.get('value')).toBe(9)
   })
 })
 

@@ -19,6 +19,7 @@ export function bucketNotice(problem) {
 /**
  * The name, value and note of its tile in the overview.
  * @param {BucketStats} bucket
+ * @returns {[string, string, string]}
  */
 export const bucketTile = ({ position, lagMs }) => [
   'Backup',

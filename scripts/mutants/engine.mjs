@@ -268,7 +268,7 @@ export const engineMutants = [
   {
     name: 'a dry run of a repair writes',
     ...core('repair', 'a_flipped_byte_is_put_right_wherever_it_is'),
-    edits: [['store/repair.rs', 'if dry_run { None }', 'if false { None }']],
+    edits: [['store/repair.rs', 'let kept = if dry_run {', 'let kept = if false {']],
   },
   {
     name: 'a repair keeps no copy of what it changes',

@@ -23,8 +23,8 @@ export interface Point {
   /** Milliseconds since 1970. */
   readonly at: number
   readonly log: LogEnd
-  /** `current` is the file `state/CURRENT`. */
-  readonly state?: LogEnd & { readonly current: string }
+  /** `current` is the file `state/CURRENT`, and `link` the beginning of the last event's link. */
+  readonly state?: LogEnd & { readonly current: string; readonly link?: string }
   readonly tombstones: number
   /** The beginning of the last event's link, and the id of the last tombstone. */
   readonly link?: string
@@ -207,7 +207,7 @@ const isPoint = shape({
   store: isId,
   at: upTo(8.64e15),
   log: shape(END),
-  state: optional(shape({ ...END, current: isHex })),
+  state: optional(shape({ ...END, current: isHex, link: optional(isHex) })),
   tombstones: isCount,
   link: optional(isHex),
   tombstone: optional(isId),

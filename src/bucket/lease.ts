@@ -34,7 +34,7 @@ export interface Waiting {
   readonly own: string | undefined
   readonly times: Times
   readonly signal: AbortSignal | undefined
-  readonly onWait?: (() => void) | undefined
+  readonly onWait?: ((reason: Error) => void) | undefined
 }
 
 async function greatestId(bucket: Bucket, signal?: AbortSignal): Promise<string | undefined> {
@@ -79,7 +79,7 @@ export async function awaitFreeLease(
     if (found.released || found.directory === own) return found
     if (found.id !== first?.id || found.at !== first.at) throw locked(bucket, found.host)
     if (Math.max(dateNow() - found.at, now() - since) >= times.leaseMs) return found
-    onWait?.()
+    onWait?.(waitingFor(bucket, found.host, times))
     await sleep(times.pollMs, signal)
   }
   return undefined
@@ -89,6 +89,12 @@ const locked = ({ label }: Bucket, host?: string): Error =>
   bucketError(
     'locked',
     `Another store${host === undefined ? '' : ` on ${host}`} writes to ${label}, and a prefix has one writer at a time. Stop one of the two, or give each its own prefix.`,
+  )
+
+const waitingFor = ({ label }: Bucket, host: string, { leaseMs }: Times): Error =>
+  bucketError(
+    'locked',
+    `A store on ${host} has the lease of ${label}. This one waits up to ${leaseMs / 1000} seconds for it to expire, and takes over unless that store is still running.`,
   )
 
 /** Returns the record of a lease that nobody holds. */

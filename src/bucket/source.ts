@@ -32,13 +32,19 @@ export class Moment {
     const pin = await engine.pin()
     try {
       const [at, tombstones, { log, state, current }] = [dateNow(), pin.tombstones(), pin.point()]
+      const link = state && (await pin.stateLink(state.events))
       return new Moment(pin, {
         store,
         at,
         log: { events: log.events, manifest: hex(log.manifest) },
         ...(state &&
           current && {
-            state: { events: state.events, manifest: hex(state.manifest), current: hex(current) },
+            state: {
+              events: state.events,
+              manifest: hex(state.manifest),
+              current: hex(current),
+              ...(link && { link: hex(link) }),
+            },
           }),
         tombstones,
         ...((await lineageOf(pin, log.events, tombstones)) as Lineage),
@@ -54,24 +60,29 @@ export class Moment {
     return this.pin.files(from).map((file) => ({ ...file, salt: hex(file.salt) }))
   }
 
-  /** Whether the log has all events and tombstones of a point, and has lost none of them since. */
-  async contains(point: Point): Promise<boolean> {
-    const own = await lineageOf(this.pin, point.log.events, point.tombstones)
-    return (
-      own !== undefined &&
-      own.link === point.link &&
-      own.tombstone === point.tombstone &&
-      own.lost <= point.lost
-    )
+  /** Returns what the log lacks of a point, if anything. `lost` means events that a repair has given up since. */
+  async lacks(point: Point): Promise<'events' | 'deletions' | 'lost' | undefined> {
+    const tombstones = Math.min(point.tombstones, this.point.tombstones)
+    const own = await lineageOf(this.pin, point.log.events, tombstones)
+    if (own !== undefined && own.lost > point.lost) return 'lost'
+    if (own === undefined || own.link !== point.link) return 'events'
+    return own.tombstone === point.tombstone ? undefined : 'deletions'
   }
 
-  /** Whether the state log has come at least as far as that of a point. */
-  hasValuesOf({ state: other }: Point): boolean {
+  /**
+   * Whether the state log continues that of a point. Nothing ties a replaced state log to its successor, so a newer one counts only
+   * if this directory has uploaded the point itself.
+   */
+  async hasValuesOf({ state: other }: Point, isOwn: boolean): Promise<boolean> {
     const { state: own } = this.point
     if (other === undefined || own === undefined) return other === undefined
-    // The number of the state log is at byte 32 of `CURRENT`.
-    const numberOf = (current: string): number => Buffer.from(current, 'hex').readUIntLE(32, 6)
-    return (numberOf(own.current) - numberOf(other.current) || own.events - other.events) >= 0
+    const [ours, theirs] = [stateLogOf(own), stateLogOf(other)]
+    if (ours.id === theirs.id) {
+      const link = await this.pin.stateLink(other.events)
+      return (link === null ? undefined : hex(link)) === other.link
+    }
+    // Neither is enough alone: a backup numbers its state logs anew, and clocks can go back.
+    return isOwn && (ours.createdUs > theirs.createdUs || ours.number > theirs.number)
   }
 
   async fingerprint(name: string, offset: number): Promise<string | undefined> {
@@ -81,6 +92,21 @@ export class Moment {
 
   release(): void {
     this.pin.release()
+  }
+}
+
+/** Reads what identifies a state log from its `MANIFEST` and from `CURRENT`. */
+function stateLogOf(state: NonNullable<Point['state']>) {
+  const [manifest, current] = [
+    Buffer.from(state.manifest, 'hex'),
+    Buffer.from(state.current, 'hex'),
+  ]
+  const numberAt = (bytes: Buffer, at: number): bigint =>
+    bytes.length < at + 8 ? 0n : bytes.readBigUInt64LE(at)
+  return {
+    id: manifest.toString('hex', 40, 56),
+    createdUs: numberAt(manifest, 64),
+    number: numberAt(current, 32),
   }
 }
 

@@ -25,6 +25,11 @@ export interface Candidate extends Waiting {
   pin(): Promise<Moment>
 }
 
+interface Applicant extends Candidate {
+  /** Whether the last lease was this directory's, so that no other store can have continued the history. */
+  readonly wasHolder: boolean
+}
+
 export class Tenure {
   readonly lease: Lease
   readonly increments: Increments
@@ -54,11 +59,13 @@ export class Tenure {
   static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
     const history = new History(bucket, candidate.signal)
     const before = await awaitFreeLease(bucket, candidate)
+    const wasHolder = before === undefined || before.directory === candidate.holder.directory
+    const applicant = { ...candidate, wasHolder }
     // A stale copy must displace nobody.
-    await withHead(history, candidate, async () => {})
+    await withHead(history, applicant, async () => {})
     const lease = await Lease.take(bucket, candidate.holder, before, candidate.signal)
     try {
-      return await withHead(history, candidate, async (head, moment) => {
+      return await withHead(history, applicant, async (head, moment) => {
         const tenure = new Tenure(bucket, lease, head)
         await tenure.#files.adopt(head?.manifest.files ?? [], moment)
         return tenure
@@ -87,6 +94,11 @@ export class Tenure {
     if (this.#files.differFrom(moment)) return true
     this.#comparedAt = now()
     return false
+  }
+
+  /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
+  lacksRewritten(moment: Moment): boolean {
+    return this.#files.lacksRewritten(moment)
   }
 
   /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. */
@@ -120,9 +132,10 @@ export class Tenure {
 /** Reads the newest state in the bucket, and rejects unless the store has all of it. */
 async function withHead<T>(
   history: History,
-  { origin, isNode, pin }: Candidate,
+  applicant: Applicant,
   work: (head: Head | undefined, moment: Moment) => Promise<T>,
 ): Promise<T> {
+  const { origin, pin } = applicant
   let manifest = await history.newest()
   // What the earlier writer has sent since the restore began was never confirmed, and is not part of the history.
   if (manifest !== undefined && origin !== undefined && leaseOf(manifest.key) < origin.lease)
@@ -130,7 +143,7 @@ async function withHead<T>(
   const head = manifest && (await history.headOf(manifest))
   const moment = await pin()
   try {
-    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment, isNode)
+    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment, applicant)
     return await work(head, moment)
   } finally {
     moment.release()
@@ -141,7 +154,7 @@ async function refuseOtherHistory(
   { label }: Bucket,
   { point }: Head,
   moment: Moment,
-  isNode: boolean,
+  { isNode, wasHolder }: Applicant,
 ): Promise<void> {
   if (point.store !== moment.point.store) {
     throw bucketError(
@@ -149,9 +162,18 @@ async function refuseOtherHistory(
       `${label} has the backup of another store, with the id ${point.store}. Give this store an empty prefix, or open an empty directory to restore that one.`,
     )
   }
-  if ((await moment.contains(point)) && (isNode || moment.hasValuesOf(point))) return
+  const lack =
+    (await moment.lacks(point)) ??
+    (isNode || (await moment.hasValuesOf(point, wasHolder)) ? undefined : 'values')
+  if (lack === undefined) return
+  const what = {
+    events: `events that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}`,
+    deletions: 'deletions that this copy of the store lacks',
+    values: 'values, consumer checkpoints or a compaction that this copy of the store lacks',
+    lost: 'events that a repair of this store has given up',
+  }[lack]
   throw bucketError(
     'diverged',
-    `${label} has events, deletions or values that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}. To go on with the bucket's history, open an empty directory. To go on with this copy, give it an empty prefix.`,
+    `${label} has ${what}. To go on with this copy, give it an empty prefix. To go on with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions.`,
   )
 }

@@ -36,8 +36,8 @@ export interface UploadStatus {
 
 export interface UploaderHooks {
   report(status: UploadStatus): void
-  /** Called when it begins to wait for the lease of another writer. */
-  onWait(): void
+  /** Called again and again while it waits for the lease of another writer. */
+  onWait(reason: Error): void
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
   /** Awaited before a moment is pinned. What it returns is called if a manifest of that moment is confirmed. */
@@ -77,6 +77,8 @@ export class Uploader {
   #uploads: Waiter[] = []
   #purges: (Waiter & { readonly number: number })[] = []
   #wantedPurge = 0
+  /** Whether closing waits for a manifest of rewritten segments. */
+  #awaitsManifest = false
   #pause = new AbortController()
 
   constructor(bucket: Bucket, engine: Engine, settings: UploaderSettings, hooks: UploaderHooks) {
@@ -137,13 +139,13 @@ export class Uploader {
     if (bucketReason(problem) !== 'unreachable') await tenure?.lease.release().catch(() => {})
   }
 
-  /** Waits for a purge or an overdue collection. Returns false if the purge needs another round. */
+  /** Waits for a purge, a last manifest or an overdue collection. Returns false if that needs another round. */
   async #finish(): Promise<boolean> {
     // Otherwise a program that never runs for long would never collect.
     const isOverdue = this.#tenure !== undefined && this.#isCollectionDue(this.#tenure, 2)
-    if (!this.#isPurgeWanted && !isOverdue) return true
+    if (!this.#isPurgeWanted && !this.#awaitsManifest && !isOverdue) return true
     await this.#background
-    return !this.#isPurgeWanted || this.#problems.size > 0
+    return !(this.#isPurgeWanted || this.#awaitsManifest) || this.#problems.size > 0
   }
 
   get #isPurgeWanted(): boolean {
@@ -151,10 +153,11 @@ export class Uploader {
   }
 
   async #tryRound(isLast: boolean): Promise<boolean> {
-    const uploads = this.#uploads.splice(0)
+    let uploads: Waiter[] | undefined
     let tenure = this.#tenure
     try {
       tenure ??= await this.#begin()
+      uploads = this.#uploads.splice(0)
       await this.#round(tenure)
       if (uploads.length > 0 || isLast) await tenure.lease.confirm(tenure.signal)
       this.#note('round', undefined, tenure)
@@ -163,9 +166,13 @@ export class Uploader {
     } catch (thrown) {
       const error = this.#note('round', thrown, tenure)
       this.#starting?.reject(error)
-      for (const waiter of [...uploads, ...this.#purges.splice(0)]) waiter.reject(error)
+      this.#reject(uploads ?? this.#uploads.splice(0), error)
       return false
     }
+  }
+
+  #reject(uploads: readonly Waiter[], error: unknown): void {
+    for (const waiter of [...uploads, ...this.#purges.splice(0)]) waiter.reject(error)
   }
 
   async #begin(): Promise<Tenure> {
@@ -180,9 +187,11 @@ export class Uploader {
       // A disk image has the same id, and the two would take the lease from each other.
       own: this.#wasDisplaced ? undefined : holder.directory,
       signal: waiting.signal,
-      onWait: () => {
+      onWait: (reason) => {
         if (this.#closing.signal.aborted) waiting.abort(closed())
-        this.#hooks.onWait()
+        // The wait can take longer than a caller, or a shutdown, should be kept waiting.
+        this.#reject(this.#uploads.splice(0), reason)
+        this.#hooks.onWait(reason)
       },
       pin: () => this.#pin(),
     })
@@ -220,6 +229,7 @@ export class Uploader {
       } else if (backlog !== 'none') await increments.send(moment, backlog)
       this.#update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
       const isPut = backlog === 'manifest'
+      this.#awaitsManifest = this.#closing.signal.aborted && tenure.lacksRewritten(moment)
       if (!isPut && !this.#isManifestDue(tenure, moment, purge)) return
       isHandedOver = true
       this.#inBackground(tenure, async (signal) => {
@@ -243,7 +253,7 @@ export class Uploader {
     const { times } = this.#settings
     if (this.#background !== undefined || now() < this.#failed.until) return false
     if (purge !== undefined) return this.#isPurgeWanted
-    if (this.#closing.signal.aborted) return false
+    if (this.#closing.signal.aborted) return this.#awaitsManifest
     return (
       this.#problems.has('manifest') ||
       this.#isCollectionDue(tenure) ||

@@ -1,17 +1,18 @@
 // Opens stores for commands. A mistyped path creates no store.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { TetralogError } from '../base/errors.js'
+import { bucketReason, TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
 import { bucketSettings } from '../open/bucket/options.js'
-import { restoreIfVacant } from '../open/bucket/restore.js'
+import { restoreIfVacant, restorePoints } from '../open/bucket/restore.js'
 import { storeOptions } from '../open/options.js'
 import { openForCommand } from '../open/path.js'
 import { readDiscoveryFile } from '../open/shared/discovery-file.js'
-import { isUnfinishedClone } from '../open/staging.js'
+import { isUnfinishedClone, isVacant } from '../open/staging.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
+import type { BucketOptions } from '../types/index.js'
 import { BUCKET, bucketOf, inBucketFlags } from './buckets.js'
 import { type Call, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
@@ -52,8 +53,13 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
     const options = {
       ...given,
       integrity: await readKeys(call.values, path),
-      bucket: bucket && bucketSettings(bucket, 'options.bucket'),
+      // A command does not know how much history the service keeps, so it ends none by age.
+      bucket:
+        bucket &&
+        bucketSettings({ ...bucket, historyMs: Number.MAX_SAFE_INTEGER }, 'options.bucket'),
     }
+    if (create && bucket !== undefined && call.values.bucket === undefined)
+      await refuseImplicitRestore(path, bucket, signal)
     // Without --create the path may be mistyped.
     if (create) await restoreIfVacant(path, options)
     const made = create && !isStore(path) ? await makeStore(path, options) : undefined
@@ -65,6 +71,22 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       await removeIfUnused?.()
       throw error
     }),
+  )
+}
+
+/** A variable that was set for the service must not turn a scratch directory into its store. */
+async function refuseImplicitRestore(
+  path: string,
+  bucket: BucketOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  if (!(await isVacant(path))) return
+  const points = await restorePoints(bucket, signal).catch((error: unknown) =>
+    bucketReason(error) === 'missing' ? undefined : Promise.reject(error),
+  )
+  if (points === undefined) return
+  throw new UsageError(
+    `TETRALOG_BUCKET has the backup of a store: unset it to make a new store in ${path}, or pass it as --bucket to restore that store and change it`,
   )
 }
 

@@ -39,6 +39,8 @@ export interface NativePin {
     events: number,
     tombstones: number,
   ): Promise<{ readonly link?: Buffer; readonly tombstone?: string; readonly lost: number } | null>
+  /** Returns the beginning of the last link among a number of the state log's events; null if it has fewer. */
+  stateLink(events: number): Promise<Buffer | null>
   /** Returns the last bytes of a file before an offset; null if it ends earlier. */
   fingerprint(name: string, offset: number): Promise<Buffer | null>
   /** Verifies and compresses whole frames, until they have `wanted` bytes or the file ends. */

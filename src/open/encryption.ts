@@ -11,6 +11,7 @@ import { KeyCache } from '../features/encryption/key-cache.js'
 import { Search } from '../features/encryption/search.js'
 import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { readBucketRecord } from '../log/bucket-record.js'
 import { closeStore } from '../log/close.js'
 import { memberPath } from '../log/codec/json.js'
 import type { StoreContext } from '../log/context.js'
@@ -50,6 +51,7 @@ export function openEncrypting<O extends Given>(
       options.signal,
     )
     const { bucket } = options
+    if (bucket !== undefined) await refusePrefixOfVault(bucket, vault.store)
     const channel = bucket && serveVaultUploads(vault.store)
     const withChannel = channel && { bucket: { ...bucket, vaultChannel: channel.name } }
     const store = await open({ ...others, ...withChannel } as O).catch((error: unknown) => {
@@ -66,6 +68,16 @@ export function openEncrypting<O extends Given>(
     }
   }
   return opening()
+}
+
+async function refusePrefixOfVault(
+  { location }: BucketSettings,
+  vault: StoreContext,
+): Promise<void> {
+  const record =
+    vault.path === undefined ? undefined : await readBucketRecord(vault.path).catch(() => undefined)
+  if (record?.url === location.label)
+    throw invalidArgument('options.bucket.url', "is the vault's too: give each its own prefix")
 }
 
 /** Reads the master keys, and checks them against the vault. `path` is the store's. */

@@ -1,5 +1,5 @@
 // Fills an empty directory with a copy of a store. It is not a store until everything has arrived and is verified.
-import { existsSync } from 'node:fs'
+import { existsSync, lstatSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
@@ -32,6 +32,9 @@ export async function isVacant(directory: string): Promise<boolean> {
   if (names.length === 0) return true
   if (names.includes('MANIFEST')) return false
   const text = await readFile(join(directory, MARKER), 'utf8').catch(() => undefined)
+  // Another process has just finished its copy, or given it up.
+  if (names.includes(MARKER) && !lstatSync(join(directory, MARKER), { throwIfNoEntry: false }))
+    return isVacant(directory)
   return text === '' ? names.length === 1 : MARKER_TEXT.test(text ?? '')
 }
 

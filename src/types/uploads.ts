@@ -1,5 +1,6 @@
 // Continuous backup to a bucket, and restoring from one.
-import type { BucketCredentials, BucketReason, OpenProgress, StoreOptions } from './index.js'
+import type { BucketCredentials, BucketReason } from './bucket.js'
+import type { OpenProgress, StoreOptions } from './store.js'
 
 /** A prefix of a bucket, which holds the backup of one store. */
 export interface BucketAddress {

@@ -135,6 +135,13 @@ impl NativePin {
         )
     }
 
+    /// The beginning of the last link among a number of the state log's events; null if it has fewer.
+    #[napi(catch_unwind)]
+    pub fn state_link(&self, events: f64) -> AsyncTask<Work<Option<[u8; 8]>, Option<Buffer>>> {
+        let pin = self.pin();
+        Work::start(move || pin?.state_link(to_u64(events)), |link| link.map(|link| buffer(&link)))
+    }
+
     /// The last bytes of a file before an offset; null if it ends earlier.
     #[napi(catch_unwind)]
     pub fn fingerprint(

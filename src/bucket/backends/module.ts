@@ -10,8 +10,8 @@ import type { ByteRange } from './bucket.js'
 import { Refusal } from './retries.js'
 
 const METHODS = ['put', 'get', 'list', 'delete'] as const
-/** What is assumed for a whole object and for a listing. */
-const UNKNOWN_BYTES = 16 * 1024 * 1024
+/** What is assumed for a whole object and for a listing. Leases are few and small, and `close()` waits for them. */
+const assumedBytes = (key: string): number => (key.startsWith('leases/') ? 0 : 16 * 1024 * 1024)
 /** Loading may include a large SDK and its first connection. */
 const LOADING_SILENCES = 3
 const MIN_LOADING_MS = 10_000
@@ -57,7 +57,7 @@ class ModuleBackend implements Backend {
   }
 
   async get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
-    const size = range?.length ?? UNKNOWN_BYTES
+    const size = range?.length ?? assumedBytes(key)
     const bytes = await invoke(call, size, () => this.#backend.get(key, range && { ...range }))
     if (bytes === undefined || bytes === null) return undefined
     if (!isUint8(bytes)) {
@@ -71,7 +71,7 @@ class ModuleBackend implements Backend {
   }
 
   async list(prefix: string, call: Call): Promise<readonly string[]> {
-    const keys = await invoke(call, UNKNOWN_BYTES, () => this.#backend.list(prefix))
+    const keys = await invoke(call, assumedBytes(prefix), () => this.#backend.list(prefix))
     const isMatch = (key: unknown): boolean => typeof key === 'string' && key.startsWith(prefix)
     if (Array.isArray(keys) && keys.every(isMatch)) return keys
     throw new Refusal(

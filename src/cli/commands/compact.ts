@@ -14,7 +14,8 @@ export const compact = command({
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
   notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so are the files
 that recovery and repair have kept in torn/ and damaged/.
-What is removed cannot be restored. A service that has the store open can keep running.`,
+What is removed cannot be restored, and the store's bucket loses all earlier restore points, even if nothing is removed.
+A service that has the store open can keep running.`,
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values['dry-run'] === true

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { stringifyJson } from '../../base/platform.js'
-import { readBucketRecord } from '../../log/bucket-record.js'
+import { type BucketRecord, readBucketRecord } from '../../log/bucket-record.js'
 import { WRITER_STATS } from '../../log/calls.js'
 import { isServerUrl } from '../../rpc/address.js'
 import { contextOf, type Store } from '../../store.js'
@@ -64,7 +64,7 @@ export const info = command({
       }
       for (const [name, value] of [
         ...Object.entries(lines),
-        ...(bucket ? bucketLines(bucket) : []),
+        ...(bucket ? bucketLines(bucket) : await idleBucketLines(store)),
         ...(cluster ? linesOf(cluster) : []),
       ]) {
         await terminal.say(`${name.padEnd(10)}${value}`)
@@ -74,11 +74,16 @@ export const info = command({
   },
 })
 
+async function recordOf(store: Store): Promise<BucketRecord | undefined> {
+  const { path } = contextOf(store, 'stats')
+  return path === undefined ? undefined : readBucketRecord(path).catch(() => undefined)
+}
+
 /** Returns undefined if no writer is uploading the store. */
 async function bucketStatsOf(store: Store): Promise<BucketStats | undefined> {
   const { path } = contextOf(store, 'stats')
   if (path === undefined) return (await store.stats()).bucket
-  if ((await readBucketRecord(path).catch(() => undefined)) === undefined) return undefined
+  if ((await recordOf(store)) === undefined) return undefined
   return (await askWriter(store, (writer) => writer.call(WRITER_STATS, undefined)))?.bucket
 }
 
@@ -87,6 +92,18 @@ const bucketLines = ({ url, position, lagMs, problem }: BucketStats) => [
   ['uploaded', `up to position ${position}; ${(lagMs / 1000).toFixed(1)} s behind`] as const,
   ...(problem === undefined ? [] : [['', `${problem.reason}: ${problem.message}`] as const]),
 ]
+
+async function idleBucketLines(store: Store): Promise<(readonly [string, string])[]> {
+  const record = await recordOf(store)
+  if (record === undefined) return []
+  return [
+    ['bucket', record.url],
+    [
+      'uploaded',
+      `not known, because nothing uploads now. This copy ends at position ${await store.head()}: compare 'tetralog restore URL --list'`,
+    ],
+  ]
+}
 
 type Cluster =
   | ({ readonly running: true } & ClusterStats)

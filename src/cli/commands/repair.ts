@@ -53,8 +53,8 @@ Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED
         )
       }
       if (kept !== undefined) await terminal.say(`The old files are in ${kept}`)
-      if (dryRun && bucket === undefined && losesData(report))
-        await suggestBucket(terminal, directory)
+      if (bucket === undefined && losesData(report))
+        await suggestBucket(terminal, directory, dryRun)
       if (dryRun) await terminal.line("Run this with '--yes' to do it")
     }
     if (terminal.isTable) await writeLost(terminal, lost.values ?? [])
@@ -62,12 +62,17 @@ Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED
   },
 })
 
-async function suggestBucket(terminal: Terminal, directory: string): Promise<void> {
+async function suggestBucket(
+  terminal: Terminal,
+  directory: string,
+  dryRun: boolean,
+): Promise<void> {
   const record = await readBucketRecord(directory)
   if (record === undefined) return
-  await terminal.say(
-    `The store has a backup in ${record.url || 'a bucket'}: add '--bucket' to fetch the damaged files from it`,
-  )
+  const advice = dryRun
+    ? "add '--bucket' to fetch the damaged files from it"
+    : "'tetralog restore' can get the lost events from there"
+  await terminal.say(`The store has a backup in ${record.url || 'a bucket'}: ${advice}`)
 }
 
 async function writeLosses(

@@ -43,13 +43,13 @@ copy is complete and verified. Credentials come from AWS_ACCESS_KEY_ID and AWS_S
     const { list, 'to-bucket': toBucket, 'as-of': asOf } = values
     if ([directory, toBucket, list].filter((one) => one !== undefined).length !== 1)
       throw new UsageError('give one of DIR, --to-bucket and --list')
+    if (/^s3:/i.test(directory ?? ''))
+      throw new UsageError("DIR is a bucket's URL: give it as --to-bucket")
     if (list) {
       if (asOf !== undefined) throw new UsageError('--list shows all: leave --as-of out')
       const [oldest, newest] = await restorePoints({ url }, signal).catch(explain)
-      await terminal.tell(`oldest  ${textOf(oldest)}\nnewest  ${textOf(newest)}`, {
-        oldest,
-        newest,
-      })
+      if (terminal.isTable) await terminal.say(`oldest  ${textOf(oldest)}`)
+      await terminal.tell(`newest  ${textOf(newest)}`, { oldest, newest })
       return undefined
     }
     const keys = directory === undefined && !('keys' in values) ? undefined : integrityOf(values)

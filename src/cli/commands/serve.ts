@@ -256,13 +256,14 @@ async function serveStore(
       logger,
     ).catch(throwInFlags)
     try {
-      const { cluster, head } = await store.stats()
+      const { cluster, bucket, head } = await store.stats()
       const { id, readOnly } = store
       logger.log('info', 'started', {
         url: serving.url,
         path: words[0],
         store: id,
         node: cluster?.node,
+        bucket: bucket?.url,
         head,
         readOnly,
         pid,

@@ -16,7 +16,7 @@ export async function withBucketPurge<T>(
 ): Promise<Purging<T>> {
   if (bucket !== undefined) {
     const { result, purged } = await bucket.purgeAfter(compact)
-    const explained = purged.catch(explain)
+    const explained = purged.catch((error: unknown) => explain(directory, error))
     explained.catch(() => {})
     return { result, purged: explained }
   }
@@ -32,9 +32,9 @@ export async function withBucketPurge<T>(
   return { result: await compact(), purged: Promise.resolve() }
 }
 
-function explain(error: unknown): never {
+function explain(directory: string | undefined, error: unknown): never {
   if (!(error instanceof CodedError)) throw error
   const { code, written: _, ...details } = error
-  const message = `The store's files are compacted, but its bucket still has what was purged. The store purges it as soon as it can. ${error.message}`
+  const message = `The files in ${directory} are compacted, but their bucket still has what was purged. It is purged as soon as it works again. ${error.message}`
   throw new CodedError({ code, message, retryable: error.retryable }, details, { cause: error })
 }

@@ -1,6 +1,7 @@
 // Store.restore(), and the restore of an empty directory when it is opened.
-import { resolve } from 'node:path'
+import { join, resolve, sep } from 'node:path'
 import { isRecord } from '../../base/describe.js'
+import { fromData } from '../../base/error-data.js'
 import { bucketError, fromSystem, invalidArgument } from '../../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity } from '../../base/integrity.js'
 import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
@@ -26,6 +27,8 @@ import { type BucketWorker, startBucketThread } from './worker.js'
 
 /** The share of a restore that the download stands for. Verifying is the rest. */
 const DOWNLOAD_SHARE = 0.8
+/** From here on a number is a time that was passed by mistake. As a position it would restore the newest state. */
+const LEAST_TIME_MS = 1e12
 const OCCUPIED = 'a restore never replaces files. Give a new directory, or move this one away'
 
 interface Watch {
@@ -97,12 +100,24 @@ export const fetchSegments = (
  */
 export async function restoreIfVacant(path: string, options: OpenOptions): Promise<void> {
   const { bucket, readOnly, integrity } = options
-  if (bucket === undefined || readOnly || !(await isVacant(path))) return
+  if (bucket === undefined || readOnly) return
   const directory = resolve(path)
+  const { location } = bucket
+  if (location.kind === 'folder' && join(location.path, sep).startsWith(join(directory, sep)))
+    throw invalidArgument(
+      'options.bucket.url',
+      "is inside the store's directory, and would be lost with it: choose another disk",
+    )
+  if (!(await isVacant(path))) return
   const fill = async (work: Restore): Promise<void> => {
+    // Asked before anything is written here, because another process may be about to create the store.
+    if (!(await work.worker.link.call('hasBackup', undefined))) {
+      if (options.create) return abandon(directory)
+      const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. A new store is made only without create: false.`
+      throw fromData({ code: 'ERR_FORMAT', message, path: directory })
+    }
     const stage = await newStage(directory)
     const lease = await work.worker.link.call('takeLease', await holderOf(directory))
-    if (lease === undefined) return abandon(directory)
     const { span } = await work.download(stage, undefined, integrity)
     const record = { url: bucket.location.label, purge: false, origin: { ...span, lease } }
     await writeBucketRecord(directory, record)
@@ -115,6 +130,12 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
 
 function asOfIn(given: unknown): AsOf {
   if (given === undefined) return undefined
+  const isMilliseconds = typeof given === 'number' && given >= LEAST_TIME_MS
+  if (typeof given === 'string' || isMilliseconds)
+    throw invalidArgument(
+      'options.asOf',
+      'must be a Date or a position: pass a time as new Date(time)',
+    )
   const asOf = checkWindow.asOf(given, 'options.asOf')
   return typeof asOf === 'number' ? { position: asOf } : { time: asOf.getTime() }
 }

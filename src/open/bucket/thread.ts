@@ -1,6 +1,6 @@
 // The thread that talks to a bucket. It either uploads an open store, or restores one.
 import { workerData } from 'node:worker_threads'
-import { closed } from '../../base/errors.js'
+import { bucketError, closed } from '../../base/errors.js'
 import { now } from '../../base/platform.js'
 import { openBucket } from '../../bucket/backends/open.js'
 import { copyTo } from '../../bucket/copy.js'
@@ -39,6 +39,14 @@ let lease: Lease | undefined
 
 const history = async (): Promise<History> => new History(await opening, signal)
 
+let hasWaited = false
+
+/** Says once why nothing happens, which would otherwise look like a hang. */
+function onWait({ message }: Error): void {
+  if (!hasWaited) link.notify('warn', message)
+  hasWaited = true
+}
+
 async function transferTo(asOf: AsOf, run: (plan: Plan) => Promise<Reached>): Promise<Reached> {
   let reportedAt = 0
   const report: BucketParent['progress'] = (progress) => {
@@ -61,8 +69,9 @@ const thread = {
       { ...settings, times: TIMES },
       {
         report: (status) => link.notify('report', status),
-        onWait() {
+        onWait(reason) {
           isWaiting = true
+          onWait(reason)
         },
         beforeSending: async (signal) =>
           vaultChannel === undefined || askVault(vaultChannel, signal),
@@ -93,11 +102,28 @@ const thread = {
   },
   abort: (_: undefined) => stop.abort(closed()),
 
-  /** Takes the lease for an empty directory, and keeps it. Returns its id, or undefined if there is nothing to restore. */
-  async takeLease(holder: Holder): Promise<string | undefined> {
+  /** Whether there is something to restore. It waits for a store that may still be making its first upload. */
+  async hasBackup(_: undefined): Promise<boolean> {
+    const hasManifest = async () => (await (await history()).newestKey()) !== undefined
+    if (await hasManifest()) return true
     const bucket = await opening
-    const before = await awaitFreeLease(bucket, { own: holder.directory, times: TIMES, signal })
-    if ((await (await history()).newestKey()) === undefined) return undefined
+    await awaitFreeLease(bucket, { own: undefined, times: TIMES, signal, onWait })
+    // Increments follow a manifest, so they are listed first.
+    const [increment] = await bucket.list('increments/', signal)
+    if (await hasManifest()) return true
+    if (increment === undefined) return false
+    const message = `${bucket.label} has a backup whose manifests are missing, so it cannot be restored. Open the store's own directory, which uploads its files again, or give a new store an empty prefix. Make sure that no lifecycle rule deletes objects there.`
+    throw bucketError('missing', message)
+  },
+  /** Takes the lease for an empty directory, keeps it, and returns its id. */
+  async takeLease(holder: Holder): Promise<string> {
+    const bucket = await opening
+    const before = await awaitFreeLease(bucket, {
+      own: holder.directory,
+      times: TIMES,
+      signal,
+      onWait,
+    })
     lease = await Lease.take(bucket, holder, before, signal)
     // The opening finds out whether it was lost meanwhile.
     void lease.keep(TIMES, signal, () => {})

@@ -1,6 +1,7 @@
 // Starts the thread that talks to a bucket, so that hashing and TLS never hold up the program.
 import { fromData } from '../../base/error-data.js'
 import { closed } from '../../base/errors.js'
+import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { Transferred } from '../../bucket/plan.js'
 import type { UploadStatus } from '../../bucket/uploader.js'
@@ -15,6 +16,7 @@ export interface BucketParent {
   savedIndex(nothing: undefined): EntryId | undefined
   noteBackup(index: EntryId): Promise<void>
   progress(progress: Transferred): void
+  warn(message: string): void
 }
 
 export interface BucketWorker {
@@ -29,7 +31,10 @@ export function startBucketThread(
   onFailure?: (error: Error) => void,
 ): BucketWorker {
   const worker = startThread('bucket', location)
-  const link = new Link<BucketThread>(worker, parent)
+  const link = new Link<BucketThread>(worker, {
+    ...parent,
+    warn: (message: string) => warn('TETRALOG_BUCKET', message),
+  })
   let hasEnded = false
   const fail = (cause: string): void => {
     if (hasEnded) return

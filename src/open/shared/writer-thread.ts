@@ -82,8 +82,17 @@ async function write(): Promise<WriterNews> {
   try {
     await announce()
     const { writeForAll } = await import('./writing.js')
-    const hasResigned = await writeForAll(native, directory, { ...options, node }, toldToEnd)
+    const hasResigned = await writeForAll(
+      native,
+      directory,
+      { ...options, node },
+      toldToEnd,
+      needless.signal,
+    )
     return { is: hasResigned ? 'resigned' : 'ended' }
+  } catch (error) {
+    if (needless.signal.aborted && error === needless.signal.reason) return { is: 'ended' }
+    throw error
   } finally {
     await native.close()
   }

@@ -17,6 +17,7 @@ export async function writeForAll(
   directory: string,
   options: WritingOptions,
   toEnd: Promise<void>,
+  ending: AbortSignal,
 ): Promise<boolean> {
   const settings = { ...options, upcast: undefined, schemas: undefined }
   const progressOptions = { signal: undefined, onProgress: undefined }
@@ -28,7 +29,8 @@ export async function writeForAll(
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
-  await beginBackup(open, options.bucket, undefined)
+  // It may wait for the lease of another machine.
+  await beginBackup(open, options.bucket, ending)
   open.bucket?.limitClosing(HANDOVER_MS)
   if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
   let resign = (): void => {}

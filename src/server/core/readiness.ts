@@ -22,12 +22,18 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 
 /**
  * Returns the reason why a node does not follow its journal, and whether callers should avoid it. A journal that is
- * unavailable is so for all nodes at once, and taking them all out would end the reads too.
+ * unavailable is so for all nodes at once, and taking them all out would end the reads too. A store whose bucket another one has taken over
+ * is stuck too, and has a `conflict`: it refuses writes, and its reads are out of date.
  */
-export async function troubleOf(
-  store: Store,
-): Promise<{ reason: NodeProblem['reason'] | undefined; isStuck: boolean }> {
-  const { cluster } = await store.stats()
+export async function troubleOf(store: Store): Promise<{
+  reason: NodeProblem['reason'] | undefined
+  isStuck: boolean
+  conflict?: 'locked' | 'diverged'
+}> {
+  const { cluster, bucket } = await store.stats()
+  const conflict = bucket?.problem?.reason
+  if (cluster === undefined && (conflict === 'locked' || conflict === 'diverged'))
+    return { reason: undefined, isStuck: true, conflict }
   const reason = cluster?.problem?.reason
   // A new node's copy is incomplete until it has caught up. Its first report can come much later, if a faster node keeps writing.
   const isNew = cluster?.nodes.every(({ id }) => id !== cluster.node)

@@ -195,14 +195,20 @@ export const ROUTES: readonly Route[] = [
         objectOf({ status: TEXT, 'problem?': { type: 'string', enum: ['away'] } }),
       ),
     },
-    problems: { 503: 'The server is stopping, the store does not answer, or its node is stuck.' },
+    problems: {
+      503: 'The server is stopping, the store does not answer or has lost its bucket, or its node is stuck.',
+    },
     isProbe: true,
     async answer(call) {
       if (call.stopping.aborted) throw stopping()
-      const { reason, isStuck } = await troubleOf(call.store).catch(({ code }) => {
+      const { reason, isStuck, conflict } = await troubleOf(call.store).catch(({ code }) => {
         // The message may name files, and this caller has no permission.
         throw new HttpError(503, code, 'The store does not answer: GET /stats says why.')
       })
+      if (conflict !== undefined) {
+        const detail = 'Another store has taken over the bucket: GET /stats says more.'
+        throw new HttpError(503, 'ERR_BUCKET', detail, { reason: conflict, retryable: false })
+      }
       if (isStuck) {
         const detail = 'The node does not follow its journal: GET /stats says why.'
         throw new HttpError(503, 'ERR_JOURNAL', detail, { reason, retryable: false })

@@ -2,7 +2,7 @@
 //! and gets them verified and compressed.
 
 use std::io::ErrorKind;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::end_before_seal;
 use super::moment::{Moment, SyncedLog};
@@ -14,7 +14,7 @@ use crate::progress::{Unobserved, WorkCounter};
 use crate::query::Checkpoint;
 use crate::raw::RawStore;
 use crate::segment::{HEADER_PAGE, Segment, file_name};
-use crate::state::StateLog;
+use crate::state::{StateLog, StateStore};
 
 const PIECE: u64 = 1 << 20;
 
@@ -74,6 +74,9 @@ pub struct CompressedRange {
 #[derive(Debug)]
 pub struct Pin {
     store: Arc<RawStore>,
+    state: Weak<StateStore>,
+    /// The link at the end of the state log. It is read at once, because that log may be replaced at any time.
+    last_state_link: Option<[u8; 8]>,
     /// In the order of their names.
     pub files: Vec<PinnedFile>,
     /// What a restore of this moment needs.
@@ -90,12 +93,7 @@ impl Pin {
             store.sync()?;
         }
         let pin = values.retry_if_replaced(|| Self::of_moment(store, values))?;
-        // Events are synced a moment before they are published.
-        while shared.watermark() < pin.point.log.next_position {
-            store.check_open()?;
-            shared.poisoned().map_or(Ok(()), Err)?;
-            std::thread::yield_now();
-        }
+        await_published(store, pin.point.log.next_position)?;
         Ok(pin)
     }
 
@@ -114,14 +112,18 @@ impl Pin {
         }
         let mut files = files_of(&log, "")?;
         let mut point = RestorePoint { log: end_of(&log, state.is_some()), state: None };
+        let (mut state_store, mut last_state_link) = (Weak::new(), None);
         if let Some(state) = state {
+            state_store = Arc::downgrade(&state.store);
+            last_state_link = link_before(state.store.store(), state.log.end.next_position)?;
             let folder = format!("{DIRECTORY}/{:010}/", state.current.number);
             for file in files_of(&state.log, &folder)? {
                 files.push(PinnedFile { held: Some(file.segment.file()?), ..file });
             }
             point.state = Some((end_of(&state.log, false), state.current.encode(store.id())));
         }
-        Ok(Self { store: Arc::clone(store), files, point, tombstones: log.tombstone_count() })
+        let (store, tombstones) = (Arc::clone(store), log.tombstone_count());
+        Ok(Self { store, state: state_store, last_state_link, files, point, tombstones })
     }
 
     /// The lineage of the log up to a number of events and of tombstones. `None` if it has fewer.
@@ -129,16 +131,27 @@ impl Pin {
         if events > self.point.log.next_position || tombstones > self.tombstones {
             return Ok(None);
         }
+        let link = link_before(&self.store, events)?;
         self.store.with_view(|view| {
-            let last = events.checked_sub(1).map(|position| Checkpoint::at(view, position));
             let layout = self.store.shared().layout();
             let tombstone = tombstones.checked_sub(1).map(|nth| layout.tombstone_id(nth));
             Ok(Some(Lineage {
-                link: last.transpose()?.map(|checkpoint| checkpoint.link),
+                link,
                 tombstone: tombstone.transpose()?.flatten(),
                 lost: view.tombstones().stubs.count(0..events),
             }))
         })
+    }
+
+    /// The beginning of the last link among a number of the state log's events. `None` if it has fewer.
+    pub fn state_link(&self, events: u64) -> Result<Option<[u8; 8]>> {
+        match self.point.state.as_ref().map(|(end, _)| end.next_position) {
+            Some(end) if events == end => Ok(self.last_state_link),
+            Some(end) if events < end => {
+                link_before(self.state.upgrade().ok_or(Error::Closed)?.store(), events)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Whether a file is compressed on the disk.
@@ -230,6 +243,23 @@ impl PinnedFile {
         bytes.extend(encoder.finish().at(path)?);
         Ok(CompressedRange { bytes, end, is_last: end >= length })
     }
+}
+
+/// Events are synced a moment before they are published.
+fn await_published(store: &RawStore, events: u64) -> Result<()> {
+    while store.shared().watermark() < events {
+        store.check_open()?;
+        store.shared().poisoned().map_or(Ok(()), Err)?;
+        std::thread::yield_now();
+    }
+    Ok(())
+}
+
+/// The beginning of the link of the event before a position.
+fn link_before(store: &RawStore, end: u64) -> Result<Option<[u8; 8]>> {
+    await_published(store, end)?;
+    let link = |last| store.with_view(|view| Ok(Checkpoint::at(view, last)?.link));
+    end.checked_sub(1).map(link).transpose()
 }
 
 fn files_of(SyncedLog { layout, end, .. }: &SyncedLog, folder: &str) -> Result<Vec<PinnedFile>> {

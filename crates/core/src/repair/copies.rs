@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::apply::apply;
 use super::changed::{Change, ChangedFs, Changes};
+use super::manifest::from_segments;
 use super::names::{SegmentNames, open_unlisted};
 use super::report::{Action, RepairStep};
 use crate::backup::with_room_for_seal;
@@ -44,11 +45,17 @@ impl Restored {
         integrity: Option<&Integrity>,
     ) -> Result<Self> {
         let mut restored = Self::default();
+        let manifest = match Manifest::read(fs, directory) {
+            Ok(Some(manifest)) => Some(manifest),
+            _ => from_segments(fs, directory, integrity).ok().flatten(),
+        };
+        let of_state = integrity.zip(manifest).map(|(own, one)| own.of_state_log(one.store_id));
         for name in names {
             let (from, path) = (folder.join(name), directory.join(name));
             let foreign = || Error::format(&from, "it is not a copy of the store's segment");
-            let copy = open_unlisted(outside, &from, integrity)?.map_err(|_| foreign())?;
             let log = path.ancestors().nth(2).unwrap_or(directory);
+            let keys = if log == directory { integrity } else { of_state.as_ref() };
+            let copy = open_unlisted(outside, &from, keys)?.map_err(|_| foreign())?;
             let manifest = Manifest::read(fs, log).ok().flatten();
             let (header, local) = (&copy.header, read_if_there(fs, &path)?);
             // Otherwise a compaction has replaced it on one side.
