@@ -1,5 +1,13 @@
 // Store.repair() with a bucket.
-import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { generateKey, Store, type StoreOptions } from '../../index.js'
@@ -54,6 +62,12 @@ const DAMAGE: Record<string, (folder: string) => void> = {
   'a truncated segment': (folder) => truncateSync(segment(folder, 2), 50_000),
   'a segment that another one has overwritten': (folder) =>
     cpSync(segment(folder, 1), segment(folder, 2)),
+  'a segment whose name the growing one has taken': (folder) =>
+    renameSync(segment(folder, 3), segment(folder, 2)),
+  'a missing segment and the manifest': (folder) => {
+    rmSync(segment(folder, 2))
+    overwrite(join(folder, 'MANIFEST'), 10, 30)
+  },
   'a segment and the manifest': (folder) => {
     overwrite(segment(folder, 2), 9000, 5000)
     overwrite(join(folder, 'MANIFEST'), 10, 30)
@@ -71,12 +85,13 @@ describe('a repair with the bucket', () => {
     const [files, keys] = [filesOf(folder), bucket.keys()]
     const plan = await Store.repair(folder, { bucket: bucket.quiet, dryRun: true })
     expect(filesOf(folder)).toEqual(files)
-    expect(plan.steps[0]?.action).toBe('fetch')
+    expect(plan.steps.map(({ action }) => action)).toContain('fetch')
     expect(plan.damage).not.toEqual([])
     expect(plan.lost).toEqual({ events: 0, whole: 0 })
 
     const report = await Store.repair(folder, { bucket: bucket.quiet })
-    expect(report).toEqual({ ...plan, dryRun: false, kept: expect.stringContaining('damaged') })
+    const kept = name.includes('state log') ? undefined : expect.stringContaining('damaged')
+    expect(report).toEqual({ ...plan, dryRun: false, kept })
     expect(bucket.keys()).toEqual(keys)
     const store = await bucket.open({}, folder)
     expect(await contentsOf(store)).toEqual(contents)

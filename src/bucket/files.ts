@@ -48,13 +48,6 @@ export class StoredFiles {
     return this.#awaitsIndex || !moment.files().every(isSame)
   }
 
-  lacksRewritten(moment: Moment): boolean {
-    const isRewritten = (name: string): boolean => /^segments\/\d+\.\d+\.seg$/.test(name)
-    return moment
-      .files()
-      .some(({ name, salt }) => isRewritten(name) && this.#byName.get(name)?.salt !== salt)
-  }
-
   /** Forgets the files that have one of these objects, so that they are uploaded again. */
   forget(keys: ReadonlySet<string>): void {
     for (const file of this.#byName.values())

@@ -70,10 +70,10 @@ export class Moment {
   }
 
   /**
-   * Whether the state log continues that of a point. Nothing ties a replaced state log to its successor, so a newer one counts only
-   * if this directory has uploaded the point itself.
+   * Whether the state log continues that of a point. Nothing ties a state log to the one that it has replaced. So another one counts
+   * if it was made after the point, or if it is the newer one and this directory had the last lease.
    */
-  async hasValuesOf({ state: other }: Point, isOwn: boolean): Promise<boolean> {
+  async hasValuesOf({ state: other, at }: Point, wasHolder: boolean): Promise<boolean> {
     const { state: own } = this.point
     if (other === undefined || own === undefined) return other === undefined
     const [ours, theirs] = [stateLogOf(own), stateLogOf(other)]
@@ -81,8 +81,9 @@ export class Moment {
       const link = await this.pin.stateLink(other.events)
       return (link === null ? undefined : hex(link)) === other.link
     }
-    // Neither is enough alone: a backup numbers its state logs anew, and clocks can go back.
-    return isOwn && (ours.createdUs > theirs.createdUs || ours.number > theirs.number)
+    // Each of the two can miss a newer one: clocks can go back, and a backup numbers its state logs anew.
+    const isNewer = ours.createdUs > theirs.createdUs || ours.number > theirs.number
+    return ours.createdUs > at * 1000 || (wasHolder && isNewer)
   }
 
   async fingerprint(name: string, offset: number): Promise<string | undefined> {

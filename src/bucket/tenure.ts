@@ -1,5 +1,5 @@
 // What a writer does under one lease: it takes over the history in the bucket, and continues it with manifests and increments.
-import { bucketError } from '../base/errors.js'
+import { bucketError, fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { StoredFiles } from './files.js'
@@ -12,6 +12,9 @@ import { awaitFreeLease, type Holder, Lease, type Waiting } from './lease.js'
 import type { Moment } from './source.js'
 import type { Times } from './times.js'
 
+/** The name of a segment of the log that a compaction has written. */
+const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
+
 /** The part of the history from which a directory was restored, under a lease that it took for that. */
 export interface Origin extends Span {
   readonly lease: string
@@ -23,11 +26,6 @@ export interface Candidate extends Waiting {
   /** The state logs of nodes differ, and their values are in the journal. */
   readonly isNode: boolean
   pin(): Promise<Moment>
-}
-
-interface Applicant extends Candidate {
-  /** Whether the last lease was this directory's, so that no other store can have continued the history. */
-  readonly wasHolder: boolean
 }
 
 export class Tenure {
@@ -59,13 +57,12 @@ export class Tenure {
   static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
     const history = new History(bucket, candidate.signal)
     const before = await awaitFreeLease(bucket, candidate)
-    const wasHolder = before === undefined || before.directory === candidate.holder.directory
-    const applicant = { ...candidate, wasHolder }
+    const wasHolder = before === undefined || before.directory === candidate.own
     // A stale copy must displace nobody.
-    await withHead(history, applicant, async () => {})
+    await withHead(history, candidate, wasHolder, async () => {})
     const lease = await Lease.take(bucket, candidate.holder, before, candidate.signal)
     try {
-      return await withHead(history, applicant, async (head, moment) => {
+      return await withHead(history, candidate, wasHolder, async (head, moment) => {
         const tenure = new Tenure(bucket, lease, head)
         await tenure.#files.adopt(head?.manifest.files ?? [], moment)
         return tenure
@@ -98,7 +95,10 @@ export class Tenure {
 
   /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
   lacksRewritten(moment: Moment): boolean {
-    return this.#files.lacksRewritten(moment)
+    const listed = new Map(this.#newest?.files.map(({ name, salt }) => [name, salt]))
+    return moment
+      .files()
+      .some(({ name, salt }) => REWRITTEN.test(name) && listed.get(name) !== salt)
   }
 
   /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. */
@@ -132,21 +132,27 @@ export class Tenure {
 /** Reads the newest state in the bucket, and rejects unless the store has all of it. */
 async function withHead<T>(
   history: History,
-  applicant: Applicant,
+  { origin, isNode, pin }: Candidate,
+  wasHolder: boolean,
   work: (head: Head | undefined, moment: Moment) => Promise<T>,
 ): Promise<T> {
-  const { origin, pin } = applicant
   let manifest = await history.newest()
   // What the earlier writer has sent since the restore began was never confirmed, and is not part of the history.
   if (manifest !== undefined && origin !== undefined && leaseOf(manifest.key) < origin.lease)
     manifest = (await history.manifest(origin.manifest, origin.end)) ?? manifest
   const head = manifest && (await history.headOf(manifest))
-  const moment = await pin()
-  try {
-    if (head !== undefined) await refuseOtherHistory(history.bucket, head, moment, applicant)
-    return await work(head, moment)
-  } finally {
-    moment.release()
+  for (;;) {
+    const moment = await pin()
+    try {
+      if (head !== undefined)
+        await refuseOtherHistory(history.bucket, head, moment, { isNode, wasHolder })
+      return await work(head, moment)
+    } catch (error) {
+      // The state log was replaced meanwhile. If the store has closed, the next pin fails.
+      if (!hasCode(fromNative(error), 'ERR_CLOSED')) throw error
+    } finally {
+      moment.release()
+    }
   }
 }
 
@@ -154,7 +160,7 @@ async function refuseOtherHistory(
   { label }: Bucket,
   { point }: Head,
   moment: Moment,
-  { isNode, wasHolder }: Applicant,
+  { isNode, wasHolder }: { readonly isNode: boolean; readonly wasHolder: boolean },
 ): Promise<void> {
   if (point.store !== moment.point.store) {
     throw bucketError(

@@ -1,7 +1,7 @@
 // Keeps a bucket up with a store. Each round pins the store's files, and sends what is new. Manifests and garbage collection run
 // beside the rounds, except for a manifest that increments are waiting for.
 import { type ErrorData, toData } from '../base/error-data.js'
-import { bucketError, bucketReason, closed, hasCode } from '../base/errors.js'
+import { bucketError, bucketReason, closed, fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { type Holder, LeaseVanished } from './lease.js'
@@ -18,6 +18,7 @@ export interface UploaderSettings {
   /** A node has its writes from the journal, so it goes on without its bucket. */
   readonly isNode: boolean
   readonly intervalMs: number
+  /** Infinite if it is not known, so that only purges collect garbage. */
   readonly historyMs: number
   readonly times: Times
 }
@@ -263,6 +264,7 @@ export class Uploader {
 
   #isCollectionDue({ lease }: Tenure, periods = 1): boolean {
     const { historyMs, times } = this.#settings
+    if (historyMs === Number.POSITIVE_INFINITY) return false
     const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
     return dateNow() - lease.collectedAt >= periods * everyMs
   }
@@ -299,10 +301,12 @@ export class Uploader {
   #note(task: Task, thrown: unknown, tenure: Tenure | undefined): unknown {
     // What fails after the end of its tenure has nothing new to say.
     if (tenure?.signal.aborted) return tenure.signal.reason
-    const error = thrown instanceof LeaseVanished ? this.#vanished() : thrown
+    const error = thrown instanceof LeaseVanished ? this.#vanished() : fromNative(thrown)
     if (error === undefined) this.#problems.delete(task)
     else if (isConflict(error) || thrown instanceof LeaseVanished) this.#resign(error as Error)
-    else if (!hasCode(error, 'ERR_CLOSED')) this.#problems.set(task, toData(error))
+    // A conflict stays the problem for as long as it stops the writes.
+    else if (!hasCode(error, 'ERR_CLOSED') && !isConflict(this.#problems.get(task)))
+      this.#problems.set(task, toData(error))
     this.#update({})
     return error
   }

@@ -58,6 +58,6 @@ export const inBucketFlags = (message: string): string =>
       /^[\w.]+/,
       (argument) => (Object.hasOwn(FLAGS, argument) ? FLAGS[argument] : argument) as string,
     )
-    .replace('without create: false', 'with --create')
+    .replace('leave out create: false', 'pass --create')
     .replace(', or pass the option credentials', '')
     .replace(/\b(with|as) asOf\b/, '$1 --as-of')

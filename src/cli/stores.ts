@@ -54,9 +54,10 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       ...given,
       integrity: await readKeys(call.values, path),
       // A command does not know how much history the service keeps, so it ends none by age.
-      bucket:
-        bucket &&
-        bucketSettings({ ...bucket, historyMs: Number.MAX_SAFE_INTEGER }, 'options.bucket'),
+      bucket: bucket && {
+        ...bucketSettings(bucket, 'options.bucket'),
+        historyMs: Number.POSITIVE_INFINITY,
+      },
     }
     if (create && bucket !== undefined && call.values.bucket === undefined)
       await refuseImplicitRestore(path, bucket, signal)

@@ -100,7 +100,7 @@ async function idleBucketLines(store: Store): Promise<(readonly [string, string]
     ['bucket', record.url],
     [
       'uploaded',
-      `not known, because nothing uploads now. This copy ends at position ${await store.head()}: compare 'tetralog restore URL --list'`,
+      `not known, because no writer answers. This copy ends at position ${await store.head()}: compare 'tetralog restore URL --list'`,
     ],
   ]
 }

@@ -35,6 +35,6 @@ export async function withBucketPurge<T>(
 function explain(directory: string | undefined, error: unknown): never {
   if (!(error instanceof CodedError)) throw error
   const { code, written: _, ...details } = error
-  const message = `The files in ${directory} are compacted, but their bucket still has what was purged. It is purged as soon as it works again. ${error.message}`
+  const message = `The files in ${directory} are compacted, but their bucket still has what was purged. The purge is repeated until the bucket works again. ${error.message}`
   throw new CodedError({ code, message, retryable: error.retryable }, details, { cause: error })
 }

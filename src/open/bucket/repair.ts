@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
+import type { Selection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { SegmentCopies } from '../../native/binding.js'
 import type { ProgressOptions } from '../../native/progress.js'
@@ -28,8 +29,14 @@ export async function repairFromBucket(
   watch: ProgressOptions,
   run: (how: RepairRun) => Promise<RepairReport>,
 ): Promise<RepairReport> {
-  const alone = await run({ dryRun: true, cut: false })
-  if (!losesData(alone)) return dryRun ? alone : run({ dryRun, cut })
+  // Some damage is too bad to salvage, and can only be cut off.
+  const plan = (given: Pick<RepairRun, 'copies'>): Promise<RepairReport> =>
+    run({ ...given, dryRun: true, cut: false }).catch((error: unknown) => {
+      if (!hasCode(error, 'ERR_FORMAT') && !hasCode(error, 'ERR_CORRUPT')) throw error
+      return run({ ...given, dryRun: true, cut: true })
+    })
+  const withoutBucket = await plan({})
+  if (!losesData(withoutBucket)) return dryRun ? withoutBucket : run({ dryRun, cut })
   const diverged = (): Error =>
     bucketError(
       'diverged',
@@ -39,12 +46,11 @@ export async function repairFromBucket(
     Promise.reject(fromSystem(tmpdir(), error)),
   )
   try {
-    const copies = { folder, names: await fetchSegments(location, folder, wantedBy(alone), watch) }
-    const plan = await run({ dryRun: true, cut: false, copies })
-    // A missing file contradicts no copy, but its successor's links do.
-    if (plan.lost.events > alone.lost.events) throw diverged()
-    const report = dryRun && !cut ? plan : await run({ dryRun, cut, copies })
-    return { ...report, damage: alone.damage }
+    const names = await fetchSegments(location, folder, wantedBy(withoutBucket), watch)
+    const copies = { folder, names }
+    // Copies that increase the loss belong to another history.
+    if ((await plan({ copies })).lost.events > withoutBucket.lost.events) throw diverged()
+    return { ...(await run({ dryRun, cut, copies })), damage: withoutBucket.damage }
   } catch (error) {
     const isOfCopy = hasCode(error, 'ERR_FORMAT') && (error as Error).message.includes(folder)
     throw isOfCopy ? diverged() : error
@@ -53,12 +59,10 @@ export async function repairFromBucket(
   }
 }
 
-/** A file that only has a wrong name may be newer than its copy, and needs none. */
-function wantedBy({ damage, steps }: RepairReport) {
-  const renamed = steps.filter(({ action }) => action === 'rename').map(({ segment }) => segment)
-  const ofLog = damage.filter(({ file, segment }) => !(file || renamed.includes(segment)))
+function wantedBy({ damage }: RepairReport): Selection {
+  const ofLog = damage.filter(({ file }) => file === undefined)
   return {
     segments: [...new Set(ofLog.map(({ segment }) => segment))],
-    stateLog: damage.some(({ file }) => file !== undefined),
+    stateLog: ofLog.length < damage.length,
   }
 }

@@ -113,7 +113,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
     // Asked before anything is written here, because another process may be about to create the store.
     if (!(await work.worker.link.call('hasBackup', undefined))) {
       if (options.create) return abandon(directory)
-      const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. A new store is made only without create: false.`
+      const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. To make a new store, leave out create: false.`
       throw fromData({ code: 'ERR_FORMAT', message, path: directory })
     }
     const stage = await newStage(directory)

@@ -196,7 +196,7 @@ export const ROUTES: readonly Route[] = [
       ),
     },
     problems: {
-      503: 'The server is stopping, the store does not answer or has lost its bucket, or its node is stuck.',
+      503: 'The server is stopping, the store does not answer, its bucket belongs to another writer or history, or its node is stuck.',
     },
     isProbe: true,
     async answer(call) {
@@ -206,7 +206,7 @@ export const ROUTES: readonly Route[] = [
         throw new HttpError(503, code, 'The store does not answer: GET /stats says why.')
       })
       if (conflict !== undefined) {
-        const detail = 'Another store has taken over the bucket: GET /stats says more.'
+        const detail = 'The bucket belongs to another writer or history: GET /stats says more.'
         throw new HttpError(503, 'ERR_BUCKET', detail, { reason: conflict, retryable: false })
       }
       if (isStuck) {

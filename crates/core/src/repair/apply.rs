@@ -3,7 +3,6 @@
 //! and nothing has changed. The second phase only renames. After each of its steps the store is as
 //! it was, still damaged and repairable, or repaired.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -45,7 +44,8 @@ pub(super) fn apply(
         }
     };
     let done = repair.finish(&aside, notice);
-    let keeps = !changes.is_empty() || !names.displaced().is_empty();
+    let keeps =
+        changes.keys().any(|path| !repair.is_of_state(path)) || !names.displaced().is_empty();
     match done {
         Ok(()) if keeps => Ok(Some(aside)),
         Ok(()) => {
@@ -105,17 +105,13 @@ impl Repair<'_> {
             self.made.push(segments.clone());
             self.fs.create_dir_all(&segments).at(&segments)?;
         }
-        let inner = self.inner_folders(&aside);
-        for folder in &inner {
-            self.made.push(folder.clone());
-            self.fs.create_dir_all(folder).at(folder)?;
-        }
         let stays = |change: &Change| !matches!(change, Change::Remove);
-        for (path, _) in self.changes.iter().filter(|(_, change)| stays(change)) {
-            self.copy(path, &aside)?;
+        for (path, change) in self.changes {
+            if stays(change) && !self.is_of_state(path) {
+                self.copy(path, &aside)?;
+            }
         }
-        let outer = [aside.join("segments"), aside.clone(), self.directory.join(DAMAGED)];
-        for folder in inner.iter().chain(&outer) {
+        for folder in [&aside.join("segments"), &aside, &self.directory.join(DAMAGED)] {
             self.fs.sync_dir(folder).at(folder)?;
         }
         self.fs.sync_dir(self.directory).at(self.directory)?;
@@ -144,17 +140,9 @@ impl Repair<'_> {
         Ok((aside, first, second))
     }
 
-    /// The changed files that belong to the state log.
-    fn files_of_state(&self) -> impl Iterator<Item = &PathBuf> {
-        let state = self.directory.join(state::DIRECTORY);
-        self.changes.keys().filter(move |path| path.starts_with(&state))
-    }
-
-    /// The folders that their copies need below `aside`, each after its parent.
-    fn inner_folders(&self, aside: &Path) -> BTreeSet<PathBuf> {
-        let folders = self.files_of_state().flat_map(|path| path.ancestors().skip(1));
-        let inner = folders.map(|folder| self.path_aside(aside, folder));
-        inner.filter(|folder| folder != aside && folder.starts_with(aside)).collect()
+    /// Damaged files of the state log are not kept, because deleted values would outlast a compaction in them.
+    fn is_of_state(&self, path: &Path) -> bool {
+        path.starts_with(self.directory.join(state::DIRECTORY))
     }
 
     fn path_aside(&self, aside: &Path, path: &Path) -> PathBuf {
@@ -207,7 +195,7 @@ impl Repair<'_> {
                 fs.rename(&path.with_extension("tmp"), path).at(path)?;
             }
         }
-        for path in self.files_of_state() {
+        for path in self.changes.keys().filter(|path| self.is_of_state(path)) {
             fs.rename(&path.with_extension("tmp"), path).at(path)?;
             path.parent().map_or(Ok(()), |folder| fs.sync_dir(folder).at(folder))?;
         }

@@ -14,9 +14,11 @@ use crate::backup::with_room_for_seal;
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader};
 use crate::format::manifest::Manifest;
+use crate::format::state::DIRECTORY;
 use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::integrity::Integrity;
-use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
+use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, parse_file_name};
+use crate::state::{Current, directory_of};
 
 /// Intact copies of segments of the log or the state log.
 #[derive(Debug, Clone)]
@@ -30,6 +32,8 @@ pub struct Copies {
 /// The segments as their copies restore them. No file has changed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Restored {
+    /// A file may have the name of a missing segment, and must get its own first.
+    names: SegmentNames,
     changes: Changes,
     pub(crate) steps: Vec<RepairStep>,
 }
@@ -38,43 +42,33 @@ impl Restored {
     /// Fails with a format error that names a copy if that belongs to another history. `outside` reads the copies,
     /// because `fs` is confined to the store's directory.
     pub(crate) fn plan(
-        fs: &dyn Fs,
+        fs: &Arc<dyn Fs>,
         outside: &dyn Fs,
         directory: &Path,
-        Copies { folder, names }: &Copies,
+        copies: &Copies,
         integrity: Option<&Integrity>,
     ) -> Result<Self> {
-        let mut restored = Self::default();
-        let manifest = match Manifest::read(fs, directory) {
-            Ok(Some(manifest)) => Some(manifest),
-            _ => from_segments(fs, directory, integrity).ok().flatten(),
-        };
-        let of_state = integrity.zip(manifest).map(|(own, one)| own.of_state_log(one.store_id));
-        for name in names {
-            let (from, path) = (folder.join(name), directory.join(name));
+        let stored = Manifest::read(&**fs, directory).ok().flatten();
+        let names = SegmentNames::find(&**fs, directory, stored.as_ref(), integrity)?;
+        let fs = &names.over(fs);
+        let (mut changes, mut steps) = (Changes::new(), names.steps(directory));
+        let logs = logs_in(fs, directory, integrity);
+        for name in &copies.names {
+            let (from, path) = (copies.folder.join(name), directory.join(name));
+            // A compaction may have replaced the segment since it was uploaded.
+            let Some(log) = logs.iter().find(|log| log.lists(&path)) else { continue };
             let foreign = || Error::format(&from, "it is not a copy of the store's segment");
-            let log = path.ancestors().nth(2).unwrap_or(directory);
-            let keys = if log == directory { integrity } else { of_state.as_ref() };
-            let copy = open_unlisted(outside, &from, keys)?.map_err(|_| foreign())?;
-            let manifest = Manifest::read(fs, log).ok().flatten();
-            let (header, local) = (&copy.header, read_if_there(fs, &path)?);
-            // Otherwise a compaction has replaced it on one side.
-            let is_used = manifest.as_ref().map_or(!local.is_empty(), |manifest| {
-                manifest.segments.contains(&(header.number, header.generation))
-            });
-            if !is_used {
-                continue;
-            }
-            let copied = read_if_there(outside, &from)?;
-            let is_of_store = manifest.is_none_or(|one| one.store_id == header.store_id);
-            let bytes = merge(&copy, copied, &local).filter(|_| is_of_store).ok_or_else(foreign)?;
+            let copy = open_unlisted(outside, &from, log.integrity.as_ref())?.ok();
+            let copy = copy.filter(|one| one.header.store_id == log.manifest.store_id);
+            let (copy, local) = (copy.ok_or_else(foreign)?, read_if_there(fs, &path)?);
+            let bytes = merge(&copy, read_if_there(outside, &from)?, &local).ok_or_else(foreign)?;
             if let Some((offset, length)) = difference(&bytes, &local) {
-                let (action, segment, file) = (Action::Fetch, header.number, name.clone());
-                restored.steps.push(RepairStep { action, segment, offset, length, file });
-                restored.changes.insert(path, Change::Replace(bytes.into()));
+                let (action, segment, file) = (Action::Fetch, copy.header.number, name.clone());
+                steps.push(RepairStep { action, segment, offset, length, file });
+                changes.insert(path, Change::Replace(bytes.into()));
             }
         }
-        Ok(restored)
+        Ok(if changes.is_empty() { Self::default() } else { Self { names, changes, steps } })
     }
 
     /// A view of the files with the restored segments.
@@ -82,7 +76,7 @@ impl Restored {
         if self.changes.is_empty() {
             return Arc::clone(base);
         }
-        Arc::new(ChangedFs { base: Arc::clone(base), changes: self.changes.clone() })
+        Arc::new(ChangedFs { base: Arc::new(self.names.over(base)), changes: self.changes.clone() })
     }
 
     /// Changes the files. Returns the directory in which the damaged ones are kept.
@@ -90,8 +84,46 @@ impl Restored {
         if self.changes.is_empty() {
             return Ok(None);
         }
-        apply(fs, directory, &SegmentNames::default(), &self.changes)
+        apply(fs, directory, &self.names, &self.changes)
     }
+}
+
+/// The log of a store, or its state log.
+struct Log {
+    directory: PathBuf,
+    manifest: Manifest,
+    integrity: Option<Integrity>,
+}
+
+impl Log {
+    /// Returns `None` if neither a manifest nor a segment is left.
+    fn find(fs: &dyn Fs, directory: PathBuf, integrity: Option<Integrity>) -> Option<Self> {
+        let stored = Manifest::read(fs, &directory).ok().flatten();
+        let manifest =
+            stored.or_else(|| from_segments(fs, &directory, integrity.as_ref()).ok()?)?;
+        Some(Self { directory, manifest, integrity })
+    }
+
+    fn lists(&self, path: &Path) -> bool {
+        let name = path.strip_prefix(self.directory.join("segments")).ok();
+        let segment = name.and_then(|name| parse_file_name(name.to_str()?));
+        segment.is_some_and(|segment| self.manifest.segments.contains(&segment))
+    }
+}
+
+/// The log of a store, and the state log that is in use.
+fn logs_in(fs: &dyn Fs, directory: &Path, integrity: Option<&Integrity>) -> Vec<Log> {
+    let Some(log) = Log::find(fs, directory.to_owned(), integrity.cloned()) else {
+        return Vec::new();
+    };
+    let id = log.manifest.store_id;
+    let state = Current::find(fs, &directory.join(DIRECTORY), id).ok().flatten().and_then(
+        |(current, _)| {
+            let integrity = integrity.map(|own| own.of_state_log(id));
+            Log::find(fs, directory_of(directory, current.number), integrity)
+        },
+    );
+    [log].into_iter().chain(state).collect()
 }
 
 /// Reads a file, with zeros for bytes that the device cannot read.

@@ -6,12 +6,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::report::{Action, RepairStep};
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{Manifest, SEGMENTS_MAX};
 use crate::fs::{File, Fs, Kind, OpenMode, refused};
 use crate::integrity::{Integrity, Legacy};
 use crate::segment::{
     ELSEWHERE, Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader, file_name,
+    parse_file_name,
 };
 
 /// Endings of files that are not segments.
@@ -92,9 +94,15 @@ impl SegmentNames {
         self.files.is_empty()
     }
 
-    /// Iterates over the new names, each with the file that gets it.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&PathBuf, &PathBuf)> {
-        self.files.iter()
+    /// A step for each file that gets another name.
+    pub(super) fn steps(&self, directory: &Path) -> Vec<RepairStep> {
+        let step = |(own, file): (&PathBuf, &PathBuf)| {
+            let name = own.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let segment = parse_file_name(name).map_or(0, |(number, _)| number);
+            let file = file.strip_prefix(directory).unwrap_or(file).to_string_lossy().into_owned();
+            RepairStep { action: Action::Rename, segment, offset: 0, length: 0, file }
+        };
+        self.files.iter().map(step).collect()
     }
 
     pub(super) fn displaced(&self) -> &[PathBuf] {

@@ -26,7 +26,7 @@ use crate::progress::Progress;
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
 use crate::recovery::{admit, goes_on_after};
-use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name, parse_file_name};
+use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name};
 
 /// Most rounds of verifying and changing. Each corrects all that it can, salvages segments, or cuts the log.
 const ROUNDS_MAX: usize = 64;
@@ -171,13 +171,9 @@ impl Plan {
         let manifest = Manifest::read(&*self.fs, &self.directory).ok().flatten();
         let integrity = self.integrity.as_ref();
         self.names = SegmentNames::find(&*self.fs, &self.directory, manifest.as_ref(), integrity)?;
-        for (own, file) in self.names.clone().iter() {
-            let name = own.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let segment = parse_file_name(name).map_or(0, |(number, _)| number);
-            let file = self.name_of(file);
-            self.note_damage(segment, format!("the file has another name: {file}"));
-            let action = Action::Rename;
-            self.steps.push(RepairStep { action, segment, offset: 0, length: 0, file });
+        for step in self.names.steps(&self.directory) {
+            self.note_damage(step.segment, format!("the file has another name: {}", step.file));
+            self.steps.push(step);
         }
         self.fs = Arc::new(self.names.over(&self.fs));
         Ok(())

@@ -46,7 +46,7 @@ impl Current {
 
     /// Finds out which state log is in use, whatever has become of the file. The second value is false
     /// if it has to be written again. `None` if that cannot be determined.
-    pub(super) fn find(
+    pub(crate) fn find(
         file_system: &dyn Fs,
         directory: &Path,
         store_id: [u8; 16],

@@ -88,7 +88,7 @@ fn run(
     check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
     let restored = match &copies {
-        Some(copies) => Restored::plan(&**fs, &*outside, directory, copies, integrity.as_ref())?,
+        Some(copies) => Restored::plan(fs, &*outside, directory, copies, integrity.as_ref())?,
         None => Restored::default(),
     };
     let repair =
