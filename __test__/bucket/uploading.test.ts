@@ -8,7 +8,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { copyOf, nodeOf } from '../cluster/nodes.js'
 import { COMPRESSING, compressedFiles, compression, SMALL } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
-import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs, IN_MEMORY, moduleWith } from './buckets.js'
@@ -310,6 +310,17 @@ describe('a prefix has one writer', () => {
     await session(twin, [])
     expect(await (await bucket.restored({}, { readOnly: true })).meta.get('value')).toBe(9)
   })
+})
+
+test('a pinned state log can be uploaded after a compaction has replaced it', async () => {
+  const store = await openStore(temporaryFolder())
+  for (const value of [1, 2, 3]) await store.meta.set('value', `${value}`.repeat(60_000))
+  const pin = await embeddedContextOf(store).addon.pin()
+  await store.compact()
+  const files = pin.files('state')
+  expect(files.filter(({ isSealed }) => isSealed)).not.toEqual([])
+  for (const { name } of files) expect((await pin.read(name, 0, 2 ** 30)).isLast).toBe(true)
+  pin.release()
 })
 
 test('a node starts from its bucket, and gets the rest from the journal', async () => {

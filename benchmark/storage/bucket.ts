@@ -18,7 +18,7 @@ const p99 = (numbers: number[]): number =>
   numbers.sort((a, b) => a - b)[Math.floor(numbers.length * 0.99)] ?? Number.NaN
 
 export async function measureBucket(settings: Settings, measure: Measure): Promise<void> {
-  const events = [...batchesOf(Math.ceil(settings.events / 5), smallPayload)].flat()
+  const events = [...batchesOf(Math.ceil(settings.events / 10), smallPayload)].flat()
   const size = `${events.length} events`
   const withStore = (hasBucket: boolean, work: (store: Store) => Promise<Taken>) =>
     inFreshFolder(settings, async (folder) => {

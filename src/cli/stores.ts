@@ -146,7 +146,7 @@ const stoppedNode = (directory: string): string =>
   `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or give the URL of a node that runs. 'tetralog journal leave' makes it an ordinary store for good`
 
 export const unfinishedClone = (directory: string): string =>
-  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' or 'tetralog restore' again`
+  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again, or 'tetralog restore' if that made it`
 
 const DOUBT = 'The change may have been stored anyway: check before you retry.'
 

@@ -64,13 +64,8 @@ impl Part {
 
     /// Length of the copy.
     fn length(&self) -> u64 {
-        if self.is_partial() { with_room_for_seal(&self.source, self.end) } else { self.end }
+        if self.is_partial() { self.source.with_room_for_seal(self.end) } else { self.end }
     }
-}
-
-/// Length of the copy of a segment that ends at an offset. A writer that goes on there needs room for a seal.
-pub(crate) fn with_room_for_seal(segment: &Segment, end: u64) -> u64 {
-    (end + segment.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
 }
 
 /// Backs up a store with its state log.

@@ -55,8 +55,8 @@ pub struct PinnedFile {
     /// The end of its frames, if it is the last segment of its log. Otherwise it is sealed.
     pub end: Option<u64>,
     segment: Arc<Segment>,
-    /// Open in the state log, whose files are removed as soon as it is replaced.
-    held: Option<Arc<dyn File>>,
+    /// The open file and its length, in the state log, whose files are removed as soon as it is replaced.
+    held: Option<(Arc<dyn File>, u64)>,
 }
 
 /// Compressed bytes of a file.
@@ -118,7 +118,10 @@ impl Pin {
             last_state_link = link_before(state.store.store(), state.log.end.next_position)?;
             let folder = format!("{DIRECTORY}/{:010}/", state.current.number);
             for file in files_of(&state.log, &folder)? {
-                files.push(PinnedFile { held: Some(file.segment.file()?), ..file });
+                files.push(PinnedFile {
+                    held: Some((file.segment.file()?, file.length()?)),
+                    ..file
+                });
             }
             point.state = Some((end_of(&state.log, false), state.current.encode(store.id())));
         }
@@ -221,11 +224,12 @@ impl PinnedFile {
     }
 
     fn length(&self) -> Result<u64> {
-        self.end.map_or_else(|| self.segment.end_of_seal(), Ok)
+        let known = self.held.as_ref().map(|(_, length)| *length).or(self.end);
+        known.map_or_else(|| self.segment.end_of_seal(), Ok)
     }
 
     fn open(&self) -> Result<Arc<dyn File>> {
-        self.held.clone().map_or_else(|| self.segment.file(), Ok)
+        self.held.as_ref().map_or_else(|| self.segment.file(), |(file, _)| Ok(Arc::clone(file)))
     }
 
     fn compress(&self, offset: u64, wanted: u64) -> Result<CompressedRange> {

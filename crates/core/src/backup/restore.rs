@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::pin::{LogEnd, RestorePoint};
 use super::target::publish;
-use super::with_room_for_seal;
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{COMPRESSED, Manifest};
 use crate::format::state::DIRECTORY;
@@ -80,7 +79,7 @@ fn finish_log(
     let path = folder.join(file_name(number, generation));
     let last = Segment::open(fs, &path, OpenMode::Write, None)?.map_err(|_| mismatch(directory))?;
     let (file, end) = (last.file()?, last.file_length()?);
-    file.allocate(with_room_for_seal(&last, end)).and_then(|()| file.sync()).at(&path)?;
+    file.allocate(last.with_room_for_seal(end)).and_then(|()| file.sync()).at(&path)?;
     fs.sync_dir(&folder).at(&folder)?;
     manifest.segments = segments;
     manifest.write(fs, directory)?;

@@ -10,15 +10,12 @@ use super::changed::{Change, ChangedFs, Changes};
 use super::manifest::from_segments;
 use super::names::{SegmentNames, open_unlisted};
 use super::report::{Action, RepairStep};
-use crate::backup::with_room_for_seal;
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader};
 use crate::format::manifest::Manifest;
-use crate::format::state::DIRECTORY;
 use crate::fs::{Fs, Kind, OpenMode, read_around};
 use crate::integrity::Integrity;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, parse_file_name};
-use crate::state::{Current, directory_of};
 
 /// Intact copies of segments of the log or the state log.
 #[derive(Debug, Clone)]
@@ -40,23 +37,27 @@ pub(crate) struct Restored {
 
 impl Restored {
     /// Fails with a format error that names a copy if that belongs to another history. `outside` reads the copies,
-    /// because `fs` is confined to the store's directory.
+    /// because `fs` is confined to the store's directory. `state_directory` finds the state log in use by the store id.
     pub(crate) fn plan(
         fs: &Arc<dyn Fs>,
         outside: &dyn Fs,
         directory: &Path,
         copies: &Copies,
         integrity: Option<&Integrity>,
+        state_directory: impl Fn([u8; 16]) -> Option<PathBuf>,
     ) -> Result<Self> {
         let stored = Manifest::read(&**fs, directory).ok().flatten();
         let names = SegmentNames::find(&**fs, directory, stored.as_ref(), integrity)?;
         let fs = &names.over(fs);
         let (mut changes, mut steps) = (Changes::new(), names.steps(directory));
-        let logs = logs_in(fs, directory, integrity);
+        let log = Log::find(fs, directory.to_owned(), integrity.cloned());
+        let state = log.as_ref().map(|log| log.manifest.store_id).and_then(|id| {
+            Log::find(fs, state_directory(id)?, integrity.map(|own| own.of_state_log(id)))
+        });
         for name in &copies.names {
             let (from, path) = (copies.folder.join(name), directory.join(name));
             // A compaction may have replaced the segment since it was uploaded.
-            let Some(log) = logs.iter().find(|log| log.lists(&path)) else { continue };
+            let Some(log) = log.iter().chain(&state).find(|log| log.lists(&path)) else { continue };
             let foreign = || Error::format(&from, "it is not a copy of the store's segment");
             let copy = open_unlisted(outside, &from, log.integrity.as_ref())?.ok();
             let copy = copy.filter(|one| one.header.store_id == log.manifest.store_id);
@@ -111,21 +112,6 @@ impl Log {
     }
 }
 
-/// The log of a store, and the state log that is in use.
-fn logs_in(fs: &dyn Fs, directory: &Path, integrity: Option<&Integrity>) -> Vec<Log> {
-    let Some(log) = Log::find(fs, directory.to_owned(), integrity.cloned()) else {
-        return Vec::new();
-    };
-    let id = log.manifest.store_id;
-    let state = Current::find(fs, &directory.join(DIRECTORY), id).ok().flatten().and_then(
-        |(current, _)| {
-            let integrity = integrity.map(|own| own.of_state_log(id));
-            Log::find(fs, directory_of(directory, current.number), integrity)
-        },
-    );
-    [log].into_iter().chain(state).collect()
-}
-
 /// Reads a file, with zeros for bytes that the device cannot read.
 fn read_if_there(fs: &dyn Fs, path: &Path) -> Result<Vec<u8>> {
     if fs.kind(path).at(path)? != Some(Kind::File) {
@@ -150,7 +136,7 @@ fn merge(copy: &Segment, mut bytes: Vec<u8>, local: &[u8]) -> Option<Vec<u8>> {
         }
         bytes.extend(local.get(end..).unwrap_or_default());
     }
-    bytes.resize(bytes.len().max(with_room_for_seal(copy, end as u64) as usize), 0);
+    bytes.resize(bytes.len().max(copy.with_room_for_seal(end as u64) as usize), 0);
     Some(bytes)
 }
 

@@ -26,6 +26,11 @@ impl Segment {
         }
     }
 
+    /// Length of a copy that ends at an offset. A writer that goes on there needs room for a seal.
+    pub(crate) fn with_room_for_seal(&self, end: u64) -> u64 {
+        (end + self.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
+    }
+
     pub(crate) fn has_seal_at(self: &Arc<Self>, offset: u64) -> Result<bool> {
         let mut scanner = Scanner::new(self, offset, offset + self.checksum.seal_len());
         Ok(matches!(scanner.next()?, Found::Frame(frame) if frame.header.kind == FrameKind::SEAL))

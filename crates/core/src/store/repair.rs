@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
+use crate::format::state::DIRECTORY;
 use crate::fs::{CompressedFs, DiskFs, Fs};
 use crate::host::{Host, SystemHost};
 use crate::integrity::Integrity;
@@ -14,7 +15,7 @@ use crate::progress::Progress;
 use crate::raw::RawStore;
 use crate::recovery::Lock;
 use crate::repair::{Copies, Goal, Repair, RepairReport, Restored, StateReport, check_keys};
-use crate::state::{StateLog, StateSlot, note_if_there};
+use crate::state::{Current, StateLog, StateSlot, directory_of, note_if_there};
 
 /// Options of a repair.
 #[derive(Debug, Clone, Default)]
@@ -87,8 +88,14 @@ fn run(
     let fs = &CompressedFs::over(held.unwrap_or_else(|| Arc::clone(fs)), CACHE_DEFAULT_BYTES);
     check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
+    let state_directory = |id| {
+        let (current, _) = Current::find(&**fs, &directory.join(DIRECTORY), id).ok()??;
+        Some(directory_of(directory, current.number))
+    };
     let restored = match &copies {
-        Some(copies) => Restored::plan(fs, &*outside, directory, copies, integrity.as_ref())?,
+        Some(copies) => {
+            Restored::plan(fs, &*outside, directory, copies, integrity.as_ref(), state_directory)?
+        }
         None => Restored::default(),
     };
     let repair =
