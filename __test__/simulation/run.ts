@@ -221,7 +221,7 @@ export class Run {
     const shared = way === 'shared' || (way !== 'embedded' && random(3) === 0)
     const bucketOf = (directory: string | undefined) =>
       hasZstd && directory !== undefined
-        ? { url: this.buckets.of(directory).url, intervalMs: this.pick([100, 1000]) }
+        ? { url: this.buckets.of(directory).url, intervalMs: this.pick([300, 1000]) }
         : undefined
     const options = {
       bucket: bucketOf(folder),
