@@ -369,7 +369,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(plan.damage.length, plan.lost.events) // 0 0: nothing to do
    * ```
    * @throws {TetralogError} ERR_LOCKED if a writer has it open; ERR_FORMAT if it is of a newer
-   * version; ERR_CORRUPT if too little is left; ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
+   * version; ERR_CORRUPT if too little is left; ERR_BUCKET if `bucket` fails or has another history; ERR_IO, ERR_DISK_FULL;
+   * ERR_INVALID_ARGUMENT.
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
     return await repair(directoryOf(path), repairOptions(options))
