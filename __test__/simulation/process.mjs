@@ -107,7 +107,8 @@ export async function simulate(given, journal) {
   let members
   let working
   let isEnding = false
-  let onWriting = () => {}
+  /** Set while a kill waits for a compaction or backup. */
+  let onWriting
 
   async function repeat(step, pauseMs, mustGoOn = () => false) {
     while (!isEnding || mustGoOn()) {
@@ -142,8 +143,11 @@ export async function simulate(given, journal) {
     url,
 
     async start() {
-      const tasks = operatorOf(store, given, { random, note, onWriting: () => onWriting() })
-      const runTask = (task = tasks[random(tasks.length)]) => tracked(task.name, task())
+      const tasks = operatorOf(store, given, { random, note, onWriting: () => onWriting?.() })
+      const writing = tasks.filter(({ name }) => name === 'compact' || name === 'backUp')
+      // On a busy machine, waiting for chance to pick one of these could take minutes.
+      const nextTask = (among = onWriting ? writing : tasks) => among[random(among.length)]
+      const runTask = (task = nextTask()) => tracked(task.name, task())
       const operate = () => repeat(runTask, 700)
       // A node may have been started from an older copy.
       await despiteOutages(() => store.sync())
