@@ -118,7 +118,7 @@ async function testTypes() {
     onLine: (line) => complaints.add(line.split('(')[0].replaceAll('\\', '/')),
   })
   for (const name of readdirSync(`${root}__test__`, { recursive: true }).map(String)) {
-    if (!name.endsWith('.test-d.ts')) continue
+    if (!name.endsWith('.test-d.ts') || name.includes('node_modules')) continue
     if (complaints.has(`__test__/${name.replaceAll('\\', '/')}`)) totals.failed += 1
     else totals.passed += 1
   }
