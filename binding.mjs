@@ -7,6 +7,9 @@ const VERSION = '0.1.0'
 
 const supported = 'Linux and macOS (x64, arm64) and Windows (x64)'
 
+const CLIENT =
+  "Where no addon can load, connect to a server with 'tetralog/client', which needs only fetch."
+
 function failure(message, cause) {
   return Object.assign(new Error(message, { cause }), { code: 'ERR_ADDON' })
 }
@@ -51,11 +54,15 @@ function load() {
     }
   }
   if (cause)
-    throw failure(`Tetralog's addon for ${platform} does not load: ${cause.message}`, cause)
+    throw failure(
+      `Tetralog's addon for ${platform} does not load: ${cause.message}\n${CLIENT}`,
+      cause,
+    )
   throw failure(
     `Tetralog has no addon for ${platform} here. There are addons for ${supported}. If this is one of them, ` +
       'install tetralog on this machine, with optional dependencies; a bundle needs it installed too, or the ' +
-      'addon (tetralog.*.node) beside it. From a clone of the repository, run "npm run build".',
+      'addon (tetralog.*.node) beside it. From a clone of the repository, run "npm run build". ' +
+      CLIENT,
   )
 }
 

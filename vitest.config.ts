@@ -30,7 +30,7 @@ function testsBelow(folder: string): string[] {
 const OF_WRITING = `call-order checkpoints compacting compressing consumer-effects consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
-  encrypted-retention personal searching erasing-subjects`
+  encrypted-retention personal searching erasing-subjects sql-projections`
 const OVER_RPC = {
   shared: `${OF_WRITING} erasing waking`,
   connected: `${OF_WRITING} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
@@ -54,8 +54,8 @@ const FROM_DIST: ViteUserConfig = {
       enforce: 'pre',
       async resolveId(path, importer) {
         const [, name] = (await this.resolve(path, importer))?.id.split(folderOf('src/')) ?? []
-        // This entry is bundled in dist/, so it would have classes of its own.
-        if (name === undefined || name === 'proof/index.ts') return undefined
+        // These entries are bundled in dist/, so they would have classes of their own.
+        if (name === undefined || /^(proof|client)\/index.ts$/.test(name)) return undefined
         return folderOf('dist/src/') + name.replace(/\.ts$/, '.js')
       },
     },

@@ -78,9 +78,10 @@ test('every import of the package points down', () => {
   expect(between(/^features/)).not.toContain('rpc/')
   // The journals are entries of their own, and must not load a second copy of the store.
   expect(between(/^journals/)).toEqual(new Set(['journals/', 'base/', 'types/']))
-  expect(between(/^(emmett|testing)/)).toEqual(
-    new Set(['emmett/', 'testing/', 'index.ts', 'base/', 'types/']),
+  expect(between(/^(emmett|testing|sql)/)).toEqual(
+    new Set(['emmett/', 'testing/', 'sql/', 'index.ts', 'base/', 'types/']),
   )
+  expect(between(/^client/)).toEqual(new Set(['client/', 'base/', 'types/']))
   expect(between(/^proof/)).toEqual(new Set(['proof/', 'base/']))
 })
 

@@ -93,5 +93,17 @@ const PROOF = {
   },
 }
 
+/**
+ * 'tetralog/client' is one file too, minified for pages that load it as it is. The build fails if it imports anything of Node.js.
+ *
+ * @type {RolldownOptions}
+ */
+const CLIENT = {
+  input: 'dist/src/client/index.js',
+  platform: 'neutral',
+  onLog: (_level, log, report) => report('error', log),
+  output: { file: 'dist/src/client/index.js', comments: false, minify: true },
+}
+
 // biome-ignore lint/style/noDefaultExport: rolldown asks for one.
-export default [bundleOf(['index']), bundleOf(PROGRAMS, WRITER_CHUNKS), PROOF]
+export default [bundleOf(['index']), bundleOf(PROGRAMS, WRITER_CHUNKS), PROOF, CLIENT]

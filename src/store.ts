@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util'
 import { fromNative, invalidArgument } from './base/errors.js'
+import { type OpenTarget, PROJECT_INTO } from './base/projection-target.js'
 import { withCallerStack } from './base/rejection.js'
 import { strictMethods } from './base/validate/arity.js'
 import { directoryOf, fileOrStream } from './base/validate/directory.js'
@@ -16,6 +17,7 @@ import { deletionReading } from './features/deletion/deletions.js'
 import { retentionOf } from './features/deletion/retention.js'
 import { acceptVault } from './features/encryption/accept-vault.js'
 import { erase, rewrap } from './features/encryption/erase.js'
+import { projectInto } from './features/external-projections/projection.js'
 import { executeOn } from './features/folds/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
@@ -182,6 +184,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   static {
     contextOf = Store.#of
     storeOf = (open) => new Store(INTERNAL, open)
+    Object.defineProperty(Store.prototype, PROJECT_INTO, {
+      value(this: Store, openTarget: OpenTarget<unknown>, options: unknown) {
+        return projectInto(Store.#of(this, 'projectInto'), openTarget, options)
+      },
+    })
   }
 
   private constructor(internal: symbol, open: StoreContext) {

@@ -8,9 +8,9 @@ import {
   integer,
   optionalFunction,
   optionalSignal,
-  progressListener,
   readFields,
 } from '../base/validate/options.js'
+import { progressListener } from '../base/validate/progress.js'
 import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
 import { durabilityNumber } from '../log/append/durability.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'

@@ -11,7 +11,8 @@ import {
   readIntegrity,
 } from '../base/integrity.js'
 import { unlessAborted } from '../base/loop/abort.js'
-import { boolean, optionalSignal, progressListener, readFields } from '../base/validate/options.js'
+import { boolean, optionalSignal, readFields } from '../base/validate/options.js'
+import { progressListener } from '../base/validate/progress.js'
 import { closeStore } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
 import type { StoreContext } from '../log/context.js'

@@ -80,6 +80,8 @@ export interface ErrorDetails {
   ERR_READ_ONLY: Record<never, never>
   /** A consumer of this name is running. A name belongs to one at a time. */
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
+  /** The tables of a SQL projection were rebuilt for a higher `revision` than this process has. */
+  ERR_SUPERSEDED: { revision: number }
   /** The server does not know the token, or the token lacks the permission that the call needs. */
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
   /** The server does not answer. */

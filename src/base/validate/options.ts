@@ -1,8 +1,8 @@
 // Validates option objects and common kinds of option values. Each known key is read once, and unknown keys are rejected.
+// It imports nothing of Node.js, because 'tetralog/client' uses it too.
 
+import { invalidArgument, wrapThrown } from '../coded-error.js'
 import { describe, isRecord } from '../describe.js'
-import { invalidArgument, wrapThrown } from '../errors.js'
-import { inPresentContext } from '../loop/context.js'
 import { suggest } from './suggestion.js'
 
 /** The fields of an object that a caller supplied, before their values are checked. */
@@ -117,12 +117,6 @@ function isSignal(value: unknown): value is AbortSignal {
 /** Returns `options.signal`, if there is one. */
 export function optionalSignal(signal: unknown): AbortSignal | undefined {
   return signal === undefined ? undefined : abortSignal(signal, 'options.signal')
-}
-
-/** Returns `options.onProgress`, if there is one. */
-export function progressListener<P>(value: unknown): ((progress: P) => void) | undefined {
-  const given = optionalFunction<(progress: P) => void>(value, 'options.onProgress')
-  return given && inPresentContext(given)
 }
 
 export function optionalFunction<F>(value: unknown, argument: string): F | undefined {

@@ -1,7 +1,7 @@
 // Validates text. Only valid Unicode can be stored as UTF-8.
 
+import { invalidArgument } from '../coded-error.js'
 import { describe } from '../describe.js'
-import { invalidArgument } from '../errors.js'
 
 export const NOT_UNICODE =
   'is not valid Unicode: it has half of a surrogate pair (String.prototype.toWellFormed() replaces it)'

@@ -140,6 +140,10 @@ export function reset(
   return context.pullConsumers.whileStopped(name, async () => {
     const old = await readRecord(context.state, name).catch(nullIfLost)
     if (old === undefined) throw await unknownConsumer(context.state, name)
+    if (old?.isExternal) {
+      const problem = `is ${describe(name)}, whose checkpoint is in its SQL database: raise its revision to rebuild it`
+      throw invalidArgument('name', problem)
+    }
     // The call of an old client, which cannot mark it as repeated, has taken effect already.
     if (old?.since === since) return
     await checkStart(context, start)

@@ -5,12 +5,8 @@ import { isOutdatedDecision, keyError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
-import {
-  boolean,
-  optionalSignal,
-  progressListener,
-  readFields,
-} from '../../base/validate/options.js'
+import { boolean, optionalSignal, readFields } from '../../base/validate/options.js'
+import { progressListener } from '../../base/validate/progress.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { readStats } from '../../log/info.js'

@@ -159,7 +159,7 @@ async function decideUntilStored<S, E extends EventType>(
 }
 
 /** Returns the events of a decision. With an entity they are all of this one. */
-function decided(decision: unknown, entity: string | undefined): readonly unknown[] {
+export function decided(decision: unknown, entity: string | undefined): readonly unknown[] {
   if (decision === undefined) return []
   const events: readonly unknown[] = Array.isArray(decision) ? decision : [decision]
   for (const event of events) {
@@ -220,9 +220,13 @@ function executeOptions(
 }
 
 /** The same command on another entity is another one. */
-function idempotencyKeyOfCommand(id: unknown, entity: string | undefined): Uint8Array | undefined {
+export function idempotencyKeyOfCommand(
+  id: unknown,
+  entity: string | undefined,
+  argument = 'options.id',
+): Uint8Array | undefined {
   if (id === undefined) return undefined
   const bytes = new Uint8Array(16)
-  writeUuid(bytes, 0, id, 'options.id')
+  writeUuid(bytes, 0, id, argument)
   return Buffer.from(stringifyJson(['command', readUuid(bytes, 0), entity ?? null]))
 }

@@ -1,4 +1,5 @@
 // Validates and applies folds.
+import { applyEvent } from '../../base/apply-event.js'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { boolean, integer } from '../../base/validate/options.js'
@@ -26,7 +27,7 @@ export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> 
   const { initial, apply, facts, name, revision, upgrade, snapshotEvery, decrypt } = fold
   checkFunction(initial, 'fold.initial')
   checkFunction(apply, 'fold.apply')
-  if (facts !== undefined) checkFactsOf(facts)
+  if (facts !== undefined) checkFactsOf(facts, 'fold.facts')
   if (upgrade !== undefined) checkFunction(upgrade, 'fold.upgrade')
   if (name !== undefined) checkName(name)
   if (revision !== undefined) integer(revision, 'fold.revision', 0, MAX)
@@ -55,11 +56,11 @@ function checkInitial<S, E extends EventType>(fold: Fold<S, E>): void {
   surviving.add(fold)
 }
 
-function checkFactsOf(facts: unknown): void {
+export function checkFactsOf(facts: unknown, argument: string): void {
   if (!Array.isArray(facts) || facts.length === 0) {
-    throw invalidArgument('fold.facts', `must be an array of facts, not ${describe(facts)}`)
+    throw invalidArgument(argument, `must be an array of facts, not ${describe(facts)}`)
   }
-  checkFacts(facts, 'fold.facts')
+  checkFacts(facts, argument)
 }
 
 export function checkFunction(value: unknown, argument: string): void {
@@ -114,23 +115,5 @@ export function applyEvents<S, E extends EventType>(
   state: S,
   events: readonly RecordedEvent<E>[],
 ): S {
-  return applyAll(state, events, (last, event) => {
-    const next = fold.apply(last, event)
-    if (typeof next === 'number' || typeof next === 'boolean') refuseByproduct(fold, last, next)
-    return next
-  })
-}
-
-/** Refuses the number of `(list, event) => list.push(event)`, which would replace the list. */
-function refuseByproduct<S, E extends EventType>(fold: Fold<S, E>, last: S, next: unknown): void {
-  // A fold that begins without an object may mean it, as one whose state is false or an order.
-  if (!isObject(last) || !isObject(fold.initial())) return
-  throw invalidArgument(
-    'fold.apply',
-    `returned ${next} for a state that is an object: return nothing if it changes the state, as in { list.push(event) }`,
-  )
-}
-
-function isObject(value: unknown): boolean {
-  return typeof value === 'object' && value !== null
+  return applyAll(state, events, (last, event) => applyEvent(fold, last, event))
 }

@@ -5,13 +5,8 @@ import { inPresentContext } from '../../base/loop/context.js'
 import { wait } from '../../base/platform.js'
 import { rejectTraced, withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import {
-  boolean,
-  integer,
-  optionalSignal,
-  progressListener,
-  readFields,
-} from '../../base/validate/options.js'
+import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { progressListener } from '../../base/validate/progress.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
 import { readHead } from '../../log/read/single-events.js'

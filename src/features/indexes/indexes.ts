@@ -1,6 +1,7 @@
 // store.indexes: declared indexes, for the application.
 
-import { optionalSignal, progressListener, readFields } from '../../base/validate/options.js'
+import { optionalSignal, readFields } from '../../base/validate/options.js'
+import { progressListener } from '../../base/validate/progress.js'
 import type { StoreContext } from '../../log/context.js'
 import { withProgress } from '../../log/progress-call.js'
 import { Listing } from '../../log/read/listing.js'

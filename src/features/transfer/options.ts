@@ -6,13 +6,8 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
-import {
-  type Fields,
-  oneOf,
-  optionalSignal,
-  progressListener,
-  readFields,
-} from '../../base/validate/options.js'
+import { type Fields, oneOf, optionalSignal, readFields } from '../../base/validate/options.js'
+import { progressListener } from '../../base/validate/progress.js'
 import { matchFilters } from '../../log/append/conditions.js'
 import { checkSubject } from '../../log/codec/envelope.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'

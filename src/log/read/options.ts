@@ -3,12 +3,8 @@ import { trustedHead } from '../../base/integrity.js'
 import type { HeadText } from '../../base/signed-formats.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
-import {
-  integer,
-  optionalSignal,
-  progressListener,
-  readFields,
-} from '../../base/validate/options.js'
+import { integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { progressListener } from '../../base/validate/progress.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { ProgressOptions } from '../../native/progress.js'
 import type { NameOptions, VerifyOptions } from '../../types/index.js'

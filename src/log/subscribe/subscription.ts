@@ -33,6 +33,7 @@ export function subscribe<E extends EventType>(
   session: Session,
   match: unknown,
   options: unknown,
+  idleEvents = IDLE_EVENTS,
 ): Subscription<E> {
   const given = followedFilters(match, 'filter')
   const filters = session.personal?.blind(given, 'filter') ?? given
@@ -45,12 +46,14 @@ export function subscribe<E extends EventType>(
     session,
     isThenable(present) ? undefined : checkpointBefore(present),
     signal,
+    idleEvents,
   )
 }
 
 export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly caughtUp: Promise<void>
   readonly #follower: Follower<E>
+  readonly #idleEvents: number
   readonly #checkpointAt: (position: number) => Checkpoint | undefined
   /** The last checkpoint before the batch that is known without the store. Nothing matches between the two. */
   #before: Checkpoint | undefined
@@ -70,8 +73,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     session: Session,
     start: number | Checkpoint | undefined,
     signal?: AbortSignal,
+    idleEvents = IDLE_EVENTS,
   ) {
     this.#follower = follower
+    this.#idleEvents = idleEvents
     this.#checkpointAt = session.checkpoints()
     this.#before = typeof start === 'string' ? start : undefined
     this.#path = session.path
@@ -115,7 +120,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
     // A loop over events may have left a part of a batch, or taken all of the next one.
     while (this.#isHandedOut() || this.#follower.isStopped) {
-      if (!(await this.#fill(IDLE_EVENTS))) return END
+      if (!(await this.#fill(this.#idleEvents))) return END
       if (this.#batch.events.length === 0) break
     }
     const { events } = this.#batch
@@ -220,6 +225,11 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return this.#follower.missed.upTo(this.position)
   }
 
+  /** Returns `missed` for an event of the batch that was handed out last. It must be asked before `missed` itself. */
+  static missedUpTo(subscription: object, position: number): number {
+    return #follower in subscription ? subscription.#follower.missed.upTo(position) : 0
+  }
+
   get live(): boolean {
     return LogSubscription.isAtEnd(this) && this.#follower.isConnected
   }
@@ -274,4 +284,4 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
 strictMethods(LogSubscription.prototype)
 
-export const { isAtEnd } = LogSubscription
+export const { isAtEnd, missedUpTo } = LogSubscription

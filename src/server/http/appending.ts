@@ -41,7 +41,7 @@ export async function appendEvents(call: Call): Promise<void> {
       'expect',
       'is given twice: use only one of the address, the body and a header',
     )
-  const options = { expect, unless } as AppendOptions
+  const options = { expect, unless, durability: body.durability } as AppendOptions
   try {
     let receipt = await (key === undefined
       ? store.append(events, options)

@@ -18,6 +18,8 @@ import { type Parsed, parseLarge, parseSmall } from './parsing.js'
 const SMALL_BODY_BYTES = 16 * 1024
 /** For bodies with filters, or lists of positions. */
 export const LISTS_BODY_BYTES = 256 * 1024
+/** For the body of a read, whose members may be null. */
+export const FILTERED_BODY = { limit: LISTS_BODY_BYTES, allowsNull: true, hasFilters: true }
 const MAX_EVENTS = 65_536
 const SCALAR_MEMBERS = ['entity', 'fact', 'scope', 'contentType', 'occurredAt', 'clock', 'expect']
 const MEMBERS = [...SCALAR_MEMBERS, 'payload', 'metadata', 'tags', 'id']
@@ -26,6 +28,7 @@ export interface AppendBody {
   readonly events: readonly NewEvent[]
   readonly expect?: unknown
   readonly unless?: unknown
+  readonly durability?: unknown
 }
 
 /** Reads a small object. No body is an object without members. With `hasFilters`, every number in `match` is exact. */
@@ -49,7 +52,7 @@ export async function readObject<K extends string>(
   )
 }
 
-/** Reads one event, a list, lines, or `{ events, expect, unless }`. Payloads and metadata stay as they are written. */
+/** Reads one event, a list, lines, or `{ events, expect, unless, durability }`. Payloads and metadata stay as they are written. */
 export async function readPosted(body: Buffer): Promise<AppendBody> {
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   const first = body.toString('utf8', 0, SLICE_BYTES).trimStart()[0]
@@ -71,14 +74,16 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
     if (!Array.isArray(value.events)) {
       throw invalidArgument('events', `must be a list, not ${describe(value.events)}`)
     }
-    const { expect, unless } = readFields(withoutNulls(value), 'body', [
+    const { expect, unless, durability } = readFields(withoutNulls(value), 'body', [
       'events',
       'expect',
       'unless',
+      'durability',
     ])
     return {
       events: await eventsOf(await cut(Buffer.from(texts.get('events') as string)), eventOf),
       expect,
+      durability,
       unless: unless && conditionsOf(withExactNumbers(unless, parsed.jsonOf('unless') as string)),
     }
   } catch (error) {

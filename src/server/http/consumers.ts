@@ -2,25 +2,21 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
 import type { ConsumerInfo } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
 import type { Exchange } from './exchange.js'
+import { withHexClocks } from './filters.js'
 import { countOf } from './parameters.js'
 import { sendList } from './pump.js'
 import type { Call } from './route.js'
 
-/** Clocks in filters are bytes. */
 export function sendInfo(
   exchange: Exchange,
   status: number,
   info: ConsumerInfo | ConsumerInfo[],
 ): void {
-  const body = stringifyJson(info, (_, value: unknown) =>
-    value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value,
-  )
-  exchange.send(status, `${body}\n`, { 'content-type': 'application/json' })
+  exchange.send(status, `${withHexClocks(info)}\n`, { 'content-type': 'application/json' })
 }
 
 export async function listConsumers({ store, exchange }: Call): Promise<void> {

@@ -3,11 +3,11 @@ import { appendEvents, MAX_KEY_LENGTH } from './appending.js'
 import { CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
 import { header, inPath, JSON_TYPE, json, query } from './describing.js'
 import { FILTER_PARAMETERS } from './filters.js'
+import { followEvents } from './following.js'
 import {
   countEvents,
   EVENT_STREAM,
   FORMATS,
-  followEvents,
   NDJSON,
   readEntity,
   readEvent,
@@ -48,10 +48,12 @@ const LISTS = {
   [NDJSON]: listOf(ref('Event')),
   [CLOUD_EVENTS]: listOf(ref('CloudEvent')),
 }
-const HEAD = { 'Tetralog-Head': 'The position up to which the log is read. Not for subscriptions.' }
+export const HEAD = {
+  'Tetralog-Head': 'The position up to which the log is read. Not for subscriptions.',
+}
 const ETAG = { ETag: 'The version of the entity, if there is only one. Not for reads of the past.' }
 const NOT_MODIFIED = { description: 'The entity has not changed.', headers: ETAG }
-const AHEAD = { 409: 'The log does not have the position or checkpoint.' }
+export const AHEAD = { 409: 'The log does not have the position or checkpoint.' }
 
 export const NEW_EVENTS = {
   [JSON_TYPE]: { anyOf: [ref('NewEvent'), listOf(ref('NewEvent')), ref('Append')] },

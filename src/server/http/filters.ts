@@ -1,6 +1,7 @@
 // The parameters that select events.
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import type { Fields } from '../../base/validate/options.js'
 import { dateOfTime, readTime } from '../../base/validate/time.js'
 import { parseFilter } from '../../log/codec/exact-numbers.js'
@@ -84,11 +85,13 @@ export function withExactNumbers(value: unknown, json: string): unknown {
   return /"(?:payload|metadata)"|\\/.test(json) ? merged(value, parseFilter(json)) : value
 }
 
-/** Returns the filters of a body as the store takes them: JSON has no dates, so `since` and `until` map to `clock`. */
+/** Returns the filters of a body as the store takes them. JSON has neither dates nor bytes, so clocks come as text. */
 export function matchOf(match: unknown): unknown {
   const withClock = (filter: unknown): unknown => {
-    if (!isRecord(filter) || !('since' in filter || 'until' in filter)) return filter
-    const { since, until, ...rest } = filter as Record<string, unknown>
+    if (!isRecord(filter)) return filter
+    const { since, until, ...rest } = filter as Fields<'since' | 'until' | 'clock'>
+    if (!('since' in filter || 'until' in filter))
+      return isRecord(rest.clock) ? { ...rest, clock: rangeOf(rest.clock) } : filter
     const clock = {
       ...(since !== undefined && { from: dateOf(since, 'since') }),
       ...(until !== undefined && { to: dateOf(until, 'until') }),
@@ -100,13 +103,31 @@ export function matchOf(match: unknown): unknown {
   return Array.isArray(match) ? match.map(withClock) : withClock(match)
 }
 
-function dateOf(text: unknown, name: 'since' | 'until' | 'asOf'): Date {
+/** Each bound is a time, or bytes in hexadecimal as events have them. */
+function rangeOf(range: object): object {
+  const boundOf = (name: string, text: unknown): unknown =>
+    typeof text === 'string' && /^(?:[\da-f]{2})*$/.test(text)
+      ? Buffer.from(text, 'hex')
+      : dateOf(text, `clock.${name}`)
+  return Object.fromEntries(
+    Object.entries(range).map(([name, text]) => [name, boundOf(name, text)]),
+  )
+}
+
+/** Writes a value with filters, whose clocks are bytes. */
+export const withHexClocks = (value: unknown): string =>
+  stringifyJson(value, (_, one: unknown) =>
+    one instanceof Uint8Array ? Buffer.from(one).toString('hex') : one,
+  )
+
+export function dateOf(text: unknown, name: string): Date {
   // The plus of a zone becomes a space unless it is escaped.
   const time =
     typeof text !== 'string'
       ? ''
       : readTime(text.replace(/(:\d\d(?:\.\d+)?) (\d\d(?::?\d\d)?)$/, '$1+$2'))
-  if (typeof time !== 'string') return dateOfTime(time, name !== 'since')
+  if (typeof time !== 'string')
+    return dateOfTime(time, ['until', 'asOf', 'clock.to'].includes(name))
   const wanted = `${name === 'asOf' ? 'a position, or ' : ''}a time like 2026-03-03 or 2026-03-03T08:00Z`
   throw invalidArgument(name, `must be ${wanted}, not ${describe(text)}${time && `: ${time}`}`)
 }

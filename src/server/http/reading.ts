@@ -1,7 +1,7 @@
-// Reads over HTTP: events, the stream of them, and lists of names.
+// Reads over HTTP that are described by their address: events, and lists of names.
 
 import { invalidArgument } from '../../base/errors.js'
-import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
+import { stringifyJson } from '../../base/platform.js'
 import { oneOf } from '../../base/validate/options.js'
 import { traceLineage } from '../../features/lineage/lineage.js'
 import { writeCloudEvent } from '../../features/transfer/cloud-events.js'
@@ -11,7 +11,7 @@ import { contentBytes } from '../../log/read/event.js'
 import { checkWindow } from '../../log/read/window.js'
 import { contextOf } from '../../store.js'
 import type { Checkpoint, Reading, ReadOptions, RecordedEvent } from '../../types/index.js'
-import { HttpError, httpErrorOf, stopping } from '../core/problem.js'
+import { HttpError } from '../core/problem.js'
 import { binaryOf, CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
 import { JSON_TYPE } from './describing.js'
 import { etagOf, isNotModified } from './entity-tags.js'
@@ -24,7 +24,7 @@ import type { Call } from './route.js'
 export const NDJSON = 'application/x-ndjson'
 export const EVENT_STREAM = 'text/event-stream'
 
-type ResumePoint = number | Checkpoint
+export type ResumePoint = number | Checkpoint
 
 export function wantsStream({ headers }: Exchange): boolean {
   return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
@@ -44,7 +44,7 @@ function preferred({ headers }: Exchange, types: readonly string[]): string {
 
 export const FORMATS = ['cloudevents'] as const
 
-function formatOf(parameters: URLSearchParams): string | undefined {
+export function formatOf(parameters: URLSearchParams): string | undefined {
   return parameters.has('format') ? oneOf(parameters.get('format'), 'format', FORMATS) : undefined
 }
 
@@ -64,12 +64,15 @@ async function sendItems<T>(
   exchange.end(isList ? `${count === 0 ? '[' : '\n'}]\n` : '')
 }
 
-function resumePointOf(text: string | null, argument: string): ResumePoint | 'now' | undefined {
+export function resumePointOf(
+  text: string | null,
+  argument: string,
+): ResumePoint | 'now' | undefined {
   if (text === null) return undefined
   return text === 'now' ? text : checkWindow.after(numberOrText(text), argument)
 }
 
-const seenAt = (point: ResumePoint | 'now' | undefined): number =>
+export const seenAt = (point: ResumePoint | 'now' | undefined): number =>
   point === undefined || point === 'now' || point === '' ? -1 : positionOf(point)
 
 interface Bounds {
@@ -164,78 +167,6 @@ export async function countEvents(call: Call): Promise<void> {
     { count: await store.query(filter, window).count() },
     { 'tetralog-head': asOf },
   )
-}
-
-export async function followEvents(call: Call): Promise<void> {
-  const { store, exchange, parameters, limits, followers } = call
-  for (const name of ['before', 'asOf', 'backwards']) {
-    if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
-  }
-  const filter = filterOf(parameters)
-  const format = formatOf(parameters)
-  // A browser that comes back asks for the same address, so the header has to win.
-  const resumed = resumePointOf(
-    String(exchange.headers['last-event-id'] ?? '') || null,
-    'Last-Event-ID',
-  )
-  let after = resumed ?? resumePointOf(parameters.get('after'), 'after') ?? -1
-  let left = countOf(parameters, 'limit') ?? Number.POSITIVE_INFINITY
-  await exchange.session?.beforeRead(seenAt(after))
-  if (call.stopping.aborted) throw stopping()
-  if (exchange.isAbandoned) return
-
-  const end = new AbortController()
-  const { signal } = end
-  exchange.signal.addEventListener('abort', () => end.abort(null))
-  let isWaiting = false
-  const source: Source<RecordedEvent> = {
-    async *read() {
-      const start = after === 'now' ? { from: 'now' as const } : { after }
-      const subscription = store.subscribe(filter, { ...start, signal })
-      try {
-        for await (const events of subscription.batches()) {
-          // An empty id would remove the position that a browser has.
-          if (events.length === 0) after = subscription.checkpoint || -1
-          isWaiting = false
-          yield events
-          isWaiting = true
-        }
-      } finally {
-        isWaiting = false
-      }
-    },
-    bytesOf: contentBytes,
-    textOf(event) {
-      after = event.position
-      left--
-      if (format === undefined) return followers.messageOf(event, call.isLimited)
-      return `id: ${event.checkpoint}\ndata: ${writeCloudEvent(event)}\n\n`
-    },
-    // An id without data moves the position of a browser, and is no event for it.
-    textOfNone: () => `id: ${after}\n\n`,
-    isDone: () => left === 0,
-  }
-  const heartbeat = setInterval(() => {
-    if (isWaiting) void exchange.write(':\n\n')
-  }, limits.heartbeatMs)
-  followers.add(end)
-  const done = new AbortController()
-  exchange.session?.whenCutOff(limits.heartbeatMs, done.signal, () => end.abort())
-  try {
-    await pump(exchange, source, () => {
-      const headers = { 'content-type': EVENT_STREAM, 'x-accel-buffering': 'no', vary: 'accept' }
-      exchange.begin(200, { ...headers, 'cache-control': 'no-store, no-transform' })
-      if (exchange.method !== 'HEAD') void exchange.write('retry: 1000\n\n')
-    })
-    exchange.end()
-  } catch (error) {
-    if (!exchange.hasBegun) throw signal.aborted ? stopping() : error
-    exchange.end(signal.aborted ? '' : `event: problem\ndata: ${httpErrorOf(error, 'GET').body}\n`)
-  } finally {
-    followers.delete(end)
-    done.abort()
-    clearInterval(heartbeat)
-  }
 }
 
 /** Returns the event at the parameter `position`. */

@@ -18,6 +18,7 @@ import { INDEX_ROUTES } from './indexes.js'
 import { METRICS_TYPE } from './metrics.js'
 import { openApiOf } from './openapi.js'
 import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.js'
+import { QUERY_ROUTES } from './query-routes.js'
 import { NAMES, NDJSON, readNames } from './reading.js'
 import type { Call, Parameter, Route } from './route.js'
 import { COUNT, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
@@ -47,6 +48,7 @@ export const LINK: Route = {
 
 export const ROUTES: readonly Route[] = [
   ...EVENT_ROUTES,
+  ...QUERY_ROUTES,
   ...DELETION_ROUTES,
   namesRoute('entities', 'Entity'),
   namesRoute('facts', 'Fact'),

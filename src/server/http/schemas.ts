@@ -24,7 +24,7 @@ export function onlyOf(members: Readonly<Record<string, Schema>>): Schema {
 export const TEXT: Schema = { type: 'string' }
 export const FLAG: Schema = { type: 'boolean' }
 export const COUNT: Schema = { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER }
-const POSITION: Schema = { ...COUNT, minimum: -1 }
+export const POSITION: Schema = { ...COUNT, minimum: -1 }
 export const TIME: Schema = { type: 'string', format: 'date-time' }
 export const UUID: Schema = { type: 'string', format: 'uuid' }
 const HEX: Schema = { type: 'string', pattern: '^([0-9a-f]{2})*$' }
@@ -118,6 +118,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'id?': oneOrMore(UUID),
     'since?': about(TEXT, 'The earliest clock, as a date or time of ISO 8601.'),
     'until?': about(TEXT, 'The latest clock. A date includes its whole day.'),
+    'clock?': about(
+      onlyOf({ 'from?': TEXT, 'to?': TEXT, 'before?': TEXT }),
+      'Instead of since and until: times, or bytes in hexadecimal. Only before is exclusive.',
+    ),
     'tags?': onlyOf({ 'any?': listOf(TEXT), 'all?': listOf(TEXT) }),
     'payload?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
     'metadata?': { type: 'object', minProperties: 1, description: 'Members that it must have.' },
@@ -136,6 +140,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       ],
     },
     'unless?': { anyOf: [ref('Condition'), listOf(ref('Condition')), NULL] },
+    'durability?': about(
+      orNull({ ...TEXT, enum: ['sync', 'interval', 'none', null] }),
+      "A stricter durability than the store's.",
+    ),
   }),
   Receipt: objectOf({
     position: POSITION,

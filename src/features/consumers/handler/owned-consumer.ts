@@ -11,10 +11,11 @@ import { withCallerStack } from '../../../base/rejection.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
 import type { Consumer } from '../../../types/index.js'
-import { AWAIT_CONSUMER, GET_CONSUMER, HOLD_CONSUMER } from '../calls.js'
+import { AWAIT_CONSUMER, HOLD_CONSUMER } from '../calls.js'
 import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
 import { beginStandby, type Standby } from '../ownership/backfill.js'
 import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
+import { confirmRelease } from '../ownership/release.js'
 import { LogConsumer } from '../run/consumer.js'
 import { type HandlerJob, prepare } from '../run/start.js'
 import { presentDelivery } from './delivery.js'
@@ -24,8 +25,6 @@ import { HandlerRunner } from './handler-runner.js'
 const PAUSE_MS = 20
 /** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
 const NOTING_MS = 500
-/** How long close() waits for the writer to release the name. */
-const RELEASE_MS = 3000
 
 /** Whether an error ends a run, and not the consumer. Events after the saved checkpoint come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
@@ -266,10 +265,7 @@ export class OwnedConsumer implements Consumer {
     )
     const hasRun = this.#running !== undefined && !this.#lost.signal.aborted
     this.#hold.abort()
-    // The writer takes calls in order. So once it has answered this one, it has released the name.
-    const { writer, session } = this.#job.context
-    if (hasRun && writer.isOverRpc && session.health.problem === undefined)
-      await within(RELEASE_MS, writer.call(GET_CONSUMER, ''), undefined).catch(() => {})
+    if (hasRun) await confirmRelease(this.#job.context)
     this.#alive.set(false)
     this.#unregister?.()
     this.#onEnd()

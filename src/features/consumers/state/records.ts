@@ -27,6 +27,8 @@ export interface ConsumerRecord extends Selection, RunState {
   readonly since: string
   /** The owner that runs it from another process, until that closes it. The next writer waits for this owner. */
   readonly holder?: Owner | undefined
+  /** Set for a projection whose checkpoint is in another database. The record then only reports its status. */
+  readonly isExternal?: true | undefined
   /** Present for a pull consumer. */
   readonly pull?: PullRecord | undefined
   /** Missing if an earlier release wrote the record, or a save was interrupted. */

@@ -1,0 +1,207 @@
+// projectInto() with a real PostgreSQL: through PgBouncer and Kysely, and while the database is killed or frozen.
+import pg from 'pg'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import type { RecordedEvent } from '../../index.js'
+import type { SqlFailure } from '../../src/sql/index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { deafWay, gate, nodeOf } from '../cluster/nodes.js'
+import { atEnd } from '../helpers/cleanup.js'
+import {
+  hasPooler,
+  hasPostgres,
+  type Postgres,
+  startPooler,
+  startPostgres,
+} from '../helpers/journal-servers.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { hasTools, toolModule } from '../helpers/tools.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { blocks } from '../server/documented.js'
+import { eventually } from '../server/servers.js'
+import { counting, countSql, countsOf, RESET } from './databases.js'
+
+describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
+  let postgres: Postgres
+  beforeAll(async () => {
+    postgres = await startPostgres()
+  }, 90_000)
+  afterAll(() => postgres.stop())
+  beforeEach(
+    async () => void (await postgres.query('DROP TABLE IF EXISTS counts, tetralog_projections')),
+  )
+
+  const counts = async () => countsOf(await postgres.query('SELECT * FROM counts'))
+
+  function poolOf(connectionString = postgres.connectionString): pg.Pool {
+    const pool = new pg.Pool({ connectionString })
+    atEnd(() => pool.on('error', () => {}).end())
+    return pool
+  }
+
+  test.runIf(hasPooler)('processes that start together through PgBouncer reset once', async () => {
+    const pooler = await startPooler(postgres, 2)
+    atEnd(() => pooler.server.stop())
+    const store = await memoryStore()
+    await store.append(eventsOf('a', 700))
+    let resets = 0
+    const reset = (sql: pg.PoolClient) => sql.query(RESET).then(() => resets++)
+    const all = await Promise.all(
+      [1, 2, 3, 4].map(() => counting(store, poolOf(pooler.connectionString), { reset })),
+    )
+    await Promise.all(all.map((one) => one.upTo()))
+    expect([await counts(), resets]).toEqual([{ a: 700 }, 1])
+    const setting = await pooler.query('SHOW idle_in_transaction_session_timeout')
+    expect(setting).toEqual([{ idle_in_transaction_session_timeout: '0' }])
+  })
+
+  test('a higher revision gets in between the batches of a busy process', async () => {
+    allowWarnings('TETRALOG_PROJECTION_STOPPED')
+    const store = await memoryStore()
+    await store.append([...eventsOf('a', 20_000), ...eventsOf('b', 2)])
+    const old = await counting(store, poolOf())
+    await (await counting(store, poolOf(), { revision: 2, match: { entity: 'b' } })).upTo()
+    await expect(old.stopped).rejects.toMatchObject({ code: 'ERR_SUPERSEDED' })
+    expect(await counts()).toEqual({ b: 2 })
+  })
+
+  test('an error that apply swallows does not move the checkpoint', async () => {
+    const store = await memoryStore()
+    await store.append(eventsOf('a', 1))
+    const failures: SqlFailure[] = []
+    const apply = (sql: pg.PoolClient, { entity }: RecordedEvent) =>
+      sql.query(`${countSql(entity)}; SELECT 1 / ${failures.length}`).catch(() => {})
+    await (
+      await counting(store, poolOf(), { apply, onRetry: (one: SqlFailure) => failures.push(one) })
+    ).upTo()
+    expect([await counts(), failures]).toMatchObject([{ a: 1 }, [{ error: { code: '25P02' } }]])
+  })
+
+  test('a commit whose answer is lost is not repeated', async () => {
+    const store = await memoryStore()
+    const pool = poolOf()
+    const projection = await counting(store, pool, { onRetry() {} })
+    let lost = 0
+    pool.on('acquire', (client) => {
+      const query = pg.Client.prototype.query.bind(client) as (text: string) => Promise<unknown>
+      const lose = () => Promise.reject(Object.assign(new Error('lost'), { code: 'ECONNRESET' }))
+      Object.assign(client, {
+        query: (text: string) =>
+          text === 'COMMIT' && lost++ < 2 ? query(text).then(lose) : query(text),
+      })
+    })
+    for (const _ of [1, 2, 3])
+      await projection.upTo((await store.append(eventsOf('a', 1))).position)
+    expect([await counts(), lost]).toEqual([{ a: 3 }, 3])
+  })
+
+  test('a database that is down is waited for, at the start and in a transaction', async () => {
+    const store = await memoryStore()
+    await store.append(eventsOf('a', 2))
+    const failures: SqlFailure[] = []
+    const [entered, goOn] = [gate(), gate()]
+    const before = ({ position }: RecordedEvent) =>
+      position === 1 && (entered.resolve() ?? goOn.promise)
+    await postgres.primary.kill()
+    const starting = counting(store, poolOf(), {
+      before,
+      onRetry: (one: SqlFailure) => failures.push(one),
+    })
+    await expect(
+      counting(store, poolOf(), { signal: AbortSignal.timeout(200) }),
+    ).rejects.toMatchObject({ name: 'TimeoutError' })
+    expect(failures[0]).toMatchObject({
+      event: undefined,
+      attempt: 1,
+      error: { code: 'ECONNREFUSED' },
+    })
+    await postgres.primary.start()
+    const projection = await starting
+
+    await entered.promise
+    await postgres.primary.kill()
+    goOn.resolve()
+    await eventually(async () =>
+      expect(await store.consumers.get(projection.consumer)).toMatchObject({
+        paused: true,
+        lag: 2,
+        error: expect.stringContaining('ECONNREFUSED'),
+      }),
+    )
+    const done = projection.upTo()
+    await postgres.primary.start()
+    await done
+    expect(await counts()).toEqual({ a: 2 })
+  })
+
+  test('a frozen database is waited for, and does not hold up close()', async () => {
+    const store = await memoryStore()
+    const first = await counting(store, poolOf())
+    postgres.primary.freeze()
+    try {
+      await store.append(eventsOf('a', 2))
+      await eventually(() => expect(first.live).toBe(false))
+      await first.close()
+    } finally {
+      postgres.primary.thaw()
+    }
+    await (await counting(store, poolOf())).upTo()
+    expect(await counts()).toEqual({ a: 2 })
+  })
+
+  test('a wrong password and a single client are refused', async () => {
+    const store = await memoryStore()
+    const wrong = postgres.connectionString.replace('pw-of', 'not')
+    await expect(counting(store, poolOf(wrong))).rejects.toMatchObject({ code: '28P01' })
+    await rejectedArgument(() => counting(store, new pg.Client(wrong)), 'database')
+  })
+
+  test('on nodes, one works, each reads the writes of the other, and both see its status', async () => {
+    allowWarnings(...OUTAGE_WARNINGS)
+    const journal = new MemoryJournal()
+    const a = await nodeOf(journal)
+    const b = await nodeOf(journal, { way: deafWay(journal) })
+    const first = await counting(a.store, poolOf(), { match: { entity: 'a' } })
+    await first.upTo((await a.store.append(eventsOf('a', 2))).lastPosition)
+    // This node has not heard of the events that the tables already have.
+    const second = await counting(b.store, poolOf(), { match: { entity: 'a' } })
+    await second.upTo(
+      (await a.store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])).lastPosition,
+    )
+    expect([await counts(), first.active, second.active]).toEqual([{ a: 3 }, true, false])
+    await eventually(async () => {
+      await b.store.sync()
+      expect(await b.store.consumers.get(first.consumer)).toMatchObject({
+        running: true,
+        position: 3,
+        lag: 0,
+      })
+    })
+    await a.store.close()
+    await second.upTo((await b.store.append(eventsOf('a', 1))).position)
+    expect([await counts(), second.active]).toEqual([{ a: 4 }, true])
+  })
+
+  test.runIf(hasTools)(
+    "the manual's adapter for Kysely commits and rolls back (needs __test__/tools)",
+    async () => {
+      const { Kysely, PostgresDialect, sql } = await import(toolModule('kysely'))
+      const source = /^const adapter = \{.*?^\}/ms.exec(blocks('sql.md', 'js'))?.[0]
+      const db = new Kysely({ dialect: new PostgresDialect({ pool: poolOf() }) })
+      const adapter = new Function('db', 'sql', `${source}; return adapter`)(db, sql)
+      const store = await memoryStore()
+      await store.append(eventsOf('a', 3))
+      let failures = 0
+      const projection = await counting(store, adapter, {
+        reset: (trx: unknown) => sql.raw(RESET).execute(trx),
+        apply: (trx: unknown, { entity, position }: RecordedEvent) =>
+          sql
+            .raw(position === 2 && failures === 0 ? 'SELECT 1 / 0' : countSql(entity))
+            .execute(trx),
+        onRetry: () => failures++,
+      })
+      await projection.upTo()
+      expect([await counts(), failures]).toEqual([{ a: 3 }, 1])
+    },
+  )
+})

@@ -1,0 +1,42 @@
+// The contract between a store and a database that keeps a projection's rows together with its checkpoint.
+import type { Checkpoint } from '../types/index.js'
+
+/** Names the hidden method of a store that runs such a projection. 'tetralog/sql' is a separate entry, and calls it. */
+export const PROJECT_INTO = Symbol.for('tetralog.projectInto')
+
+/** What the database records about a projection. */
+export interface TargetState {
+  /** A random id that names the lease, so that each database is filled by one process. */
+  readonly id: string
+  /** The id of the store that the events came from. */
+  readonly store: string
+  /** It is -1 before the first `reset`. */
+  readonly revision: number
+  readonly checkpoint: Checkpoint
+}
+
+/**
+ * The work of one transaction. It yields the result of each call, and is resumed with it. Only promises are awaited, so with a
+ * synchronous driver no other code runs during the transaction.
+ */
+export type Steps<Result = void> = Generator<unknown, Result, unknown>
+
+export interface ProjectionTarget<Sql> {
+  /** Reads the state, and creates it if it is missing. */
+  read(): Promise<TargetState>
+  /** Runs the steps and stores `next` in one transaction. Returns false, and runs nothing, if the state is not as expected. */
+  commit(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    steps: (sql: Sql) => Steps,
+  ): Promise<boolean>
+  /** Whether an error means that the database is down or busy, as opposed to refusing a statement. */
+  isOutage(error: unknown): boolean
+  /** Whether the program has closed the database. */
+  readonly isClosed: boolean
+  /** Stops using the database, and abandons a transaction that is under way. */
+  close(): void
+}
+
+/** Opens the target for the name of a projection. */
+export type OpenTarget<Sql> = (name: string) => ProjectionTarget<Sql>

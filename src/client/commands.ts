@@ -1,0 +1,227 @@
+// Appends, folds and commands. The server derives the ids of a command's events as a Store does, so either can repeat it.
+import { applyEvent } from '../base/apply-event.js'
+import { CodedError, invalidArgument } from '../base/coded-error.js'
+import { describe } from '../base/describe.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import {
+  boolean,
+  type Fields,
+  integer,
+  optionalSignal,
+  readFields,
+  syncResult,
+} from '../base/validate/options.js'
+import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
+import { filtersFrom, receiptOf } from './decode.js'
+import {
+  checkUuid,
+  encodeConditions,
+  encodeEvent,
+  encodeMatch,
+  Json,
+  jsonOf,
+  listOf,
+  randomUuid,
+  timeOf,
+} from './encode.js'
+import { keyMissing } from './errors.js'
+import { batchesOf } from './reads.js'
+import { sleep, type Transport } from './transport.js'
+
+const APPEND_KEYS = ['expect', 'unless', 'durability', 'signal'] as const
+const EXECUTE_KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const
+/** A command waits at most this long for each earlier one of this client on the same input. */
+const TURN_MS = 1000
+
+type Input = { readonly entity: string } | { readonly match: Json }
+
+/** The last line of a fold's events. An entity has `version`, and a query `head` and `unless`. */
+interface End {
+  readonly version?: number
+  readonly head?: number
+  readonly unless?: AppendCondition
+  readonly receipt?: Receipt
+}
+
+interface Reading {
+  readonly after?: number | undefined
+  readonly asOf?: unknown
+  readonly partial: unknown
+  readonly command?: string
+  readonly signal?: AbortSignal | undefined
+}
+
+function inputOf(fold: Fold<unknown>, over: unknown): Input {
+  if (typeof fold?.initial !== 'function' || typeof fold.apply !== 'function')
+    throw invalidArgument('fold', 'must be an object with the functions initial and apply')
+  return typeof over === 'string' ? { entity: over } : { match: encodeMatch(over, 'over') }
+}
+
+export class Commands {
+  readonly #transport: Transport
+  /** The newest command on each input, and the number of those that are under way. */
+  readonly #turns = new Map<string, { readonly done: Promise<unknown>; readonly length: number }>()
+
+  constructor(transport: Transport) {
+    this.#transport = transport
+  }
+
+  async append(given: unknown, options: unknown = {}): Promise<Receipt> {
+    const events = listOf(given)
+    const hasIds = events.some((event) => Object(event).id !== undefined)
+    const headers = hasIds ? {} : { 'idempotency-key': randomUuid() }
+    const receipt = await this.#send(
+      '/events',
+      events,
+      readFields(options, 'options', APPEND_KEYS),
+      headers,
+    )
+    // Only an earlier attempt of this call can have used the key.
+    return hasIds ? receipt : { ...receipt, duplicate: false }
+  }
+
+  async load(fold: Fold<unknown>, over: unknown, options: unknown = {}): Promise<object> {
+    const input = inputOf(fold, over)
+    const { asOf, partial } = readFields(options, 'options', ['asOf', 'partial'])
+    return this.#fold(fold, input, fold.initial(), { asOf: timeOf(asOf, 'options.asOf'), partial })
+  }
+
+  async execute(
+    fold: Fold<unknown>,
+    over: unknown,
+    decide: unknown,
+    options: unknown = {},
+  ): Promise<object> {
+    const input = inputOf(fold, over)
+    const given = readFields(options, 'options', EXECUTE_KEYS)
+    if (typeof decide !== 'function')
+      throw invalidArgument('decide', `must be a function, not ${describe(decide)}`)
+    if ('match' in input && given.unless !== undefined)
+      throw invalidArgument(
+        'options.unless',
+        'cannot be given over a query, which is the condition itself',
+      )
+    // Commands that took no turns would only make each other retry.
+    const key = jsonOf(input, 'over')
+    const before = this.#turns.get(key)
+    const turn = before && sleep(before.length * TURN_MS, optionalSignal(given.signal), before.done)
+    const done = Promise.resolve(turn).then(() =>
+      this.#decideUntilStored(fold, input, decide as never, given),
+    )
+    this.#turns.set(key, { done, length: (before?.length ?? 0) + 1 })
+    return done.finally(() => this.#turns.get(key)?.done === done && this.#turns.delete(key))
+  }
+
+  async #decideUntilStored(
+    fold: Fold<unknown>,
+    input: Input,
+    decide: (state: unknown, offset: number) => unknown,
+    { id, attempts: most = 10, partial = false, ...options }: Fields<(typeof EXECUTE_KEYS)[number]>,
+  ): Promise<object> {
+    const attempts = integer(most, 'options.attempts', 1, Number.MAX_SAFE_INTEGER)
+    const command = id === undefined ? randomUuid() : checkUuid(id, 'options.id')
+    const reading = {
+      partial: boolean(partial, 'options.partial'),
+      signal: optionalSignal(options.signal),
+    }
+    const isEntity = 'entity' in input
+    const result = (state: unknown, offset: number | undefined, receipt?: Receipt) => ({
+      state,
+      [isEntity ? 'version' : 'head']: offset,
+      receipt,
+    })
+    const repeated = async (receipt: Receipt) => {
+      const { state, version, head } = await this.#fold(fold, input, fold.initial(), { partial })
+      return result(state, version ?? head, receipt)
+    }
+    for (let attempt = 1; ; attempt++) {
+      const startedAt = Date.now()
+      const loaded = await this.#fold(fold, input, fold.initial(), { ...reading, command })
+      if (loaded.receipt) return repeated(receiptOf(loaded.receipt))
+      const offset = (loaded.version ?? loaded.head) as number
+      const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
+      const events = decision === undefined ? [] : listOf(decision)
+      if (events.length === 0) return result(loaded.state, offset)
+      reading.signal?.throwIfAborted()
+      const path = `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
+      const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
+      let receipt: Receipt | undefined
+      try {
+        receipt = await this.#send(path, events, { ...options, ...condition, signal: undefined })
+        if (receipt.duplicate && id !== undefined) return await repeated(receipt)
+        // The condition has proved that the input has no other new events.
+        const own = { after: offset, asOf: receipt.lastPosition, partial: true }
+        const { state } = await this.#fold(fold, input, loaded.state, own)
+        return result(state, isEntity ? receipt.lastVersion : receipt.lastPosition, {
+          ...receipt,
+          duplicate: false,
+        })
+      } catch (error) {
+        if (!(error instanceof CodedError)) throw error
+        if (receipt !== undefined) throw Object.assign(error, { written: true })
+        const conflict = isEntity ? 'ERR_WRONG_EXPECTED_VERSION' : 'ERR_CONDITION_FAILED'
+        if (error.code !== conflict || attempt >= attempts) throw error
+      }
+      // Rivals in other processes share no lock, so each waits for a random multiple of the time that an attempt takes.
+      await sleep(
+        Math.random() * Math.min((Date.now() - startedAt + 1) * 2 ** attempt, 2 * TURN_MS),
+        reading.signal,
+      )
+    }
+  }
+
+  async #send(
+    path: string,
+    events: readonly unknown[],
+    options: Fields<(typeof APPEND_KEYS)[number]>,
+    headers = {},
+  ): Promise<Receipt> {
+    const { signal, unless, ...rest } = options
+    const given = {
+      events: Array.from(events, encodeEvent),
+      ...rest,
+      unless: encodeConditions(unless),
+    }
+    // Written once, so that every attempt sends the same, whatever the caller changes meanwhile.
+    const body = new Json(jsonOf(given, 'options'))
+    const request = {
+      path,
+      headers,
+      body: () => body,
+      signal: optionalSignal(signal),
+      isWrite: true,
+    } as const
+    return receiptOf(JSON.parse(await this.#transport.call(request)))
+  }
+
+  /** Applies the events that the server selects for a fold. */
+  async #fold(
+    fold: Fold<unknown>,
+    input: Input,
+    initial: unknown,
+    { signal, ...reading }: Reading,
+  ): Promise<End & { readonly state: unknown }> {
+    const body = { ...input, facts: fold.facts, name: fold.name, ...reading }
+    let [state, end]: [unknown, End] = [initial, {}]
+    const onEnd = (last: End): void => {
+      end = last.unless
+        ? { ...last, unless: { ...last.unless, match: filtersFrom(last.unless.match as Filter[]) } }
+        : last
+    }
+    for await (const events of batchesOf(
+      this.#transport,
+      { path: '/folds', body: () => body, signal },
+      onEnd,
+      false,
+    )) {
+      for (const event of events) {
+        if (event.erased && fold.decrypt !== false)
+          throw keyMissing(`The encrypted event at position ${event.position}`, event.subject)
+        const next = syncResult(applyEvent(fold, state, event), 'apply')
+        if (next !== undefined) state = next
+        body.after = 'entity' in input ? event.version : event.position
+      }
+    }
+    return { state, ...end }
+  }
+}

@@ -1,0 +1,192 @@
+// Makes events, receipts and filters of a server's JSON.
+import type {
+  Bytes,
+  Checkpoint,
+  EventJson,
+  EventView,
+  Filter,
+  Receipt,
+  RecordedEvent,
+} from '../types/index.js'
+import { errorOf, keyMissing } from './errors.js'
+
+const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i
+const ENVELOPE_TYPE = /^application\/vnd\.tetralog\.encrypted(\+json)?$/
+
+interface Line extends EventJson {
+  readonly payloadIs?: 'bytes'
+  readonly metadataIs?: 'json'
+}
+
+const fromHex = (hex: string): Bytes =>
+  Uint8Array.from(hex.match(/../g) ?? [], (byte) => Number.parseInt(byte, 16))
+
+function fromBase64(base64: string): Bytes {
+  const text = atob(base64)
+  const bytes = new Uint8Array(text.length)
+  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at)
+  return bytes
+}
+
+/** An envelope begins with its version, the length of its subject, and the subject. Its base64 may be anything that a caller sent. */
+function subjectOf(envelope: unknown): string {
+  const header = fromBase64(/^([A-Za-z\d+/]{4}){0,86}/.exec(`${envelope}`)?.[0] ?? '')
+  return new TextDecoder().decode(header.subarray(2, 2 + (header[1] ?? 0)))
+}
+
+/** Finds the JSON value after a member's name, which another member follows. Its text has all digits of its numbers. */
+export function memberAfter(line: string, name: string, from = 0): [start: number, end: number] {
+  const start = line.indexOf(name, from) + name.length
+  let [at, depth, isInString] = [start, 0, false]
+  for (; at < line.length && (isInString || depth > 0 || line[at] !== ','); at++) {
+    const character = line[at] as string
+    if (character === '\\') at++
+    else if (character === '"') isInString = !isInString
+    else if (!isInString)
+      depth += Number('[{'.includes(character)) - Number(']}'.includes(character))
+  }
+  return [start, at]
+}
+
+/** Its common fields are plain properties, so that it can be logged, spread and cloned. */
+class ClientEvent implements EventView<string, unknown, unknown> {
+  declare readonly position: number
+  declare readonly version: number
+  declare readonly entity: string
+  declare readonly fact: string
+  declare readonly scope: string
+  declare readonly id: string
+  declare readonly tags: readonly string[]
+  declare readonly contentType: string
+  declare readonly recordedAt: Date
+  declare readonly recordedAtUs: number
+  declare readonly occurredAt: Date | undefined
+  declare readonly payload: unknown
+  declare readonly metadata: unknown
+  declare readonly redacted: boolean
+  declare readonly subject: string | undefined
+  declare readonly erased: boolean
+  readonly #text: string
+  readonly #line: Line
+
+  constructor(text: string, decrypt: boolean) {
+    const line: Line = JSON.parse(text)
+    this.#text = text
+    this.#line = line
+    const { position, version, entity, fact, scope, id, tags, contentType, occurredAt } = line
+    const [recordedAt, metadata] = [
+      new Date(`${line.recordedAt.slice(0, 23)}Z`),
+      Object(line.metadata),
+    ]
+    const hasBytes = line.metadataIs === undefined && Object.keys(metadata).join() === 'base64'
+    let payload = this.#isBytes ? this.bytes() : line.payload
+    let subject: string | undefined
+    if (ENVELOPE_TYPE.test(contentType) && payload !== undefined) {
+      const { $encrypted, ...clear } = this.#isBytes
+        ? { $encrypted: Object(line.payload).base64 }
+        : Object(payload)
+      subject = $encrypted === undefined ? undefined : subjectOf($encrypted)
+      payload = this.#isBytes ? undefined : clear
+    }
+    Object.assign(this, {
+      ...{ position, version, entity, fact, scope, id, tags, contentType, recordedAt },
+      recordedAtUs: +recordedAt * 1000 + Number(line.recordedAt.slice(23, 26)),
+      occurredAt: occurredAt && new Date(`${occurredAt.slice(0, 23)}Z`),
+      metadata: hasBytes ? fromBase64(metadata.base64) : line.metadata,
+      ...{ redacted: line.redacted === true, subject, erased: subject !== undefined && !decrypt },
+    })
+    const refusal =
+      subject !== undefined && decrypt
+        ? () => keyMissing(`The encrypted payload at position ${position}`, subject)
+        : line.payloadIs && (() => this.#undecodable('does not fit its content type'))
+    if (refusal === undefined) Object.assign(this, { payload })
+    else
+      Object.defineProperty(this, 'payload', {
+        get() {
+          throw refusal()
+        },
+      })
+  }
+
+  get #isBytes(): boolean {
+    const { payload, payloadIs, contentType } = this.#line
+    return payloadIs === 'bytes' || (typeof payload === 'object' && !JSON_TYPE.test(contentType))
+  }
+
+  get clock(): Bytes {
+    return fromHex(this.#line.clock)
+  }
+
+  get link(): Bytes {
+    return fromHex(this.#line.link)
+  }
+
+  get previousLink(): Bytes {
+    return fromHex(this.#line.previousLink)
+  }
+
+  get checkpoint(): Checkpoint {
+    return `${String(this.position).padStart(16, '0')}:${this.#line.link.slice(0, 16)}`
+  }
+
+  bytes(): Bytes {
+    return this.#isBytes
+      ? fromBase64(Object(this.#line.payload).base64)
+      : (new TextEncoder().encode(this.text()) as Bytes)
+  }
+
+  text(): string {
+    const { payload, contentType } = this.#line
+    if (payload === undefined) return ''
+    if (!this.#isBytes)
+      return JSON_TYPE.test(contentType)
+        ? this.#text.slice(...memberAfter(this.#text, ',"payload":'))
+        : (payload as string)
+    try {
+      return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(this.bytes())
+    } catch {
+      throw this.#undecodable('is not valid UTF-8')
+    }
+  }
+
+  json<T>(): T {
+    const text = this.text()
+    try {
+      return JSON.parse(text)
+    } catch {
+      throw this.#undecodable('is not valid JSON')
+    }
+  }
+
+  detach(): this {
+    return this
+  }
+
+  toJSON(): EventJson {
+    const { payloadIs: _, metadataIs: __, ...fields }: Line = JSON.parse(this.#text)
+    return fields
+  }
+
+  #undecodable(problem: string): Error {
+    const { position, contentType } = this
+    const detail = `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() returns it as it is stored.`
+    return errorOf({ code: 'ERR_PAYLOAD_DECODE', detail, position, contentType })
+  }
+}
+
+/** With `decrypt: false`, an encrypted event appears erased. Otherwise reading its payload throws. */
+export const eventOf = (line: string, decrypt = true): RecordedEvent =>
+  new ClientEvent(line, decrypt)
+
+export function receiptOf(json: Receipt): Receipt {
+  const entries = Object.entries(json.versions)
+  const toJSON = { value: (key?: string) => (key === undefined ? versions : json.versions) }
+  const versions: Receipt['versions'] = Object.defineProperty(new Map(entries), 'toJSON', toJSON)
+  return { ...json, versions }
+}
+
+export const filtersFrom = (filters: readonly Filter[]): Filter[] =>
+  filters.map((filter) => {
+    const bounds = Object.entries(filter.clock ?? {}).map(([key, hex]) => [key, fromHex(hex)])
+    return filter.clock ? { ...filter, clock: Object.fromEntries(bounds) } : filter
+  })

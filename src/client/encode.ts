@@ -1,0 +1,156 @@
+// Turns arguments into JSON. The server validates them, so this refuses only what would silently change on the way.
+import { invalidArgument } from '../base/coded-error.js'
+import { describe, isRecord } from '../base/describe.js'
+import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
+import type { Filter } from '../types/index.js'
+import { keyMissing } from './errors.js'
+
+const EVENT_KEYS = [
+  'entity',
+  'fact',
+  'scope',
+  'clock',
+  'id',
+  'tags',
+  'contentType',
+  'payload',
+  'metadata',
+  'expect',
+  'encrypt',
+] as const
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i
+const MAX_DEPTH = 1000
+/** ISO 8601 ends with the year 9999, long after the last clock. */
+const LAST_MS = Date.UTC(9999, 0)
+
+/** JSON that is written already. */
+export class Json {
+  readonly rawJSON: string
+
+  constructor(text: string) {
+    this.rawJSON = text
+  }
+}
+
+export const listOf = <T>(given: T | readonly T[]): readonly T[] =>
+  Array.isArray(given) ? given : [given as T]
+
+const isBytes = (value: unknown): value is Uint8Array =>
+  ArrayBuffer.isView(value) && Object(value)[Symbol.toStringTag] === 'Uint8Array'
+
+const hexOf = (bytes: Uint8Array): string =>
+  Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
+
+/** `crypto.randomUUID()` is missing on pages without HTTPS. */
+export const randomUuid = (): string =>
+  hexOf(crypto.getRandomValues(new Uint8Array(16))).replace(
+    /(.{8})(.{4})(.{4})(.{4})/,
+    '$1-$2-$3-$4-',
+  )
+
+export function checkUuid(id: unknown, argument: string): string {
+  if (typeof id === 'string' && UUID.test(id)) return id
+  throw invalidArgument(argument, `must be a UUID, not ${describe(id)}`)
+}
+
+function base64Of(bytes: Uint8Array): { base64: string } {
+  let text = ''
+  for (let at = 0; at < bytes.length; at += 8192)
+    text += String.fromCharCode(...bytes.subarray(at, at + 8192))
+  return { base64: btoa(text) }
+}
+
+/** Like `JSON.stringify()`, but refuses what that would drop or replace. A filter takes bigints, and neither dates nor undefined. */
+export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0): string {
+  const isDate = given instanceof Date
+  const converts =
+    !isFilter && !ArrayBuffer.isView(given) && typeof Object(given).toJSON === 'function'
+  const value: unknown = converts ? Object(given).toJSON() : given
+  const inner = (one: unknown, key: string): string => jsonOf(one, path + key, isFilter, depth + 1)
+  if (depth > MAX_DEPTH)
+    throw invalidArgument(path.slice(0, 100), 'contains itself, or is nested too deeply')
+  if (value instanceof Json || Object(JSON).isRawJSON?.(value)) return (value as Json).rawJSON
+  if (typeof value === 'bigint' && isFilter) return `${value}`
+  if (
+    ['string', 'boolean'].includes(typeof value) ||
+    Number.isFinite(value) ||
+    (value === null && !isDate)
+  )
+    return JSON.stringify(value)
+  if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
+  if (!isRecord(value) || Symbol.asyncIterator in value)
+    throw invalidArgument(
+      path,
+      `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
+    )
+  const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)
+  return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
+}
+
+/** Writes a date as a time. Other values stay as they are. */
+export function timeOf(value: unknown, argument: string): unknown {
+  if (!(value instanceof Date)) return value
+  if (Number.isNaN(+value)) throw invalidArgument(argument, 'is an invalid Date')
+  return new Date(Math.max(Math.min(+value, LAST_MS), -1)).toISOString()
+}
+
+function clockOf(value: unknown, argument: string): unknown {
+  if (value instanceof Date) return timeOf(value, argument)
+  if (isBytes(value)) return hexOf(value)
+  throw invalidArgument(argument, `must be a Date or a Uint8Array, not ${describe(value)}`)
+}
+
+/** Returns the filters of a filter, a query, or a list of them. */
+export function filtersOf(match: unknown, argument: string): readonly Filter[] {
+  return listOf(match).flatMap((one) => {
+    if (!isRecord(one)) throw invalidArgument(argument, `must be a filter, not ${describe(one)}`)
+    if (!('filters' in one)) return [one]
+    if (Object(one).hasWindow)
+      throw invalidArgument(argument, 'must be a query without a start, limit, order or signal')
+    return one.filters as Filter[]
+  })
+}
+
+export function encodeMatch(match: unknown, argument: string): Json {
+  const filters = filtersOf(match, argument).map((filter) => {
+    if (!isRecord(filter.clock)) return filter
+    const bounds = Object.entries(filter.clock).map(([key, one]) => [
+      key,
+      clockOf(one, `${argument}.clock.${key}`),
+    ])
+    return { ...filter, clock: Object.fromEntries(bounds) }
+  })
+  return new Json(`[${filters.map((filter) => jsonOf(filter, argument, true))}]`)
+}
+
+export function encodeConditions(unless: unknown): unknown {
+  return unless === undefined
+    ? undefined
+    : listOf(unless).map((condition) => {
+        const { match, after } = readFields(condition, 'options.unless', ['match', 'after'])
+        return { match: encodeMatch(match, 'options.unless.match'), after }
+      })
+}
+
+export function encodeEvent(event: unknown, index: number): Json {
+  const argument = `events[${index}]`
+  if (!isRecord(event)) throw invalidArgument(argument, `must be an object, not ${describe(event)}`)
+  refuseUnknownKeys(event, argument, EVENT_KEYS)
+  const { entity, fact, scope, clock, id, tags, contentType, payload, metadata, expect, encrypt } =
+    event as Fields<(typeof EVENT_KEYS)[number]>
+  if (encrypt !== undefined) throw keyMissing(`${argument}.encrypt`)
+  // Over HTTP, `{ base64 }` means bytes, unless the event says otherwise.
+  const looksLikeBytes = (value: unknown): boolean => isRecord(value) && 'base64' in value
+  const line = {
+    ...{ entity, fact, scope, tags, expect, contentType, payload, metadata },
+    ...(isBytes(payload) && { payload: base64Of(payload), payloadIs: 'bytes' }),
+    ...(looksLikeBytes(payload) && { contentType: contentType ?? 'application/json' }),
+    ...(isBytes(metadata) && { metadata: base64Of(metadata) }),
+    ...(looksLikeBytes(metadata) && { metadataIs: 'json' }),
+    ...(clock !== undefined && { clock: clockOf(clock, `${argument}.clock`) }),
+    ...(id !== undefined && { id: checkUuid(id, `${argument}.id`) }),
+    // These mark an exported event, whose clock and id the server takes literally, even if they are all digits or zeros.
+    ...((isBytes(clock) || id !== undefined) && { position: 0, link: '' }),
+  }
+  return new Json(jsonOf(line, argument))
+}

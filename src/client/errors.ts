@@ -1,0 +1,35 @@
+// The errors that the client makes by itself, and those that it reads from a server's answers.
+import { CodedError } from '../base/coded-error.js'
+
+/** Problem details (RFC 9457), with the fields of a `TetralogError`. */
+export interface Problem {
+  readonly code: string
+  readonly detail: string
+  readonly status?: number
+  readonly written?: boolean | 'unknown'
+  readonly retryable?: boolean
+  readonly [field: string]: unknown
+}
+
+export function errorOf(problem: Problem, cause?: unknown): CodedError {
+  const { code, detail, title: _, status: __, written, retryable, ...fields } = problem
+  const options = cause === undefined ? undefined : { cause }
+  return new CodedError({ code, message: detail, written, retryable }, fields, options)
+}
+
+/** Some codes exist only in HTTP. These get the code that a `Store` has for the same mistake. */
+export function asOfStore(problem: Problem, url: string): Problem {
+  if (problem.code !== 'ERR_NOT_FOUND') return problem
+  if (problem.detail.startsWith('No consumer'))
+    return { ...problem, code: 'ERR_INVALID_ARGUMENT', argument: 'name' }
+  const detail = `The server at ${url} lacks a route that the client needs: upgrade it, or check the address. ${problem.detail}`
+  return { code: 'ERR_FORMAT', detail, path: url }
+}
+
+export const keyMissing = (what: string, subject?: string): CodedError =>
+  errorOf({
+    code: 'ERR_KEY',
+    detail: `${what} needs the keys, which only a Store with the option encryption has. A fold with decrypt: false gets the clear fields.`,
+    reason: 'missing',
+    ...(subject !== undefined && { subject }),
+  })

@@ -1,0 +1,243 @@
+// Readings and queries. A read that is cut resumes after its last event, and still ends at the head that it began with.
+import { invalidArgument } from '../base/coded-error.js'
+import { optionalSignal, readFields, syncResult } from '../base/validate/options.js'
+import type {
+  AppendCondition,
+  Apply,
+  ClockInput,
+  Filter,
+  QueryOptions,
+  Reading,
+  RecordedEvent,
+} from '../types/index.js'
+import { eventOf } from './decode.js'
+import { encodeMatch, type Json, timeOf } from './encode.js'
+import type { Request, Transport } from './transport.js'
+
+export const READ_KEYS = ['from', 'after', 'asOf', 'limit', 'backwards', 'signal'] as const
+const BATCH_EVENTS = 512
+
+const isEnd = (line: string): boolean => line.startsWith('{"end":')
+
+/** Yields the events of an answer in batches, and passes on what its last line says. */
+export async function* batchesOf<End>(
+  transport: Transport,
+  request: Omit<Request, 'isLast'>,
+  onEnd?: (end: End) => void,
+  decrypt?: boolean,
+): AsyncGenerator<RecordedEvent[], undefined> {
+  for await (const lines of transport.lines({ ...request, isLast: isEnd })) {
+    if (isEnd(lines.at(-1) as string)) onEnd?.(JSON.parse(lines.at(-1) as string).end)
+    const events = lines.filter((line) => !isEnd(line))
+    for (let at = 0; at < events.length; at += BATCH_EVENTS) {
+      request.signal?.throwIfAborted()
+      yield events.slice(at, at + BATCH_EVENTS).map((line) => eventOf(line, decrypt))
+    }
+  }
+}
+
+export function windowOf(options: unknown, keys: readonly string[]): QueryOptions {
+  const window = readFields(options ?? {}, 'options', keys)
+  optionalSignal(window.signal)
+  return window
+}
+
+export class ClientReading implements Reading<RecordedEvent> {
+  readonly #transport: Transport
+  readonly #source: { readonly entity: string } | { readonly match: Json }
+  readonly #window: QueryOptions
+
+  constructor(
+    transport: Transport,
+    source: { readonly entity: string } | { readonly match: Json },
+    window: QueryOptions,
+  ) {
+    this.#transport = transport
+    this.#source = source
+    this.#window = window
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<RecordedEvent, undefined> {
+    for await (const events of this.batches()) {
+      for (const event of events) {
+        this.#window.signal?.throwIfAborted()
+        yield event
+      }
+    }
+  }
+
+  batches(): AsyncIterable<RecordedEvent[], undefined> {
+    return { [Symbol.asyncIterator]: () => this.read(this.#window.limit) }
+  }
+
+  async toArray(): Promise<RecordedEvent[]> {
+    const all: RecordedEvent[] = []
+    for await (const events of this.batches()) all.push(...events)
+    return all
+  }
+
+  async reduce<S>(apply: Apply<S, RecordedEvent>, initial: S): Promise<S> {
+    let state = initial
+    for await (const events of this.batches()) {
+      for (const event of events) {
+        const next = syncResult(apply(state, event), 'apply')
+        if (next !== undefined) state = next
+      }
+    }
+    return state
+  }
+
+  async first(): Promise<RecordedEvent | undefined> {
+    let first: RecordedEvent | undefined
+    for await ([first] of this.read(Math.min(this.#window.limit ?? 1, 1)));
+    return first
+  }
+
+  async count(): Promise<number> {
+    return (await this.ask<{ count: number }>('/queries/count')).count
+  }
+
+  protected async ask<Answer>(path: string): Promise<Answer> {
+    const { signal } = this.#window
+    return JSON.parse(await this.#transport.call({ path, signal, body: () => this.#body() }))
+  }
+
+  protected async *read(
+    limit: number | undefined,
+    onEnd?: (end: { head: number }) => void,
+  ): AsyncGenerator<RecordedEvent[], undefined> {
+    const body = { ...this.#body(), limit }
+    const onResponse = (headers: Headers): void => {
+      const head = headers.get('tetralog-head')
+      if (head !== null) body.asOf = Number(head)
+    }
+    const request = { path: '/queries', signal: this.#window.signal, body: () => body, onResponse }
+    for await (const events of batchesOf(this.#transport, request, onEnd)) {
+      const { version, position } = events.at(-1) as RecordedEvent
+      body.from = undefined
+      body.after = 'entity' in this.#source ? version : position
+      if (body.limit !== undefined) body.limit -= events.length
+      yield events
+    }
+  }
+
+  #body() {
+    const { signal: _, asOf, ...window } = this.#window
+    return { ...this.#source, ...window, asOf: timeOf(asOf, 'options.asOf') }
+  }
+}
+
+export class ClientQuery extends ClientReading {
+  readonly filters: readonly Filter[]
+  readonly #transport: Transport
+  readonly #window: QueryOptions
+
+  constructor(transport: Transport, filters: readonly Filter[], window: QueryOptions) {
+    super(transport, { match: encodeMatch(filters, 'filter') }, window)
+    this.filters = filters.map((filter) => ({ ...filter }))
+    this.#transport = transport
+    this.#window = window
+  }
+
+  /** Whether it says more than its filters, which then cannot stand for it. */
+  get hasWindow(): boolean {
+    const { backwards, orderBy, ...rest } = this.#window
+    return backwards === true || orderBy === 'clock' || Object.keys(rest).length > 0
+  }
+
+  fact(...anyOf: unknown[]): ClientQuery {
+    return this.#set('fact', anyOf)
+  }
+
+  entity(...anyOf: unknown[]): ClientQuery {
+    return this.#set('entity', anyOf)
+  }
+
+  scope(...anyOf: unknown[]): ClientQuery {
+    return this.#set('scope', anyOf)
+  }
+
+  since(clock: ClockInput): ClientQuery {
+    return this.#set('from', clock, 'clock')
+  }
+
+  until(clock: ClockInput): ClientQuery {
+    return this.#set('to', clock, 'clock')
+  }
+
+  taggedAny(...anyOf: string[]): ClientQuery {
+    return this.#set('any', anyOf, 'tags')
+  }
+
+  tagged(...allOf: string[]): ClientQuery {
+    return this.#withFilters((filter) => {
+      const before = filter.tags?.all
+      // An empty list matches nothing, also together with another list.
+      const all = before?.length === 0 || allOf.length === 0 ? [] : [...(before ?? []), ...allOf]
+      return { ...filter, tags: { ...filter.tags, all } }
+    })
+  }
+
+  from(from: number): ClientQuery {
+    return this.#withWindow({ from })
+  }
+
+  after(after: number | string): ClientQuery {
+    return this.#withWindow({ after })
+  }
+
+  asOf(asOf: number | Date): ClientQuery {
+    return this.#withWindow({ asOf })
+  }
+
+  limit(limit: number): ClientQuery {
+    return this.#withWindow({ limit })
+  }
+
+  backwards(): ClientQuery {
+    return this.#withWindow({ backwards: true })
+  }
+
+  orderBy(orderBy: 'position' | 'clock'): ClientQuery {
+    return this.#withWindow({ orderBy })
+  }
+
+  signal(signal: AbortSignal): ClientQuery {
+    return this.#withWindow({ signal: optionalSignal(signal) })
+  }
+
+  async boundary(): Promise<{ events: RecordedEvent[]; head: number; unless: AppendCondition }> {
+    const { signal: _, orderBy: __, backwards, ...window } = this.#window
+    const [key] = backwards ? ['backwards'] : Object.keys(window)
+    if (key !== undefined) throw invalidArgument(key, 'cannot be given to boundary(): leave it out')
+    const events: RecordedEvent[] = []
+    let head = -1
+    for await (const batch of this.read(undefined, (end) => ({ head } = end))) events.push(...batch)
+    return { events, head, unless: { match: this.filters, after: head } }
+  }
+
+  explain(): Promise<{ plan: string; recordsTouched: number }> {
+    return this.ask('/queries/plan')
+  }
+
+  #withWindow(change: QueryOptions): ClientQuery {
+    const [[key, value]] = Object.entries(change) as [[string, unknown]]
+    if (value == null) throw invalidArgument(key, `must not be ${value}`)
+    return new ClientQuery(this.#transport, this.filters, { ...this.#window, ...change })
+  }
+
+  #withFilters(change: (filter: Filter) => Filter): ClientQuery {
+    return new ClientQuery(this.#transport, this.filters.map(change), this.#window)
+  }
+
+  /** Sets a coordinate, or a member of one, in every filter. */
+  #set(key: string, value: unknown, within?: 'clock' | 'tags'): ClientQuery {
+    return this.#withFilters((filter) => {
+      const before: object = within ? { ...filter[within] } : filter
+      if (key in before)
+        throw invalidArgument(within ?? key, 'is given already: each coordinate can be given once')
+      const after = { ...before, [key]: value }
+      return within ? { ...filter, [within]: after } : after
+    })
+  }
+}

@@ -1,0 +1,253 @@
+// A subscription over HTTP. It reconnects after the last event that it has received, so it has neither gaps nor duplicates.
+import { invalidArgument } from '../base/coded-error.js'
+import { offAbort, onAbort } from '../base/loop/abort.js'
+import type { Checkpoint, RecordedEvent, SubscribeOptions, Subscription } from '../types/index.js'
+import { eventOf } from './decode.js'
+import type { Json } from './encode.js'
+import { errorOf } from './errors.js'
+import type { Transport } from './transport.js'
+
+/** An idle stream gets a heartbeat at this interval. */
+const HEARTBEAT_MS = 15_000
+const BATCH_EVENTS = 512
+
+type Change = 'caughtUp' | 'fellBehind'
+type Listener = (position: number) => void
+
+/** The server's message after a batch. Before an event it has only `missed`. */
+interface Progress {
+  /** The number of events that were missed since the last such message. */
+  readonly missed: number
+  readonly checkpoint?: Checkpoint
+  readonly live?: boolean
+}
+
+interface Batch extends Required<Progress> {
+  readonly events: readonly RecordedEvent[]
+}
+
+const positionOf = (checkpoint: number | Checkpoint): number =>
+  typeof checkpoint === 'number'
+    ? checkpoint
+    : checkpoint === ''
+      ? -1
+      : Number.parseInt(checkpoint, 10)
+
+export class ClientSubscription implements Subscription {
+  missed = 0
+  readonly caughtUp: Promise<void>
+  readonly #batches: AsyncGenerator<Batch, void>
+  readonly #ending = new AbortController()
+  readonly #signal: AbortSignal | undefined
+  readonly #listeners: Record<Change, Set<Listener>> = {
+    caughtUp: new Set(),
+    fellBehind: new Set(),
+  }
+  #settle!: { resolve(): void; reject(error: unknown): void }
+  /** The position that was handed out. It is a number until the server has told its checkpoint. */
+  #at: number | Checkpoint
+  #batch: Batch | undefined
+  #given = 0
+  #filling: Promise<boolean> | undefined
+  #isConnected = false
+  #wasLive = false
+  #isClosed = false
+
+  constructor(transport: Transport, match: Json, { signal, ...start }: SubscribeOptions) {
+    this.#signal = signal
+    this.#at = start.after ?? (typeof start.from === 'number' ? start.from - 1 : -1)
+    this.caughtUp = new Promise((resolve, reject) => {
+      this.#settle = { resolve, reject }
+    })
+    // An error that the loop throws must not count as an unhandled rejection too.
+    this.caughtUp.catch(() => {})
+    onAbort(signal, this.#abort)
+    if (signal?.aborted) this.#abort()
+    const isNow = start.from === 'now' && start.after === undefined
+    this.#batches = this.#receive(transport, match, isNow ? this.#findHead(transport) : start)
+  }
+
+  get position(): number {
+    return positionOf(this.#at)
+  }
+
+  get checkpoint(): Checkpoint {
+    if (typeof this.#at === 'string') return this.#at
+    throw invalidArgument(
+      'checkpoint',
+      'is not known before the subscription has read once: await caughtUp, or take its position',
+    )
+  }
+
+  get live(): boolean {
+    return (
+      this.#isConnected &&
+      !this.#isClosed &&
+      this.#batch?.live === true &&
+      this.#given === this.#batch.events.length
+    )
+  }
+
+  [Symbol.asyncIterator](): AsyncIterableIterator<RecordedEvent, undefined> {
+    return this.#iterator(async () => {
+      for (let events = await this.#take(1); events; events = await this.#take(1))
+        if (events[0]) return events[0]
+      return undefined
+    })
+  }
+
+  batches(): AsyncIterable<readonly RecordedEvent[], undefined> {
+    return { [Symbol.asyncIterator]: () => this.#iterator(() => this.#take(Infinity)) }
+  }
+
+  on(change: Change, listener: Listener): this {
+    this.#listeners[change].add(listener)
+    return this
+  }
+
+  off(change: Change, listener: Listener): this {
+    this.#listeners[change].delete(listener)
+    return this
+  }
+
+  /** `fetch` offers no way to let a process end during a request, so this and `unref()` do nothing. */
+  ref(): this {
+    return this
+  }
+
+  unref(): this {
+    return this
+  }
+
+  async close(): Promise<void> {
+    this.#end(
+      errorOf({
+        code: 'ERR_CLOSED',
+        detail: 'The subscription is closed: subscribe again to continue.',
+      }),
+    )
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  readonly #abort = (): void => this.#ending.abort(this.#signal?.reason)
+
+  #end(error: unknown): void {
+    this.#isClosed = true
+    this.#settle.reject(error)
+    this.#ending.abort(error)
+    offAbort(this.#signal, this.#abort)
+  }
+
+  #iterator<T>(take: () => Promise<T | undefined>): AsyncIterableIterator<T, undefined> {
+    const end = { done: true, value: undefined } as const
+    const iterator: AsyncIterableIterator<T, undefined> = {
+      next: () => take().then((value) => (value === undefined ? end : { done: false, value })),
+      return: () => this.close().then(() => end),
+      [Symbol.asyncIterator]: () => iterator,
+    }
+    return iterator
+  }
+
+  /** Hands out up to `count` events. Returns none for a batch without matches, and undefined at the end. */
+  async #take(count: number): Promise<readonly RecordedEvent[] | undefined> {
+    if (this.#ending.signal.aborted || this.#given === (this.#batch?.events.length ?? 0)) {
+      this.#filling ??= this.#fill().finally(() => (this.#filling = undefined))
+      if (!(await this.#filling)) return undefined
+    }
+    const { events, checkpoint } = this.#batch as Batch
+    const taken = events.slice(this.#given, this.#given + count)
+    this.#given += taken.length
+    this.#at = this.#given < events.length ? (taken.at(-1) as RecordedEvent).checkpoint : checkpoint
+    return taken
+  }
+
+  async #fill(): Promise<boolean> {
+    try {
+      this.#ending.signal.throwIfAborted()
+      if (this.#batch?.live) this.#noteLive(true)
+      this.#batch = (await this.#batches.next()).value as Batch
+      this.#ending.signal.throwIfAborted()
+      this.#given = 0
+      this.missed += this.#batch.missed
+      if (!this.#batch.live) this.#noteLive(false)
+      return true
+    } catch (error) {
+      if (this.#isClosed) return false
+      this.#end(error)
+      throw error
+    }
+  }
+
+  #noteLive(isLive: boolean): void {
+    if (this.#wasLive === isLive) return
+    this.#wasLive = isLive
+    if (isLive) this.#settle.resolve()
+    for (const listener of this.#listeners[isLive ? 'caughtUp' : 'fellBehind'])
+      listener(this.position)
+  }
+
+  /** Asks for the head at once, because `'now'` means the time of the call, and the loop may begin later. */
+  #findHead(transport: Transport): Promise<SubscribeOptions> {
+    const request = { path: '/queries', body: () => ({ limit: 0 }), signal: this.#ending.signal }
+    const found = transport.call(request).then((line) => {
+      this.#at = JSON.parse(line).end.head
+      return { after: this.#at }
+    })
+    const forget = (): boolean => transport.starting.delete(found)
+    transport.starting.add(found)
+    found.then(forget, forget)
+    return found
+  }
+
+  async *#receive(
+    transport: Transport,
+    match: Json,
+    given: SubscribeOptions | Promise<SubscribeOptions>,
+  ): AsyncGenerator<Batch, void> {
+    let start = await given
+    let events: RecordedEvent[] = []
+    // Missed events that were announced count with the next event. If the stream is cut before it, they are announced again.
+    let [missed, announced] = [0, 0]
+    const batchUpTo = (checkpoint: Checkpoint, live: boolean): Batch => {
+      const batch = { events, checkpoint, live, missed }
+      ;[events, missed] = [[], 0]
+      return batch
+    }
+    const onFailure = (): void => {
+      ;[this.#isConnected, announced] = [false, 0]
+    }
+    const lines = transport.lines({
+      ...{ path: '/subscriptions', body: () => ({ match, ...start }), signal: this.#ending.signal },
+      ...{ isEndless: true, silenceMs: HEARTBEAT_MS, onFailure, isLast: () => false },
+    })
+    for await (const part of lines) {
+      this.#isConnected = true
+      // Other messages are left out. After an error, the server refuses the next request with it.
+      for (const data of part.flatMap((line) =>
+        /^data: \{"(position|missed)"/.test(line) ? line.slice(6) : [],
+      )) {
+        const event = data.startsWith('{"position"') ? eventOf(data) : undefined
+        const progress: Progress = event
+          ? { missed: 0, checkpoint: event.checkpoint }
+          : JSON.parse(data)
+        announced += progress.missed
+        if (progress.checkpoint === undefined) continue
+        // Cuts may keep the end of a batch from ever arriving. The events of one append share their recorded time.
+        const last = events.at(-1)
+        if (
+          event &&
+          last &&
+          events.length >= BATCH_EVENTS &&
+          event.recordedAtUs > last.recordedAtUs
+        )
+          yield batchUpTo(last.checkpoint, false)
+        ;[start, missed, announced] = [{ after: progress.checkpoint }, missed + announced, 0]
+        if (event) events.push(event)
+        else yield batchUpTo(progress.checkpoint, progress.live === true)
+      }
+    }
+  }
+}

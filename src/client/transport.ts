@@ -1,0 +1,235 @@
+// Sends requests, and repeats them after an outage. Every request of the client is safe to repeat.
+import { CodedError, invalidArgument } from '../base/coded-error.js'
+import { messageOf } from '../base/describe.js'
+import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
+import { jsonOf } from './encode.js'
+import { asOfStore, errorOf, type Problem } from './errors.js'
+
+const FIRST_DELAY_MS = 50
+const LONGEST_DELAY_MS = 2000
+const SESSION = 'tetralog-session'
+
+export type Token = string | (() => string | PromiseLike<string>) | undefined
+
+export interface Request {
+  readonly method?: 'GET' | 'PUT'
+  readonly path: string
+  /** Returns the body of the next attempt, so that a read can resume where it was cut. */
+  body?(): object
+  readonly headers?: Readonly<Record<string, string>>
+  readonly signal?: AbortSignal | undefined
+  /** Set for an append, whose errors say whether it may be stored. */
+  readonly isWrite?: true
+  /** Set for a subscription. Once it was answered, it never gives up. */
+  readonly isEndless?: true
+  /** How long a healthy server may be silent, in addition to the timeout. */
+  readonly silenceMs?: number
+  onResponse?(headers: Headers): void
+  onFailure?(): void
+  /** Whether a line completes the answer. */
+  isLast(line: string): boolean
+}
+
+/** The failure of one attempt. */
+interface Failure {
+  readonly problem: Problem
+  readonly mayPass: boolean
+  readonly cause?: unknown
+}
+
+/** Resolves after some milliseconds, or earlier with `early`. It leaves no timer behind. */
+export async function sleep(
+  ms: number,
+  signal?: AbortSignal,
+  early?: Promise<unknown>,
+): Promise<void> {
+  let timer: ReturnType<typeof setTimeout> | undefined
+  const elapsed = new Promise((resolve) => {
+    timer = setTimeout(resolve, ms)
+    early?.then(resolve, resolve)
+  })
+  await Promise.resolve(unlessAborted(elapsed, signal)).finally(() => clearTimeout(timer))
+}
+
+export class Transport {
+  /** Subscriptions from `'now'` that have yet to learn the head. A later append waits for them, so that they get its events. */
+  readonly starting = new Set<Promise<unknown>>()
+  readonly #urls: readonly string[]
+  readonly #token: Token
+  readonly #timeoutMs: number
+  #current = 0
+  #bearer: string | undefined
+  /** What the cluster's nodes have shown so far. With it, none of them answers from an older copy. */
+  #session: string | undefined
+
+  constructor(urls: readonly string[], token: Token, timeoutMs: number) {
+    this.#urls = urls
+    this.#token = token
+    this.#timeoutMs = timeoutMs
+  }
+
+  /** Makes a request whose answer is one JSON value, and returns its text. */
+  async call(request: Omit<Request, 'isLast'>): Promise<string> {
+    const lines: string[] = []
+    for await (const part of this.lines({ ...request, isLast: () => true })) lines.push(...part)
+    return lines[0] as string
+  }
+
+  /** Yields the lines of the answer as they arrive, from as many attempts as it takes. */
+  async *lines(request: Request): AsyncGenerator<string[], void> {
+    const { signal, isWrite } = request
+    let [failures, refusals, since] = [0, 0, Date.now()]
+    let written: false | 'unknown' = false
+    let isEndless = false
+    try {
+      if (isWrite && this.starting.size > 0)
+        await sleep(this.#timeoutMs, signal, Promise.all(this.starting))
+      for (;;) {
+        signal?.throwIfAborted()
+        const index = this.#current
+        const wasWritten: false | 'unknown' = written
+        const attempt = this.#attempt(this.#urls[index] as string, request, () => {
+          if (isWrite) written = 'unknown'
+        })
+        let step = await attempt.next()
+        try {
+          for (; !step.done; step = await attempt.next()) {
+            yield step.value
+            ;[failures, refusals, since, isEndless] = [0, 0, Date.now(), request.isEndless === true]
+          }
+        } finally {
+          await attempt.return(undefined)
+        }
+        if (step.value === undefined) return
+        const { problem, mayPass, cause } = step.value
+        request.onFailure?.()
+        // A conflict is checked after the ids, so it proves that no attempt was stored.
+        if (problem.written === false) written = problem.status === 409 ? false : wasWritten
+        // A server ends a stream when its token expires.
+        if (problem.status === 401 || isEndless) this.#bearer = undefined
+        if (mayPass) this.#current = (index + 1) % this.#urls.length
+        const mayRenew =
+          problem.status === 401 &&
+          typeof this.#token === 'function' &&
+          (refusals++ === 0 || /expired/.test(problem.detail))
+        const leftMs = isEndless && mayPass ? Infinity : since + this.#timeoutMs - Date.now()
+        if (!(mayPass || mayRenew) || leftMs <= 0) throw errorOf({ ...problem, written }, cause)
+        const delayMs = Math.min(FIRST_DELAY_MS * 2 ** failures++, LONGEST_DELAY_MS)
+        await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
+      }
+    } catch (error) {
+      if (!signal?.aborted) throw error
+      if (!isWrite) throw signal.reason
+      const detail = `The append was aborted, and ${written ? 'may be stored: repeat it with the same ids' : 'is not stored'}.`
+      throw errorOf({ code: 'ERR_ABORTED', detail, written, retryable: true }, signal.reason)
+    }
+  }
+
+  async *#attempt(
+    url: string,
+    request: Request,
+    onSending: () => void,
+  ): AsyncGenerator<string[], Failure | undefined> {
+    const { path, signal, silenceMs = 0 } = request
+    const body = request.body && jsonOf(request.body(), 'options')
+    const connection = new AbortController()
+    const cut = (): void => connection.abort()
+    const watched = <T>(step: Promise<T>): Promise<T> => {
+      // With several addresses, the others need a part of the time.
+      const timer = setTimeout(cut, this.#timeoutMs / this.#urls.length + silenceMs)
+      return Promise.resolve(unlessAborted(step, connection.signal)).finally(() =>
+        clearTimeout(timer),
+      )
+    }
+    onAbort(signal, cut)
+    let isSent = false
+    let isComplete = false
+    try {
+      const bearer = await watched(this.#authorize())
+      const headers = {
+        ...(body && { 'content-type': 'application/json' }),
+        ...(bearer && { authorization: `Bearer ${bearer}` }),
+        ...(this.#session && { [SESSION]: this.#session }),
+        ...request.headers,
+      }
+      const method = request.method ?? 'POST'
+      isSent = true
+      onSending()
+      const response = await watched(
+        fetch(url + path, { method, headers, body: body ?? null, signal: connection.signal }),
+      )
+      const { status } = response
+      const type = response.headers.get('content-type') ?? ''
+      this.#session = response.headers.get(SESSION) ?? this.#session
+      if (type.includes('problem+json')) {
+        const problem = asOfStore((await watched(response.json())) as Problem, url)
+        isComplete = true
+        const mayPass =
+          status === 503 && (request.isEndless || problem.retryable || this.#urls.length > 1)
+        return { problem, mayPass: mayPass || status === 408 }
+      }
+      if (status >= 500 || status === 408 || status === 429)
+        throw new Error(`a proxy has answered with status ${status}`)
+      if (!response.ok || !/json|event-stream/.test(type) || !response.body) {
+        const detail = `The answer from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
+        return {
+          problem: { code: 'ERR_FORMAT', detail, path: url, written: false },
+          mayPass: false,
+        }
+      }
+      request.onResponse?.(response.headers)
+      const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
+      for (let rest = ''; !isComplete; ) {
+        const { done, value } = await watched(reader.read())
+        if (done) throw new Error('its answer was cut off')
+        const lines = decoder.decode(value, { stream: true }).split('\n')
+        lines[0] = rest + lines[0]
+        rest = lines.pop() as string
+        if (lines.length === 0) continue
+        // Reading to the end lets the runtime use the connection again.
+        isComplete = request.isLast(lines.at(-1) as string)
+        if (isComplete) await watched(reader.read()).catch(() => {})
+        yield lines
+      }
+      return undefined
+    } catch (cause) {
+      if (cause instanceof CodedError || signal?.aborted) throw cause
+      const { code = messageOf(cause) } = Object(Object(cause).cause)
+      const reason = connection.signal.aborted ? 'there was no answer in time' : code
+      const problem = isSent
+        ? {
+            code: 'ERR_UNREACHABLE',
+            detail: `The server at ${url} cannot be reached: ${reason}. Check that it runs, and that it allows this page's origin.`,
+            url,
+          }
+        : {
+            code: 'ERR_FORBIDDEN',
+            detail: `The token function has failed: ${reason}.`,
+            needed: 'read',
+          }
+      const isUnsent = !isSent || code === 'ECONNREFUSED'
+      return {
+        problem: { ...problem, retryable: true, written: !isUnsent && 'unknown' },
+        mayPass: true,
+        cause,
+      }
+    } finally {
+      offAbort(signal, cut)
+      if (!isComplete) cut()
+    }
+  }
+
+  async #authorize(): Promise<string | undefined> {
+    const token = this.#token
+    if (token === undefined || this.#bearer !== undefined) return this.#bearer
+    const bearer: unknown = typeof token === 'function' ? await token() : token
+    // An error of fetch() would quote it.
+    if (typeof bearer !== 'string' || !/^\s*[!-~]+\s*$/.test(bearer))
+      throw invalidArgument(
+        'options.token',
+        'must be a text of visible ASCII characters, or a function that returns one',
+      )
+    this.#bearer = bearer.trim()
+    return this.#bearer
+  }
+}

@@ -1,0 +1,32 @@
+// The errors that stop a projection into another database.
+import { coded, type TetralogError } from '../../base/errors.js'
+import type { TargetState } from '../../base/projection-target.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+
+export function superseded(name: string, own: number, revision: number): TetralogError {
+  const message = `The tables of '${name}' have revision ${revision}, and this process has revision ${own}. Run the newer code, or give this code a revision above ${revision} to rebuild them.`
+  return coded('ERR_SUPERSEDED', message, { revision })
+}
+
+export function diverged(name: string, saved: TargetState, store: string): TetralogError {
+  const position = positionOf(saved.checkpoint)
+  const problem =
+    saved.store === store
+      ? `contain events up to position ${position} that the log does not have, as after a restore`
+      : `were built from the store ${saved.store}, but this is the store ${store}`
+  const message = `The tables of '${name}' ${problem}. Use the right store, or raise the revision to rebuild them.`
+  return coded('ERR_CHECKPOINT_DIVERGED', message, { position })
+}
+
+export function eventsExpired(name: string): TetralogError {
+  const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to go on without them.`
+  return coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 })
+}
+
+export function databaseClosed(name: string): TetralogError {
+  return coded(
+    'ERR_CLOSED',
+    `The database of '${name}' was closed: close the projection first.`,
+    {},
+  )
+}

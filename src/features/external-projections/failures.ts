@@ -1,0 +1,62 @@
+// Counts and reports the failed attempts of a projection into another database.
+import { framesOf, messageOf } from '../../base/describe.js'
+import { warn } from '../../base/warnings.js'
+import { hasPlaintext, savedMessage } from '../consumers/encrypted-errors.js'
+import type { Status } from './lease.js'
+import type { Definition } from './options.js'
+import type { TargetFailure } from './tables.js'
+
+const FIRST_DELAY_MS = 100
+const LONGEST_DELAY_MS = 5000
+/** A locked SQLite file or a dropped connection is common, and deserves a warning only if it lasts. */
+const ATTEMPTS_BEFORE_WARNING = 5
+const MAX_MESSAGE_LENGTH = 1000
+const WITHHELD = 'The message may quote personal data, so only onRetry gets it.'
+
+export class Failures {
+  /** The number of failures in a row. */
+  count = 0
+  /** The last of them, for the status. */
+  newest: Status['failure']
+  readonly #definition: Definition
+  #hasWarned = false
+
+  constructor(definition: Definition) {
+    this.#definition = definition
+  }
+
+  get delayMs(): number {
+    return Math.min(FIRST_DELAY_MS * 2 ** (this.count - 1), LONGEST_DELAY_MS)
+  }
+
+  add({ error, event, isOutage, mayQuotePlaintext }: TargetFailure): void {
+    const { name, onRetry } = this.#definition
+    const attempt = ++this.count
+    const what =
+      event === undefined
+        ? 'The database has failed'
+        : `apply() has failed at the event at position ${event.position}`
+    // A failed connection to several addresses has only a code.
+    const reason = (messageOf(error) || String(Object(error).code)).slice(0, MAX_MESSAGE_LENGTH)
+    const isEncrypted = event !== undefined && hasPlaintext(event)
+    const isSecret = isEncrypted || (mayQuotePlaintext && event === undefined && !isOutage)
+    const message = `${what}: ${isSecret ? WITHHELD : reason}`
+    this.newest = {
+      error: isEncrypted ? savedMessage(event, `${what}: ${reason}`) : message,
+      isOutage,
+    }
+
+    if (onRetry !== undefined) onRetry({ event, attempt, error })
+    else if (!this.#hasWarned && (!isOutage || attempt >= ATTEMPTS_BEFORE_WARNING)) {
+      this.#hasWarned = true
+      const text = `The projection '${name}' is waiting, and will try again. ${message}`
+      warn('TETRALOG_PROJECTION_FAILED', text, framesOf(error).slice(1) || undefined)
+    }
+  }
+
+  clear(): void {
+    this.count = 0
+    this.newest = undefined
+    this.#hasWarned = false
+  }
+}

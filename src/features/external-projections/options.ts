@@ -1,0 +1,53 @@
+// Validates the options of projectInto().
+import { invalidArgument } from '../../base/errors.js'
+import {
+  boolean,
+  integer,
+  optionalFunction,
+  optionalSignal,
+  readFields,
+} from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { followedFilters } from '../../log/subscribe/options.js'
+import type { SqlProjectionOptions } from '../../types/index.js'
+import { checkFunction } from '../folds/fold.js'
+
+const KEYS = [
+  'name',
+  'revision',
+  'match',
+  'reset',
+  'apply',
+  'partial',
+  'onProgress',
+  'onRetry',
+  'signal',
+] as const
+
+/** The largest value of an SQL `integer`. */
+const MAX_REVISION = 2 ** 31 - 1
+
+export interface Definition extends SqlProjectionOptions<unknown> {
+  readonly revision: number
+  readonly filters: readonly CheckedFilter[]
+}
+
+export function definitionOf(options: unknown): Definition {
+  const given = readFields(options, 'options', KEYS)
+  const name = wellFormed(given.name, 'options.name')
+  if (name === '') throw invalidArgument('options.name', 'must not be empty')
+  checkFunction(given.reset, 'options.reset')
+  checkFunction(given.apply, 'options.apply')
+  return {
+    name,
+    revision: integer(given.revision ?? 1, 'options.revision', 0, MAX_REVISION),
+    filters: followedFilters(given.match, 'options.match'),
+    reset: given.reset as Definition['reset'],
+    apply: given.apply as Definition['apply'],
+    partial: boolean(given.partial ?? false, 'options.partial'),
+    onProgress: optionalFunction(given.onProgress, 'options.onProgress'),
+    onRetry: optionalFunction(given.onRetry, 'options.onRetry'),
+    signal: optionalSignal(given.signal),
+  }
+}

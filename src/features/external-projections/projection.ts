@@ -1,0 +1,244 @@
+// A projection into another database, as programs see it. docs/internals/sql.md explains why it applies each event once.
+import { inspect } from 'node:util'
+import { messageOf } from '../../base/describe.js'
+import {
+  closed,
+  coded,
+  forbidden,
+  forbiddenIfLimited,
+  projectionClosed,
+} from '../../base/errors.js'
+import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { KeepAlive } from '../../base/loop/alive.js'
+import { within } from '../../base/loop/time.js'
+import type { OpenTarget } from '../../base/projection-target.js'
+import { strictMethods } from '../../base/validate/arity.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
+import { type InspectArguments, shown } from '../../log/read/inspection.js'
+import { LogQuery, refuseInvalid } from '../../log/read/query.js'
+import type { SqlProjection } from '../../types/index.js'
+import { awaitedPosition, CLOSING_MS } from '../consumers/options.js'
+import { CatchingUp } from '../folds/progress.js'
+import { type Definition, definitionOf } from './options.js'
+import { POLL_MS, Runner } from './runner.js'
+import { Tables } from './tables.js'
+
+const CALL = 'projectInto()'
+
+export async function projectInto(
+  context: StoreContext,
+  openTarget: OpenTarget<unknown>,
+  options: unknown,
+): Promise<SqlProjection> {
+  const definition = definitionOf(options)
+  const { session, info, shutdown } = context
+  refuseInvalid(session, definition.filters)
+  session.personal?.refuseSearch(definition.filters, 'options.match', 'a projection into SQL')
+  if (shutdown.isClosing) throw closed()
+  // These would be refused the lease, but only after `reset` has emptied the tables.
+  if (context.isLimited) throw forbiddenIfLimited(CALL, 'append')
+  if (context.hasReadToken) throw forbidden(CALL, 'append', 'read')
+  if (info.readOnly) {
+    const message = `${CALL} needs a lease from the store's writer, but the store is read-only: open it with shared: true instead.`
+    throw coded('ERR_READ_ONLY', message, {})
+  }
+  definition.signal?.throwIfAborted()
+  return ExternalProjection.begin(context, definition, openTarget)
+}
+
+interface Waiter {
+  readonly position: number
+  resolve(): void
+}
+
+class ExternalProjection implements SqlProjection {
+  readonly stopped: Promise<void>
+  readonly #context: StoreContext
+  readonly #definition: Definition
+  readonly #tables: Tables
+  readonly #runner: Runner
+  readonly #waiters = new Set<Waiter>()
+  readonly #alive = new KeepAlive()
+  #keepsAlive = true
+  #progress: CatchingUp | undefined
+  /** The highest position for which upTo() has resolved. It may be past the checkpoint, if the last events do not match. */
+  #reached = -1
+  #failure: { readonly error: unknown } | undefined
+  #hasBegun = false
+  #stop!: () => void
+
+  static async begin(
+    context: StoreContext,
+    definition: Definition,
+    openTarget: OpenTarget<unknown>,
+  ): Promise<SqlProjection> {
+    const projection = new ExternalProjection(context, definition, openTarget)
+    await Promise.race([projection.#runner.begun, projection.stopped])
+    definition.signal?.throwIfAborted()
+    projection.#throwIfEnded()
+    projection.#hasBegun = true
+    return projection
+  }
+
+  private constructor(
+    context: StoreContext,
+    definition: Definition,
+    openTarget: OpenTarget<unknown>,
+  ) {
+    this.#context = context
+    this.#definition = definition
+    this.#tables = new Tables(context, definition, openTarget(definition.name), (applied) =>
+      this.#onState(applied),
+    )
+    this.#runner = new Runner(context, definition, this.#tables)
+    this.stopped = this.#run()
+    // During a rolling deployment, the old processes must not crash. They get a warning, and upTo() rejects.
+    this.stopped.catch(() => {})
+  }
+
+  get consumer(): string {
+    return this.#runner.consumer
+  }
+
+  get active(): boolean {
+    return this.#runner.isActive
+  }
+
+  get position(): number {
+    return Math.max(this.#runner.status().position, this.#reached)
+  }
+
+  get live(): boolean {
+    return this.#runner.isLive
+  }
+
+  async upTo(position?: number): Promise<void> {
+    this.#throwIfEnded()
+    const wanted = await awaitedPosition(this.#context.session, position)
+    // The checkpoint need not pass events that do not match. The search is repeated, because its result may be deleted meanwhile.
+    for (let needed = wanted; this.#tables.position < needed; this.#throwIfEnded()) {
+      needed = await this.#newestMatch(wanted)
+      if (this.#tables.position < needed && !this.#tables.isClosing) await this.#waitFor(needed)
+    }
+    this.#reached = Math.max(this.#reached, wanted)
+  }
+
+  ref(): this {
+    this.#keepsAlive = true
+    return this.#applyKeepsAlive()
+  }
+
+  unref(): this {
+    this.#keepsAlive = false
+    return this.#applyKeepsAlive()
+  }
+
+  async close(): Promise<void> {
+    this.#stop()
+    await this.stopped.catch(() => {})
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [inspect.custom](...inspecting: InspectArguments): string {
+    const fieldsOf = (): object => {
+      const { consumer, active, position, live } = this
+      return {
+        consumer,
+        active,
+        position,
+        live,
+        closed: this.#tables.isClosing,
+        error: this.#failure?.error,
+      }
+    }
+    return shown('SqlProjection', fieldsOf, inspecting)
+  }
+
+  async #run(): Promise<void> {
+    const { name, signal } = this.#definition
+    const stopping = new Promise<void>((resolve) => {
+      this.#stop = () => {
+        this.#tables.isClosing = true
+        this.#runner.onChange()
+        for (const waiter of this.#waiters) waiter.resolve()
+        resolve()
+      }
+    })
+    const unregister = this.#context.shutdown.add('consumers', () => this.close())
+    onAbort(signal, this.#stop)
+    this.#applyKeepsAlive()
+    const running = this.#follow().catch((error: unknown) => {
+      if (!this.#tables.isClosing) this.#failure = { error }
+      this.#stop()
+    })
+    await stopping
+    // A database that does not answer must not keep the program from ending.
+    await within(CLOSING_MS, running, undefined)
+    this.#tables.close()
+    await this.#runner.releaseLease()
+    offAbort(signal, this.#stop)
+    unregister()
+    this.#applyKeepsAlive()
+    if (this.#failure === undefined) return
+    const { error } = this.#failure
+    if (this.#hasBegun)
+      warn(
+        'TETRALOG_PROJECTION_STOPPED',
+        `The projection '${name}' has stopped. ${messageOf(error)}`,
+      )
+    throw error
+  }
+
+  async #follow(): Promise<void> {
+    const { onProgress } = this.#definition
+    if (onProgress !== undefined)
+      this.#progress = new CatchingUp(await this.#newestMatch(), onProgress)
+    await this.#runner.run()
+  }
+
+  /** Returns the position of the newest matching event, or -1. */
+  async #newestMatch(asOf?: number): Promise<number> {
+    const window = { asOf, backwards: true, decrypt: false }
+    const newest = await new LogQuery(
+      this.#context.session,
+      this.#definition.filters,
+      window,
+    ).first()
+    return newest?.position ?? -1
+  }
+
+  async #waitFor(position: number): Promise<void> {
+    let waiter!: Waiter
+    const reached = new Promise<void>((resolve) => {
+      waiter = { position, resolve }
+    })
+    this.#waiters.add(waiter)
+    this.#runner.setAwaited(true)
+    await within(POLL_MS, reached, undefined)
+    this.#waiters.delete(waiter)
+    if (this.#waiters.size === 0) this.#runner.setAwaited(false)
+  }
+
+  #onState(applied: number): void {
+    const committed = this.#tables.position
+    for (const waiter of this.#waiters) if (waiter.position <= committed) waiter.resolve()
+    this.#progress?.tell(applied, committed)
+  }
+
+  #throwIfEnded(): void {
+    if (this.#failure !== undefined) throw this.#failure.error
+    if (this.#tables.isClosing)
+      throw this.#context.shutdown.isClosing ? closed() : projectionClosed()
+  }
+
+  #applyKeepsAlive(): this {
+    this.#alive.set(this.#keepsAlive && !this.#tables.isClosing)
+    return this
+  }
+}
+
+strictMethods(ExternalProjection.prototype, ['upTo', 'ref', 'unref', 'close'])

@@ -1,0 +1,166 @@
+// The transactions of a projection into another database: its rebuild, and its batches of events.
+import { projectionClosed } from '../../base/errors.js'
+import { now } from '../../base/platform.js'
+import type { ProjectionTarget, Steps, TargetState } from '../../base/projection-target.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import type { StoreContext } from '../../log/context.js'
+import { asStored } from '../../log/read/event.js'
+import { countMissed } from '../../log/read/missed.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import { hasPlaintext } from '../consumers/encrypted-errors.js'
+import { databaseClosed, diverged, eventsExpired, superseded } from './errors.js'
+import type { Definition } from './options.js'
+
+/** Wraps an error of the database or of the program's functions. Unlike the store's own errors, these are always retried. */
+export class TargetFailure {
+  readonly error: unknown
+  readonly isOutage: boolean
+  /** The event that was being applied. */
+  event: RecordedEvent | undefined
+  /** Whether the transaction had decrypted events, which the error may quote. */
+  mayQuotePlaintext = false
+
+  constructor(error: unknown, isOutage: boolean) {
+    this.error = error
+    this.isOutage = isOutage
+  }
+}
+
+export class Tables {
+  /** What the database had at the last read or commit. */
+  state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
+  /** The time of that read or commit. */
+  checkedAt = 0
+  /** Once this is set, no transaction is committed. */
+  isClosing = false
+  readonly #context: StoreContext
+  readonly #definition: Definition
+  readonly #target: ProjectionTarget<unknown>
+  readonly #onChange: (applied: number) => void
+
+  /** `onChange` is called when `state` is set, with the number of events that this process has just committed. */
+  constructor(
+    context: StoreContext,
+    definition: Definition,
+    target: ProjectionTarget<unknown>,
+    onChange: (applied: number) => void,
+  ) {
+    this.#context = context
+    this.#definition = definition
+    this.#target = target
+    this.#onChange = onChange
+  }
+
+  get position(): number {
+    return positionOf(this.state.checkpoint || -1)
+  }
+
+  /** Reads the state, and first resets tables of a lower revision. Throws if this process must not use them. */
+  async refresh(): Promise<TargetState> {
+    const { name, revision } = this.#definition
+    const store = this.#context.info.id
+    for (;;) {
+      const saved = await this.#call(() => this.#target.read())
+      if (saved.revision > revision) throw superseded(name, revision, saved.revision)
+      if (saved.revision < revision) await this.#reset(saved)
+      else if (saved.store !== store) throw diverged(name, saved, store)
+      else return this.#take(saved, 0)
+    }
+  }
+
+  /** Applies events and moves the checkpoint. Returns false, and changes nothing, if another process has moved it first. */
+  async commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
+    try {
+      return await this.#commit(events, checkpoint)
+    } catch (failure) {
+      if (failure instanceof TargetFailure && !failure.isOutage && failure.event !== undefined)
+        await this.#commitBefore(failure.event, events).catch(() => {})
+      throw failure
+    }
+  }
+
+  close(): void {
+    this.#target.close()
+  }
+
+  async #reset(saved: TargetState): Promise<void> {
+    const { name, revision, filters, partial, reset } = this.#definition
+    const { session, info } = this.#context
+    // Another process or node may have expired events a moment ago.
+    await session.catchUp?.()
+    await session.native.head()
+    if (!partial && (await countMissed(session, filters, {})) > 0) throw eventsExpired(name)
+    // The checkpoint is left out, because a busy process of the old revision would always have moved it.
+    const expected = { id: saved.id, revision: saved.revision }
+    await this.#transaction(
+      expected,
+      { ...saved, store: info.id, revision, checkpoint: '' },
+      function* (sql) {
+        yield reset(sql)
+      },
+    )
+  }
+
+  /** Commits the appends before that of a failing event. The events of one append share their recorded time, so none is split. */
+  async #commitBefore(failed: RecordedEvent, events: readonly RecordedEvent[]): Promise<void> {
+    const earlier = events.filter(({ recordedAtUs }) => recordedAtUs < failed.recordedAtUs)
+    const last = earlier.at(-1)
+    if (last !== undefined) await this.#commit(earlier.map(asStored), last.checkpoint)
+  }
+
+  async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
+    const { apply } = this.#definition
+    const next = { ...this.state, checkpoint }
+    let current: RecordedEvent | undefined
+    function* applyAll(sql: unknown): Steps {
+      for (current of events) yield apply(sql, current)
+      current = undefined
+    }
+    try {
+      if (!(await this.#transaction(this.state, next, applyAll))) return false
+    } catch (failure) {
+      if (failure instanceof TargetFailure) {
+        failure.event = current
+        failure.mayQuotePlaintext = events.some(hasPlaintext)
+      }
+      throw failure
+    }
+    this.#take(next, events.length)
+    return true
+  }
+
+  #transaction(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    steps: (sql: unknown) => Steps,
+  ): Promise<boolean> {
+    return this.#call(() =>
+      this.#target.commit(expected, next, (sql) => this.#untilClosing(steps(sql))),
+    )
+  }
+
+  *#untilClosing(steps: Steps): Steps {
+    while (!this.isClosing) {
+      const step = steps.next()
+      if (step.done) return
+      yield step.value
+    }
+    throw projectionClosed()
+  }
+
+  async #call<T>(call: () => Promise<T>): Promise<T> {
+    try {
+      return await call()
+    } catch (error) {
+      if (this.#target.isClosed) throw databaseClosed(this.#definition.name)
+      throw new TargetFailure(error, this.#target.isOutage(error))
+    }
+  }
+
+  #take(state: TargetState, applied: number): TargetState {
+    this.state = state
+    this.checkedAt = now()
+    this.#onChange(applied)
+    return state
+  }
+}

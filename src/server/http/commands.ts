@@ -1,0 +1,134 @@
+// Folds and commands over HTTP. The caller applies the events and decides; the server does the other steps of `execute()`.
+import { coded, invalidArgument, type TetralogError } from '../../base/errors.js'
+import { boolean, integer } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
+import { decided, idempotencyKeyOfCommand } from '../../features/folds/execute.js'
+import { checkFactsOf } from '../../features/folds/fold.js'
+import { type Bounds, type FoldInput, inputOf } from '../../features/folds/input.js'
+import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
+import type { StoreContext } from '../../log/context.js'
+import { countMissed } from '../../log/read/missed.js'
+import { withoutSystemEvents } from '../../log/read/system-events.js'
+import { contextOf } from '../../store.js'
+import type { EventType, NewEvent, RecordedEvent } from '../../types/index.js'
+import { HttpError } from '../core/problem.js'
+import { admitAppend, sendReceipt } from './appending.js'
+import { FILTERED_BODY, readObject, readPosted } from './bodies.js'
+import { matchOf } from './filters.js'
+import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
+import type { Call } from './route.js'
+
+const MEMBERS = ['entity', 'match', 'facts', 'name', 'after', 'asOf', 'partial', 'command'] as const
+
+export async function sendFoldEvents(call: Call): Promise<void> {
+  const { store, exchange } = call
+  const context = contextOf(store, 'load')
+  const body = await readObject(exchange, MEMBERS, FILTERED_BODY)
+  const input = foldInputOf(context, body)
+  const { entity, filters } = input
+  const name = body.name === undefined ? undefined : wellFormed(body.name, 'name')
+  const after = integer(body.after ?? -1, 'after', -1, Number.MAX_SAFE_INTEGER)
+  const partial = boolean(body.partial ?? false, 'partial')
+  const key = idempotencyKeyOfCommand(body.command, entity, 'command')
+  const asOf = await endOfRead(call, body.asOf, entity === undefined ? after : -1)
+  // Nothing validates a decision that appends nothing, so it must not be made on a node that is cut off.
+  exchange.session?.refuseIfStale(key !== undefined)
+  const bounds: Bounds = { signal: exchange.signal, ...(body.asOf !== undefined && { asOf }) }
+  const refuseHidden = async (): Promise<void> => {
+    const hidden = partial ? undefined : await hiddenIn(context, input, name, bounds)
+    if (hidden !== undefined) throw hidden
+  }
+  await refuseHidden()
+
+  const range = await input.rangeAfter(after, bounds)
+  let offset = after
+  async function* read(last: LastSent | undefined): AsyncGenerator<readonly RecordedEvent[]> {
+    const rest = last && {
+      after: entity === undefined ? last.position : last.version,
+      from: last.position + 1,
+    }
+    const cursor = input.cursor(() => input.specOf({ ...range, ...rest }, bounds), bounds.signal)
+    try {
+      let newest: RecordedEvent | undefined
+      for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
+        newest = events.at(-1)
+        yield filters === undefined ? events : withoutSystemEvents(events, filters)
+      }
+      offset = input.endOf({ ...range, ...rest }, cursor.head, newest).offset
+    } finally {
+      cursor.cancel()
+    }
+  }
+  await sendLines(exchange, read, async () => {
+    // Events may have expired during the read. The answer is then cut, and the next request gets the error.
+    await refuseHidden()
+    // Looked up last, so that a command never decides on a state that has its own events.
+    const receipt = key && (await receiptFor(context.session, key, entity))
+    return {
+      ...(entity === undefined
+        ? { head: offset, ...input.condition(offset) }
+        : { version: offset }),
+      receipt,
+    }
+  })
+}
+
+function foldInputOf(
+  context: StoreContext,
+  body: Partial<Record<(typeof MEMBERS)[number], unknown>>,
+): FoldInput<EventType> {
+  const { entity, match, facts } = body
+  refuseEntityWithMatch(body)
+  if (facts !== undefined) checkFactsOf(facts, 'facts')
+  if (entity === undefined && typeof match !== 'object')
+    throw invalidArgument('body', 'must have an entity, or filters as match')
+  const over = entity === undefined ? matchOf(match) : wellFormed(entity, 'entity')
+  return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')
+}
+
+/** Unlike `store.load()`, this also refuses a query whose events have expired, because there a snapshot might have had them. */
+async function hiddenIn(
+  { session }: StoreContext,
+  input: FoldInput<EventType>,
+  name: string | undefined,
+  bounds: Bounds,
+): Promise<TetralogError | undefined> {
+  if (!session.native.hasExpired) return undefined
+  const { filters } = input
+  const hidden = await input.hiddenAfter(-1, bounds, filters === undefined ? name : undefined)
+  if (hidden === undefined && (await countMissed(session, filters ?? [], bounds)) === 0)
+    return undefined
+  const { entity = '', version = -1 } = (hidden ?? {}) as Partial<
+    TetralogError<'ERR_HISTORY_HIDDEN'>
+  >
+  const which = entity === '' ? 'Events' : `Events of '${entity}' up to version ${version}`
+  const message = `${which} have expired or were lost, and the fold needs them. Over HTTP it has no snapshots: load it with a Store, or use partial: true to make a state from the events that are left.`
+  return coded('ERR_HISTORY_HIDDEN', message, { entity, version })
+}
+
+function commandOf({ parameters }: Call): {
+  readonly key: Uint8Array
+  readonly entity: string | undefined
+} {
+  const entity = parameters.get('entity') ?? undefined
+  return { key: idempotencyKeyOfCommand(parameters.get('id'), entity, 'id') as Uint8Array, entity }
+}
+
+export async function showCommand(call: Call): Promise<void> {
+  const { key, entity } = commandOf(call)
+  await endOfRead(call, undefined, -1)
+  call.exchange.session?.refuseIfStale(true)
+  const receipt = await receiptFor(contextOf(call.store, 'execute').session, key, entity)
+  if (receipt !== undefined) return call.exchange.json(200, receipt)
+  const detail =
+    'No command with this id has appended events. A command on an entity is found only with ?entity=.'
+  throw new HttpError(404, 'ERR_NOT_FOUND', detail)
+}
+
+export async function appendCommand(call: Call): Promise<void> {
+  const { key, entity } = commandOf(call)
+  const body = await readPosted(await call.exchange.body())
+  const decision = decided(body.events, entity) as readonly NewEvent[]
+  const { events, ...options } = await admitAppend(call, { ...body, events: decision })
+  sendReceipt(call, await appendOnce(contextOf(call.store, 'execute'), key, events, options), '../')
+}

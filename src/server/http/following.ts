@@ -1,0 +1,152 @@
+// Subscriptions over HTTP, as server-sent events.
+import { invalidArgument } from '../../base/errors.js'
+import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
+import { writeCloudEvent } from '../../features/transfer/cloud-events.js'
+import { contentBytes } from '../../log/read/event.js'
+import { subscribeOptions } from '../../log/subscribe/options.js'
+import { missedUpTo } from '../../log/subscribe/subscription.js'
+import type { Filter, RecordedEvent, SubscribeOptions, Subscription } from '../../types/index.js'
+import { httpErrorOf, stopping } from '../core/problem.js'
+import { FILTERED_BODY, readObject } from './bodies.js'
+import { filterOf, matchOf } from './filters.js'
+import { countOf } from './parameters.js'
+import { pump, type Source } from './pump.js'
+import { EVENT_STREAM, formatOf, resumePointOf, seenAt } from './reading.js'
+import type { Call } from './route.js'
+
+/** How a subscription is written. */
+interface Messages {
+  event(event: RecordedEvent, subscription: Subscription): string
+  /** Follows a batch. `isEmpty` says that the position has moved without a match. */
+  afterBatch(subscription: Subscription, isEmpty: boolean): string
+}
+
+/** `GET /events`, as `EventSource` reads it. */
+export async function followEvents(call: Call): Promise<void> {
+  const { exchange, parameters, followers } = call
+  for (const name of ['before', 'asOf', 'backwards']) {
+    if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
+  }
+  const filter = filterOf(parameters)
+  const format = formatOf(parameters)
+  // A browser that comes back asks for the same address, so the header has to win.
+  const resumed = resumePointOf(
+    String(exchange.headers['last-event-id'] ?? '') || null,
+    'Last-Event-ID',
+  )
+  const after = resumed ?? resumePointOf(parameters.get('after'), 'after') ?? -1
+  const messages: Messages = {
+    event: (event) =>
+      format === undefined
+        ? followers.messageOf(event, call.isLimited)
+        : `id: ${event.checkpoint}\ndata: ${writeCloudEvent(event)}\n\n`,
+    // An id without data moves the position of a browser, and is no event for it. An empty id would remove that position.
+    afterBatch: (subscription, isEmpty) =>
+      isEmpty ? `id: ${subscription.checkpoint || -1}\n\n` : '',
+  }
+  const start = after === 'now' ? { from: after } : { after }
+  await follow(call, filter, start as SubscribeOptions, messages, countOf(parameters, 'limit'))
+}
+
+/** `POST /subscriptions`, which also says where batches end, whether it is live, and how many events it has missed. */
+export async function followPosted(call: Call): Promise<void> {
+  const { match, ...start } = await readObject(
+    call.exchange,
+    ['match', 'from', 'after'],
+    FILTERED_BODY,
+  )
+  call.exchange.releaseBody()
+  subscribeOptions(start)
+  const reported = new WeakMap<Subscription, number>()
+  const newlyMissed = (subscription: Subscription, total: number): number => {
+    const before = reported.get(subscription) ?? 0
+    if (total > before) reported.set(subscription, total)
+    return total - before
+  }
+  const progress = (data: object): string => `event: progress\ndata: ${stringifyJson(data)}\n\n`
+  await follow(call, matchOf(match) as Filter, start as SubscribeOptions, {
+    event(event, subscription) {
+      const missed = newlyMissed(subscription, missedUpTo(subscription, event.position))
+      return (
+        (missed > 0 ? progress({ missed }) : '') + call.followers.messageOf(event, call.isLimited)
+      )
+    },
+    afterBatch(subscription) {
+      const { checkpoint, live, missed } = subscription
+      return progress({ missed: newlyMissed(subscription, missed), checkpoint, live })
+    },
+  })
+}
+
+async function follow(
+  call: Call,
+  match: Filter | undefined,
+  given: SubscribeOptions,
+  messages: Messages,
+  limit = Number.POSITIVE_INFINITY,
+): Promise<void> {
+  const { store, exchange, limits, followers } = call
+  await exchange.session?.beforeRead(
+    typeof given.from === 'number' ? given.from - 1 : seenAt(given.after),
+  )
+  if (call.stopping.aborted) throw stopping()
+  if (exchange.isAbandoned) return
+
+  const end = new AbortController()
+  const { signal } = end
+  exchange.signal.addEventListener('abort', () => end.abort(null))
+  // A reader that stalls loses its subscription, and gets a new one from here.
+  let start = given
+  let left = limit
+  let subscription: Subscription
+  let afterBatch = ''
+  let isWaiting = false
+  const source: Source<RecordedEvent> = {
+    async *read() {
+      subscription = store.subscribe(match, { ...start, signal })
+      try {
+        for await (const events of subscription.batches()) {
+          isWaiting = false
+          if (events.length > 0) yield events
+          afterBatch = messages.afterBatch(subscription, events.length === 0)
+          if (afterBatch !== '') {
+            start = { after: subscription.checkpoint }
+            yield []
+          }
+          isWaiting = true
+        }
+      } finally {
+        isWaiting = false
+      }
+    },
+    bytesOf: contentBytes,
+    textOf(event) {
+      start = { after: event.position }
+      left--
+      return messages.event(event, subscription)
+    },
+    textOfNone: () => afterBatch,
+    isDone: () => left === 0,
+  }
+  const heartbeat = setInterval(() => {
+    if (isWaiting) void exchange.write(':\n\n')
+  }, limits.heartbeatMs)
+  followers.add(end)
+  const done = new AbortController()
+  exchange.session?.whenCutOff(limits.heartbeatMs, done.signal, () => end.abort())
+  try {
+    await pump(exchange, source, () => {
+      const headers = { 'content-type': EVENT_STREAM, 'x-accel-buffering': 'no', vary: 'accept' }
+      exchange.begin(200, { ...headers, 'cache-control': 'no-store, no-transform' })
+      if (exchange.method !== 'HEAD') void exchange.write('retry: 1000\n\n')
+    })
+    exchange.end()
+  } catch (error) {
+    if (!exchange.hasBegun) throw signal.aborted ? stopping() : error
+    exchange.end(signal.aborted ? '' : `event: problem\ndata: ${httpErrorOf(error, 'GET').body}\n`)
+  } finally {
+    followers.delete(end)
+    done.abort()
+    clearInterval(heartbeat)
+  }
+}

@@ -1,0 +1,194 @@
+// Runs transactions with the drivers that projectInto() takes. None of them is imported: they are recognised by their methods.
+import { describe, messageOf } from '../base/describe.js'
+import { invalidArgument } from '../base/errors.js'
+import { Mutex } from '../base/loop/mutex.js'
+import type { Steps } from '../base/projection-target.js'
+import { isThenable } from '../base/thenable.js'
+
+/** The parts of a connection of `pg` that are used. */
+export interface PostgresClient {
+  query(text: string): Promise<{ readonly rows: readonly unknown[] }>
+  release(destroy?: boolean): void
+  on(event: 'error', listener: () => void): unknown
+  off(event: 'error', listener: () => void): unknown
+}
+
+/** The parts of a `pg.Pool` that are used. */
+export interface PostgresPool extends Pick<PostgresClient, 'on' | 'off'> {
+  readonly totalCount: number
+  readonly ending?: boolean
+  connect(): Promise<PostgresClient>
+}
+
+/** The parts of a synchronous SQLite database that are used, as better-sqlite3 and `node:sqlite` have them. */
+export interface SqliteDatabase {
+  exec(text: string): unknown
+  prepare(text: string): { all(): unknown[]; finalize?(): unknown }
+}
+
+/** Connects another driver or a query builder. `Sql` is what `reset` and `apply` get. */
+export interface SqlAdapter<Sql> {
+  /** Runs `work` in a transaction. Commits it if `work` resolves, and otherwise rolls it back and rejects. */
+  transaction(work: (sql: Sql) => Promise<void>): Promise<unknown>
+  /** Runs a statement without parameters in that transaction. For a `SELECT`, it returns the rows as objects. */
+  query(sql: Sql, text: string): Promise<unknown>
+}
+
+export interface Driver<Sql> {
+  /** Returns the rows of a `SELECT`, or a promise of them. */
+  query(sql: Sql, text: string): unknown
+  /** Runs steps on one connection. They get a transaction if they write. */
+  run<T>(access: 'read' | 'write', steps: (sql: Sql) => Steps<T>): Promise<T>
+  isClosed(): boolean
+  close(): void
+}
+
+/** Checks the argument at once. The returned function starts using the database. */
+export function driverFor(database: unknown): () => Driver<unknown> {
+  const has = (...methods: string[]): boolean =>
+    methods.every((name) => typeof Object(database)[name] === 'function')
+  if (has('connect', 'on') && 'totalCount' in (database as object))
+    return () => postgresDriver(database as PostgresPool)
+  // The package sqlite3 has these methods too, but takes callbacks.
+  if (has('exec', 'prepare') && !has('parallelize'))
+    return () => sqliteDriver(database as SqliteDatabase)
+  if (has('transaction', 'query')) return () => adapterDriver(database as SqlAdapter<unknown>)
+  const given = has('connect', 'query') ? 'a single client' : describe(database)
+  throw invalidArgument(
+    'database',
+    `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter with transaction() and query(), not ${given}`,
+  )
+}
+
+/** SQLSTATE classes and system errors that mean an outage, a failover, a lack of resources or a lost race for a lock. */
+const OUTAGE_CODE =
+  /^(?:(?:08|40|53|57)\w{3}|25006|25P03|55P03|E(?!RR?_)[A-Z_]+|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
+/** These errors have no code. */
+const OUTAGE_MESSAGE =
+  /^connection terminated|connection error|^(?:query read )?timeout|^database is locked|transaction within a transaction/i
+
+export function isOutage(error: unknown): boolean {
+  // Query builders wrap the errors of their driver.
+  return [error, Object(error).cause].some(
+    (one) => OUTAGE_CODE.test(String(Object(one).code)) || OUTAGE_MESSAGE.test(messageOf(one)),
+  )
+}
+
+async function drive<T>(steps: Steps<T>): Promise<T> {
+  let step = steps.next()
+  try {
+    while (!step.done) step = steps.next(isThenable(step.value) ? await step.value : step.value)
+    return step.value
+  } finally {
+    // After a rejection, this runs their `finally` blocks.
+    steps.return(undefined as T)
+  }
+}
+
+/**
+ * A frozen process would keep its row locks for ever, and its successor would wait for them. `SET LOCAL` lasts for one transaction,
+ * so it is safe behind PgBouncer.
+ */
+const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'"
+
+function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
+  // pg emits an error for each lost connection, which ends the process unless somebody listens.
+  const ignore = (): void => {}
+  pool.on('error', ignore)
+  let inUse: PostgresClient | undefined
+  const release = (destroy: boolean): void => {
+    if (!destroy) inUse?.off('error', ignore)
+    inUse?.release(destroy)
+    inUse = undefined
+  }
+  return {
+    query: async (client, text) => (await client.query(text)).rows,
+    async run(access, steps) {
+      const client = await pool.connect()
+      client.on('error', ignore)
+      inUse = client
+      let isUsable = true
+      try {
+        if (access === 'write') await client.query(BEGIN)
+        const result = await drive(steps(client))
+        if (access === 'write') await client.query('COMMIT')
+        return result
+      } catch (error) {
+        isUsable = !isOutage(error)
+        if (isUsable && access === 'write')
+          await client.query('ROLLBACK').catch(() => (isUsable = false))
+        throw error
+      } finally {
+        release(!isUsable)
+      }
+    },
+    isClosed: () => pool.ending === true,
+    close() {
+      release(true)
+      pool.off('error', ignore)
+    },
+  }
+}
+
+/** A SQLite database is one connection, so the projections that share it take turns. */
+const turns = new WeakMap<SqliteDatabase, Mutex>()
+
+function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
+  const mutex = turns.get(database) ?? new Mutex()
+  turns.set(database, mutex)
+  let isInTransaction = false
+  const rollBack = (): void => {
+    try {
+      if (isInTransaction) database.exec('ROLLBACK')
+    } catch {
+      // Some errors make SQLite roll back by itself.
+    }
+    isInTransaction = false
+  }
+  function* inTransaction<T>(steps: Steps<T>): Steps<T> {
+    database.exec('BEGIN IMMEDIATE')
+    isInTransaction = true
+    try {
+      const result = yield* steps
+      database.exec('COMMIT')
+      isInTransaction = false
+      return result
+    } finally {
+      rollBack()
+    }
+  }
+  return {
+    query(_, text) {
+      if (!text.startsWith('SELECT')) return database.exec(text)
+      const statement = database.prepare(text)
+      try {
+        return statement.all()
+      } finally {
+        statement.finalize?.()
+      }
+    },
+    run: (access, steps) =>
+      mutex.run(() => drive(access === 'write' ? inTransaction(steps(database)) : steps(database))),
+    isClosed: () => ['open', 'isOpen'].some((name) => Reflect.get(database, name) === false),
+    close: rollBack,
+  }
+}
+
+function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
+  return {
+    query: (sql, text) => adapter.query(sql, text),
+    async run<T>(_: unknown, steps: (sql: Sql) => Steps<T>) {
+      let outcome: { readonly result: T } | undefined
+      await adapter.transaction(async (sql) => {
+        outcome = { result: await drive(steps(sql)) }
+      })
+      if (outcome !== undefined) return outcome.result
+      throw invalidArgument(
+        'database.transaction',
+        'must await its argument, and reject if that rejects',
+      )
+    },
+    isClosed: () => false,
+    close() {},
+  }
+}
