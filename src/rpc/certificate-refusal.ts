@@ -5,8 +5,8 @@ import type { TLSSocket } from 'node:tls'
 import { type ErrorData, unreachable } from '../base/error-data.js'
 import { dateNow, getBuiltinModule } from '../base/platform.js'
 
-/** The alerts of TLS for that, in the words of OpenSSL. */
-const ALERT = /alert (certificate \w+|\w+ certificate|unknown ca)/
+/** The TLS alerts for that. Node.js writes "alert unknown ca", Bun "ALERT_UNKNOWN_CA", and Deno "alert: UnknownCA". */
+const ALERT = /alert[ _:]+(certificate[ _]?[a-z]+|[a-z]+[ _]?certificate|unknown[ _]?ca)/i
 
 /** Explains the error of a socket that has had no answer. Returns undefined if the client's certificate is not to blame. */
 export function certificateRefusal(

@@ -81,6 +81,8 @@ export class Port {
     }
     this.#http1 = createHttp1(http1Options)
     this.#http1.keepAliveTimeout = limits.idleMs
+    // It gets its connections from other listeners. Deno closes each after one response if the server is not listening.
+    Object.defineProperty(this.#http1, 'listening', { value: true })
     this.#http1.on('request', answer).on('checkContinue', answer).on('checkExpectation', answer)
     this.#http1.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
       const connection = of(request.socket)
