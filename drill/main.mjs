@@ -43,7 +43,10 @@ async function passes(name, check) {
 const { version } = createRequire(import.meta.url)('tetralog/package.json')
 const loaded = Object.keys(createRequire(import.meta.url).cache)
 const addon = basename(loaded.find((path) => path.endsWith('.node')) ?? '')
-say(`Tetralog ${version}, ${addon}, Node.js ${process.version}, ${process.platform} ${release()}`)
+// Bun and Deno also claim a version of Node.js.
+const { bun, deno } = process.versions
+const runtime = bun ? `Bun ${bun}` : deno ? `Deno ${deno}` : `Node.js ${process.version}`
+say(`Tetralog ${version}, ${addon}, ${runtime}, ${process.platform} ${release()}`)
 
 const words = process.argv.slice(2).join(' ')
 const checks = Object.entries({ ...storing, ...processes, ...compacting, ...files })
