@@ -29,7 +29,10 @@ function makeCopy() {
     if (!existsSync(`${root}${name}`)) fail(`${name} is missing: run "npm run build" first.`)
     rmSync(`${copy}${name}`, { recursive: true, force: true })
     mkdirSync(copy, { recursive: true })
-    cpSync(`${root}${name}`, `${copy}${name}`, { recursive: true })
+    cpSync(`${root}${name}`, `${copy}${name}`, {
+      recursive: true,
+      filter: (path) => !path.endsWith('node_modules'),
+    })
   }
   if (!existsSync(`${copy}node_modules`)) symlinkSync(`${root}node_modules`, `${copy}node_modules`)
 }

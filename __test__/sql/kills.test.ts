@@ -37,21 +37,23 @@ async function membersOn(store: Store, node: string, driver: string, address: st
   const all = [start(), start(), start()]
   const stop = () => Promise.all(all.map(({ child, ended }) => child.kill('SIGKILL') && ended))
   atEnd(stop)
-  const status = async () => (await store.consumers.list().toArray())[0]
+  const readUpTo = ({ output }: (typeof all)[number]) =>
+    Number(/.*read (\d+)/s.exec(output())?.[1] ?? -1)
   return {
     stop,
-    /** Waits until the tables have moved past the present head. */
+    /** Waits until a process has read a write after the present head from the tables. */
     async progress() {
       const head = await store.head()
-      await soon(async () =>
-        expect(failures.length > 0 || ((await status())?.position ?? -1) > head).toBe(true),
+      await soon(() =>
+        expect(failures.length > 0 || all.some((one) => readUpTo(one) > head)).toBe(true),
       )
       expect(failures).toEqual([])
     },
     active: () =>
       soon(
         () =>
-          all.find(({ output }) => output().endsWith('active\n')) ?? expect.fail('none is active'),
+          all.find(({ output }) => output().endsWith(' as owner\n')) ??
+          expect.fail('none is active'),
       ),
     async replace(member: (typeof all)[number]) {
       member.child.kill('SIGKILL')
@@ -101,7 +103,7 @@ test.runIf(hasPostgres)('PostgreSQL gets every event once', { timeout }, async (
   const members = await membersOn(store, process.execPath, 'pg', postgres.connectionString)
   await killActive(members, 3)
 
-  // Its successor has to wait for its locks, until PostgreSQL ends the transaction.
+  // It keeps its lease, so a standby steps in. PostgreSQL ends the frozen transaction, whose locks are in the way.
   const frozen = await freezeInTransaction(members)
   await members.progress()
   frozen.kill('SIGCONT')

@@ -47,7 +47,7 @@ process.on('SIGUSR2', () => {
 })
 console.log('started')
 
-for (let wasActive = false; ; await sleep(10)) {
+for (; ; await sleep(10)) {
   const events = Array.from({ length: 20 }, (_, nth) => ({
     entity: 'e',
     fact: nth % 4 ? 'counted' : 'other',
@@ -59,6 +59,5 @@ for (let wasActive = false; ; await sleep(10)) {
     1,
   ])
   assert.equal(found.length, 1)
-  if (projection.active !== wasActive) console.log(projection.active ? 'active' : 'standby')
-  wasActive = projection.active
+  console.log(`read ${lastPosition} as ${projection.active ? 'owner' : 'standby'}`)
 }

@@ -16,10 +16,9 @@ import { strictMethods } from '../../base/validate/arity.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown } from '../../log/read/inspection.js'
-import { LogQuery, refuseInvalid } from '../../log/read/query.js'
+import { refuseInvalid } from '../../log/read/query.js'
 import type { SqlProjection } from '../../types/index.js'
 import { awaitedPosition, CLOSING_MS } from '../consumers/options.js'
-import { CatchingUp } from '../folds/progress.js'
 import { type Definition, definitionOf } from './options.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
@@ -61,7 +60,6 @@ class ExternalProjection implements SqlProjection {
   readonly #waiters = new Set<Waiter>()
   readonly #alive = new KeepAlive()
   #keepsAlive = true
-  #progress: CatchingUp | undefined
   /** The highest position for which upTo() has resolved. It may be past the checkpoint, if the last events do not match. */
   #reached = -1
   #failure: { readonly error: unknown } | undefined
@@ -88,8 +86,8 @@ class ExternalProjection implements SqlProjection {
   ) {
     this.#context = context
     this.#definition = definition
-    this.#tables = new Tables(context, definition, openTarget(definition.name), (applied) =>
-      this.#onState(applied),
+    this.#tables = new Tables(context, definition, openTarget(definition.name), () =>
+      this.#wakeWaiters(),
     )
     this.#runner = new Runner(context, definition, this.#tables)
     this.stopped = this.#run()
@@ -117,9 +115,11 @@ class ExternalProjection implements SqlProjection {
     this.#throwIfEnded()
     const wanted = await awaitedPosition(this.#context.session, position)
     // The checkpoint need not pass events that do not match. The search is repeated, because its result may be deleted meanwhile.
-    for (let needed = wanted; this.#tables.position < needed; this.#throwIfEnded()) {
-      needed = await this.#newestMatch(wanted)
-      if (this.#tables.position < needed && !this.#tables.isClosing) await this.#waitFor(needed)
+    for (;;) {
+      const missing = await this.#tables.firstMissing(wanted)
+      if (missing === undefined) break
+      if (this.#tables.position < missing && !this.#tables.isClosing) await this.#waitFor(missing)
+      this.#throwIfEnded()
     }
     this.#reached = Math.max(this.#reached, wanted)
   }
@@ -171,7 +171,7 @@ class ExternalProjection implements SqlProjection {
     const unregister = this.#context.shutdown.add('consumers', () => this.close())
     onAbort(signal, this.#stop)
     this.#applyKeepsAlive()
-    const running = this.#follow().catch((error: unknown) => {
+    const running = this.#runner.run().catch((error: unknown) => {
       if (!this.#tables.isClosing) this.#failure = { error }
       this.#stop()
     })
@@ -193,24 +193,6 @@ class ExternalProjection implements SqlProjection {
     throw error
   }
 
-  async #follow(): Promise<void> {
-    const { onProgress } = this.#definition
-    if (onProgress !== undefined)
-      this.#progress = new CatchingUp(await this.#newestMatch(), onProgress)
-    await this.#runner.run()
-  }
-
-  /** Returns the position of the newest matching event, or -1. */
-  async #newestMatch(asOf?: number): Promise<number> {
-    const window = { asOf, backwards: true, decrypt: false }
-    const newest = await new LogQuery(
-      this.#context.session,
-      this.#definition.filters,
-      window,
-    ).first()
-    return newest?.position ?? -1
-  }
-
   async #waitFor(position: number): Promise<void> {
     let waiter!: Waiter
     const reached = new Promise<void>((resolve) => {
@@ -223,10 +205,9 @@ class ExternalProjection implements SqlProjection {
     if (this.#waiters.size === 0) this.#runner.setAwaited(false)
   }
 
-  #onState(applied: number): void {
-    const committed = this.#tables.position
-    for (const waiter of this.#waiters) if (waiter.position <= committed) waiter.resolve()
-    this.#progress?.tell(applied, committed)
+  #wakeWaiters(): void {
+    for (const waiter of this.#waiters)
+      if (waiter.position <= this.#tables.position) waiter.resolve()
   }
 
   #throwIfEnded(): void {

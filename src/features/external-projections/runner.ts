@@ -5,10 +5,12 @@ import { hasCode, isWriterUnavailable } from '../../base/errors.js'
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../../base/platform.js'
 import { SYNC } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
+import { readHead } from '../../log/read/single-events.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { subscribe } from '../../log/subscribe/subscription.js'
-import type { RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { checkStart } from '../consumers/run/start.js'
+import { CatchingUp } from '../folds/progress.js'
 import { diverged, eventsExpired } from './errors.js'
 import { Failures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
@@ -19,8 +21,8 @@ import { type Tables, TargetFailure } from './tables.js'
 export const POLL_MS = 1000
 /** A standby on which upTo() waits reads it after the first delay, and then at growing intervals. */
 const WAITING_POLL_MS = { first: 2, longest: 100 }
-/** After so many failed attempts to reach the database, another process gets a chance. Its network may be better. */
-const ATTEMPTS_BEFORE_HANDOVER = 8
+/** A standby steps in when events have waited this long at one checkpoint. The owner may be frozen, or cut off from the database. */
+const STEP_IN_MS = 10_000
 /** Events that do not match move the checkpoint only in steps of this size, which spares the database a write for each. */
 const UNSAVED_POSITIONS = 4096
 
@@ -37,7 +39,11 @@ export class Runner implements LeaseHolder {
   readonly #tables: Tables
   readonly #failures: Failures
   #lease: ProjectionLease | undefined
+  #progress: CatchingUp | undefined
   #noteBegun: (() => void) | undefined
+  /** The checkpoint at which a standby has seen events waiting, and since when. */
+  #backlog: { readonly checkpoint: Checkpoint; readonly since: number } | undefined
+  #isSteppingIn = false
   /** Nothing matches between the checkpoint and this position. */
   #passed = -1
   #isLive = false
@@ -45,7 +51,6 @@ export class Runner implements LeaseHolder {
   #synced = -1
   #pollMs = POLL_MS
   #wake: (() => void) | undefined
-  #isAwaited = false
 
   constructor(context: StoreContext, definition: Definition, tables: Tables) {
     this.filters = definition.filters
@@ -59,7 +64,7 @@ export class Runner implements LeaseHolder {
   }
 
   get isActive(): boolean {
-    return this.#lease?.isHeld === true && !this.#tables.isClosing
+    return (this.#lease?.isHeld === true || this.#isSteppingIn) && !this.#tables.isClosing
   }
 
   get isLive(): boolean {
@@ -77,7 +82,6 @@ export class Runner implements LeaseHolder {
 
   /** Says whether upTo() waits, so that a standby reads the checkpoint more often. */
   setAwaited(isAwaited: boolean): void {
-    this.#isAwaited = isAwaited
     this.#pollMs = isAwaited ? WAITING_POLL_MS.first : POLL_MS
     if (isAwaited && !this.isActive && this.#failures.count === 0) this.#wake?.()
   }
@@ -86,6 +90,9 @@ export class Runner implements LeaseHolder {
   async run(): Promise<void> {
     const reports = setInterval(() => this.#lease?.report(), POLL_MS).unref()
     try {
+      const { onProgress } = this.#definition
+      this.#progress =
+        onProgress && new CatchingUp(await readHead(this.#context.session), onProgress)
       while (!this.#tables.isClosing) await this.#round().catch((error) => this.#backOff(error))
     } catch (error) {
       this.#failures.newest = { error: messageOf(error), isOutage: false }
@@ -109,10 +116,10 @@ export class Runner implements LeaseHolder {
     if (lease === undefined) return
     this.#noteBegun?.()
     this.#noteBegun = undefined
-    if (lease.isHeld) return this.#follow(lease)
-    this.#failures.clear()
+    this.#isSteppingIn = !lease.isHeld && (await this.#isOverdue())
+    if (this.isActive) return this.#follow(lease)
     const delayMs = this.#pollMs
-    if (this.#isAwaited) this.#pollMs = Math.min(2 * delayMs, WAITING_POLL_MS.longest)
+    if (delayMs < POLL_MS) this.#pollMs = Math.min(2 * delayMs, WAITING_POLL_MS.longest)
     await this.#sleep(delayMs)
   }
 
@@ -129,6 +136,18 @@ export class Runner implements LeaseHolder {
     throw lease.lost.error
   }
 
+  /** Checks, as a standby, whether the owner has left events waiting for too long. */
+  async #isOverdue(): Promise<boolean> {
+    const { checkpoint } = this.#tables.state
+    if (this.#backlog?.checkpoint !== checkpoint) {
+      const head = await readHead(this.#context.session)
+      const isBehind = (await this.#tables.firstMissing(head)) !== undefined
+      this.#backlog = isBehind ? { checkpoint, since: now() } : undefined
+      this.#advance(isBehind ? this.#tables.position : head, 0)
+    }
+    return this.#backlog !== undefined && now() - this.#backlog.since >= STEP_IN_MS
+  }
+
   /** Applies events until the lease is lost, or the database has another checkpoint than this process has left there. */
   async #follow(lease: ProjectionLease): Promise<void> {
     const tables = this.#tables
@@ -141,18 +160,19 @@ export class Runner implements LeaseHolder {
         const { checkpoint, position, missed } = events
         if (missed > 0 && !this.#definition.partial) throw eventsExpired(this.#definition.name)
         const hasNews = batch.length > 0 || missedBefore + missed !== lease.missed
+        const wanted = withoutSystemEvents(batch, this.filters)
         this.#isLive = false
         if (hasNews || position - tables.position >= UNSAVED_POSITIONS) {
           await this.#syncUpTo(position)
-          if (!(await tables.commit(withoutSystemEvents(batch, this.filters), checkpoint))) return
+          if (!(await tables.commit(wanted, checkpoint))) return
         }
         lease.missed = missedBefore + missed
-        this.#passed = position
         this.#isLive = events.live
-        this.#failures.clear()
+        this.#advance(position, wanted.length)
       }
     } finally {
       this.#isLive = false
+      this.#isSteppingIn = false
       await events.close()
     }
   }
@@ -179,6 +199,12 @@ export class Runner implements LeaseHolder {
     return undefined
   }
 
+  #advance(position: number, applied: number): void {
+    this.#passed = position
+    this.#failures.clear()
+    this.#progress?.tell(applied, position)
+  }
+
   /** With a weak durability, a crash could otherwise take events from the log that the tables already have. */
   async #syncUpTo(position: number): Promise<void> {
     const { session, writer, info } = this.#context
@@ -191,6 +217,8 @@ export class Runner implements LeaseHolder {
   /** Waits before the next attempt, or throws if there is to be none. */
   async #backOff(error: unknown): Promise<void> {
     const tables = this.#tables
+    // The owner may be failing for the same reason, so a standby starts waiting anew.
+    this.#backlog = undefined
     if (tables.isClosing) return
     if (!(error instanceof TargetFailure)) {
       if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && tables.state.revision >= 0)
@@ -202,13 +230,7 @@ export class Runner implements LeaseHolder {
     if (this.#noteBegun !== undefined && !error.isOutage) throw error.error
     this.#failures.add(error)
     this.#lease?.report()
-    const handsOver =
-      this.isActive && error.isOutage && this.#failures.count % ATTEMPTS_BEFORE_HANDOVER === 0
-    if (handsOver) await this.releaseLease()
     await this.#sleep(this.#failures.delayMs)
-    // If nobody has taken it, the status must go on showing the outage.
-    if (handsOver && !tables.isClosing)
-      this.#lease = new ProjectionLease(this.#context, this.consumer, this)
   }
 
   #sleep(ms: number): Promise<void> {

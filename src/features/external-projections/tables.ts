@@ -6,6 +6,7 @@ import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import { asStored } from '../../log/read/event.js'
 import { countMissed } from '../../log/read/missed.js'
+import { LogQuery } from '../../log/read/query.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { hasPlaintext } from '../consumers/encrypted-errors.js'
 import { databaseClosed, diverged, eventsExpired, superseded } from './errors.js'
@@ -36,14 +37,14 @@ export class Tables {
   readonly #context: StoreContext
   readonly #definition: Definition
   readonly #target: ProjectionTarget<unknown>
-  readonly #onChange: (applied: number) => void
+  readonly #onChange: () => void
 
-  /** `onChange` is called when `state` is set, with the number of events that this process has just committed. */
+  /** `onChange` is called whenever `state` is set. */
   constructor(
     context: StoreContext,
     definition: Definition,
     target: ProjectionTarget<unknown>,
-    onChange: (applied: number) => void,
+    onChange: () => void,
   ) {
     this.#context = context
     this.#definition = definition
@@ -55,6 +56,15 @@ export class Tables {
     return positionOf(this.state.checkpoint || -1)
   }
 
+  /** Returns the position of the first matching event up to `asOf` that the tables lack. */
+  async firstMissing(asOf: number): Promise<number | undefined> {
+    const after = this.position
+    if (after >= asOf) return undefined
+    const window = { after, asOf, decrypt: false }
+    return (await new LogQuery(this.#context.session, this.#definition.filters, window).first())
+      ?.position
+  }
+
   /** Reads the state, and first resets tables of a lower revision. Throws if this process must not use them. */
   async refresh(): Promise<TargetState> {
     const { name, revision } = this.#definition
@@ -64,7 +74,7 @@ export class Tables {
       if (saved.revision > revision) throw superseded(name, revision, saved.revision)
       if (saved.revision < revision) await this.#reset(saved)
       else if (saved.store !== store) throw diverged(name, saved, store)
-      else return this.#take(saved, 0)
+      else return this.#take(saved)
     }
   }
 
@@ -125,7 +135,7 @@ export class Tables {
       }
       throw failure
     }
-    this.#take(next, events.length)
+    this.#take(next)
     return true
   }
 
@@ -157,10 +167,10 @@ export class Tables {
     }
   }
 
-  #take(state: TargetState, applied: number): TargetState {
+  #take(state: TargetState): TargetState {
     this.state = state
     this.checkedAt = now()
-    this.#onChange(applied)
+    this.#onChange()
     return state
   }
 }
