@@ -67,6 +67,8 @@ const words = [
   ...['run', `${url}/openapi.json`, '--header', `Authorization: Bearer ${token}`],
   // That check wants all taken that fits a schema. But schemas cannot count bytes, or say that all events have an id or none.
   ...['--checks', 'all', '--exclude-checks', 'positive_data_acceptance'],
+  // Its answer never ends.
+  ...['--exclude-operation-id', 'subscribe'],
   ...process.argv.slice(2),
 ]
 try {

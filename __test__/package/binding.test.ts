@@ -34,6 +34,7 @@ test.each([
   const said = await errorOf(copyOfLoader(), system, arch)
   expect(said).toMatch(`ERR_ADDON Tetralog has no addon for ${system}-${arch} here.`)
   expect(said).toMatch('Linux and macOS (x64, arm64) and Windows (x64)')
+  expect(said).toMatch("'tetralog/client'")
 })
 
 test('an addon that does not load gives the reason', async () => {
@@ -41,6 +42,7 @@ test('an addon that does not load gives the reason', async () => {
   writeFileSync(join(folder, 'tetralog.linux-x64-gnu.node'), 'cut')
   const said = await errorOf(folder, 'linux', 'x64')
   expect(said).toMatch(/^ERR_ADDON Tetralog's addon for linux-x64 does not load: .*(short|invalid)/)
+  expect(said).toMatch("'tetralog/client'")
 })
 
 test.each(['-e', '-p'])('the package can be tried out with node %s', (option) => {

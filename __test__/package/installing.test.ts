@@ -176,6 +176,53 @@ test("'tetralog/proof' needs no other file, and has types for import and require
   expect(entry).toContain('The MIT License')
 })
 
+test("'tetralog/client' needs no other file, and no types of Node.js", async () => {
+  const folder = project()
+  const filter = (path: string) =>
+    !/\.(?:node|m?js)$/.test(path) || path.endsWith('client/index.js')
+  cpSync(join(packed, 'node_modules/tetralog'), join(folder, 'node_modules/tetralog'), {
+    recursive: true,
+    filter,
+  })
+  const program = `import { type Client, connect, TetralogError } from 'tetralog/client'
+    const client: Client<{ fact: 'paid' }> = connect('http://127.0.0.1:1')
+    // @ts-expect-error: the types are there.
+    client.append({ entity: 'a', fact: 'payed', id: 'none' }).catch((error) => {
+      console.log(error instanceof TetralogError && error.code)
+    })`
+  for (const name of ['main.mts', 'main.cts']) writeFileSync(join(folder, name), program)
+  const flags = ['--strict', '--module', 'node16', '--target', 'es2022']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.mts', 'main.cts')
+  for (const name of ['main.mjs', 'main.cjs'])
+    expect(await run(folder, process.execPath, name)).toBe('ERR_INVALID_ARGUMENT\n')
+})
+
+test("'tetralog/sql' loads with import and require, without pg", async () => {
+  const folder = project()
+  const modules = join(folder, 'node_modules')
+  cpSync(join(packed, 'node_modules/tetralog'), join(modules, 'tetralog'), { recursive: true })
+  for (const name of ['@types', 'node-sqlite3-wasm'])
+    symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  const program = `import sqlite from 'node-sqlite3-wasm'
+    import { Store } from 'tetralog'
+    import { projectInto } from 'tetralog/sql'
+    Store.memory().then(async (store) => {
+      await store.append({ entity: 'a', fact: 'f' })
+      const projection = await projectInto(store, new sqlite.Database(), {
+        name: 'a',
+        // @ts-expect-error: the types are there.
+        reset: (sql) => sql.query,
+        apply: (sql, { fact }) => console.log(fact, sql.inTransaction),
+      })
+      await projection.unref().upTo()
+    })`
+  for (const name of ['main.mts', 'main.cts']) writeFileSync(join(folder, name), program)
+  const flags = ['--strict', '--module', 'node16', '--target', 'esnext', '--types', 'node']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.mts', 'main.cts')
+  for (const name of ['main.mjs', 'main.cjs'])
+    expect(await run(folder, process.execPath, name)).toBe('f true\n')
+})
+
 test('pnpm installs the packed file', async () => {
   const pnpm = await tool('pnpm', '10', 'bin/pnpm.cjs')
   const folder = project()

@@ -20,7 +20,7 @@ import {
   tokensFile,
 } from './servers.js'
 
-test('only these routes are open, and only these change something', () => {
+test('only these routes are open, and only these take another method than GET', () => {
   const named = (is: (route: (typeof ROUTES)[number]) => boolean) =>
     ROUTES.filter(is).map(({ method, path, right }) => `${method} ${path} ${right ?? ''}`.trim())
   expect(named(({ right }) => right === null)).toEqual([
@@ -29,6 +29,9 @@ test('only these routes are open, and only these change something', () => {
   ])
   expect(named(({ right, method }) => right !== null && method !== 'GET')).toEqual([
     'POST /events append',
+    ...['POST /queries read', 'POST /queries/count read', 'POST /queries/plan read'],
+    ...['POST /queries/latest read', 'POST /subscriptions read', 'POST /folds read'],
+    'POST /commands/{id} append',
     'DELETE /events/{position} admin',
     'POST /deletions admin',
     'POST /redactions admin',
@@ -50,12 +53,13 @@ test('only these routes are open, and only these change something', () => {
 })
 
 test.each([1, 2] as const)('each route needs the right of its row, over HTTP/%i', async (http) => {
-  const { call } = await served({ http, tokens: tokensFile() })
+  const { open } = await served({ http, tokens: tokensFile() })
   const callers = [{}, bearer('unknown'), ...PERMISSIONS.map((right) => bearer(TOKENS[right]))]
   for (const { method, path, right } of ROUTES) {
     const statuses: (number | 'in')[] = []
     for (const headers of callers) {
-      const { status } = await call(path.replace(/\{\w+\}/, '0'), { method, headers })
+      const { status, body } = await open(path.replace(/\{\w+\}/, '0'), { method, headers })
+      body.resume()
       statuses.push(status === 401 || status === 403 ? status : 'in')
     }
     const expected = {

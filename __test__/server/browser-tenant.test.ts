@@ -1,5 +1,6 @@
-// The programs of docs/access.md, with a real browser on another origin.
+// The programs of docs/access.md and docs/client.md, with a real browser on another origin.
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { decodeJwt, SignJWT } from 'jose'
@@ -13,10 +14,9 @@ test.runIf(hasChromium)(
   'a page follows its own events, across a change of token',
   { timeout: 120_000 },
   async () => {
-    const exported = blocks('access.md', 'js').split(/^export(?: |s\.)/m)
-    const [signing, following] = ['tokenFor(', 'follow('].map((name) =>
-      exported.find((source) => source.includes(name)),
-    )
+    const signing = blocks('access.md', 'js')
+      .split(/^export(?: |s\.)/m)
+      .find((source) => source.includes('tokenFor('))
     const tokenFor = new Function('SignJWT', `return ${signing}`)(SignJWT)
     const issued: string[] = []
     const app = createServer(async ({ url: path }, response) => {
@@ -24,9 +24,16 @@ test.runIf(hasChromium)(
         issued.push(await tokenFor('acme', 'user', `${SECRET}\n`))
         return void response.end(issued.at(-1))
       }
-      response.setHeader('content-type', 'text/html').end(`<body><script type="module">${following}
-      const events = follow('${url}', async () => (await fetch('/token')).text())
-      for await (const { position } of events) document.title += position</script>`)
+      if (path === '/client.js')
+        return void response
+          .setHeader('content-type', 'text/javascript')
+          .end(readFileSync('dist/src/client/index.js'))
+      const program = blocks('client.md', 'js')
+        .replace('tetralog/client', '/client.js')
+        .replace('https://events.example.org', url)
+      response
+        .setHeader('content-type', 'text/html')
+        .end(`<script type="module">${program}</script><body>`)
     })
     await once(app.listen(0, '127.0.0.1'), 'listening')
     onTestFinished(() => app.close().closeAllConnections())
@@ -37,19 +44,21 @@ test.runIf(hasChromium)(
       jwt: { secret: fileWith(SECRET) },
       origins: [origin],
     })
-    const appendToBoth = () =>
-      store.append(['acme/1', 'acme2/1'].map((entity) => ({ entity, fact: 'f' })))
-    await appendToBoth()
+    const appendToBoth = (order: number) =>
+      store.append(
+        ['acme', 'acme2'].map((tenant) => ({ entity: `${tenant}/${order}`, fact: 'placed' })),
+      )
+    await appendToBoth(1)
 
     const browser = await launchChromium()
     onTestFinished(() => browser.close(), 120_000)
     const page = await browser.newPage()
     await page.goto(origin, { waitUntil: 'commit' })
-    await eventually(async () => expect(await page.title()).toBe('0'))
+    await eventually(async () => expect(await page.textContent('body')).toBe('acme/1 '))
     const before = issued.length
     replaceFile(tokens, `revoked ${decodeJwt(issued.at(-1) ?? '').jti}`)
     await eventually(() => expect(issued.length).toBeGreaterThan(before))
-    await appendToBoth()
-    await eventually(async () => expect(await page.title()).toBe('02'))
+    await appendToBoth(2)
+    await eventually(async () => expect(await page.textContent('body')).toBe('acme/1 acme/2 '))
   },
 )

@@ -48,8 +48,27 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
       .replaceAll(/^curl/gm, `curl -fsS ${option}`)
     const { stdout } = await promisify(execFile)('sh', ['-ec', commands], { env })
     expect(stdout).toContain(blocks('http.md', 'json').split('\n')[0])
-    expect(positionsIn(stdout)).toEqual([0, 0, 1, 3, 4, 4, 0, 1, 4, 4, 0, 4])
-    expect(await store.head()).toBe(4)
+    expect(positionsIn(stdout)).toEqual([
+      0,
+      0,
+      1,
+      3,
+      4,
+      4,
+      0,
+      1,
+      4,
+      4,
+      0,
+      4,
+      0,
+      4,
+      undefined,
+      undefined,
+      5,
+    ])
+    expect(stdout).toContain('{"end":{"head":4}}\n{"end":{"version":-1}}\n')
+    expect(await store.head()).toBe(5)
   },
 )
 

@@ -166,14 +166,16 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
 const HTTP: Record<number, string> = {
   200: `GET /events, GET /events/{position}, GET /events/{position}/lineage, GET /entities, GET /facts, GET /scopes, GET /tags,
     GET /events/count, GET /events/{position}/payload, GET /entities/{entity}/events,
+    POST /queries, POST /queries/count, POST /queries/latest, POST /folds,
     GET /session, POST /session, GET /health/live, GET /health/ready, GET /openapi.json, GET /, GET /console/*`,
-  201: 'POST /events',
+  201: 'POST /events, POST /commands/{id}',
   204: 'DELETE /session',
   403: `GET /indexes, PUT /indexes/{name}, DELETE /indexes/{name}, GET /stats, GET /metrics, GET /signed-head, GET /proofs/event,
     GET /proofs/consistency, GET /erasures, GET /consumers, GET /consumers/{name}/parked, POST /consumers/{name}/retry,
     POST /consumers/{name}/skip, GET /copy, PUT /consumers/{name}, GET /consumers/{name}, DELETE /consumers/{name},
     POST /consumers/{name}/receive, POST /consumers/{name}/settle, POST /consumers/{name}/append, DELETE /events/{position},
-    GET /deletions, POST /deletions, POST /redactions, DELETE /deletions/{id}, POST /compactions`,
+    GET /deletions, POST /deletions, POST /redactions, DELETE /deletions/{id}, POST /compactions, POST /queries/plan`,
+  404: 'GET /commands/{id}',
   426: 'GET /link',
 }
 
@@ -235,13 +237,19 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
       routes.split(/,\s+/).map((route) => `${route} ${status}`),
     )
     const found = []
-    for (const { method, path } of ROUTES) {
+    const bodies: Record<string, object> = {
+      ...{ '/session': { token }, '/queries': {}, '/queries/count': {}, '/folds': { match: {} } },
+      '/queries/latest': { entities: [OWN, OTHER] },
+    }
+    // A subscription never ends, so it has a test of its own, with the client.
+    for (const { method, path } of ROUTES.filter(({ id }) => id !== 'subscribe')) {
       const address = path
+        .replace('/commands/{id}', `/commands/${OWN}`)
         .replace('{position}', '0')
         .replace('{name}', 'a')
         .replace('{entity}', OTHER)
         .replace('*', 'icon.svg')
-      const body = method === 'POST' ? (path === '/session' ? { token } : MINE) : undefined
+      const body = method === 'POST' ? (bodies[path] ?? MINE) : undefined
       const { status, text } = await http(address, { method, body })
       expect(text).not.toMatch(FOREIGN)
       found.push(`${method} ${path} ${status}`)
@@ -250,7 +258,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     for (const path of ['/events/3', '/events/3/lineage'])
       expect((await http(path)).status).toBe(404)
     expect(objectsIn((await http('/tags')).text)).toMatchObject([
-      { tag: 'both', events: 3 },
+      { tag: 'both', events: 4 },
       { tag: 'own' },
     ])
     const stream = http('/events?limit=4', { headers: FOLLOW })

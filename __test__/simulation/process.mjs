@@ -7,6 +7,7 @@ import { text as readText } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Store } from '../../dist/index.js'
+import { connect } from '../../dist/src/client/index.js'
 import { randomOf } from '../rpc/random.mjs'
 import { TENANTS, tenantOf, tokenOf } from './domain.mjs'
 import { startFollowers } from './followers.mjs'
@@ -16,6 +17,7 @@ import { writeNote } from './notes.mjs'
 import { operatorOf } from './operator.mjs'
 import { assertNoPlaintextInError } from './plaintext.mjs'
 import schemas, { personal } from './schemas.mjs'
+import { startTable } from './table.mjs'
 import { trafficOf } from './traffic.mjs'
 
 export { heldFiles, resources } from './resources.mjs'
@@ -104,6 +106,7 @@ export async function simulate(given, journal) {
   const token = (tenant) => tokenOf(tenant, given.jwtKey, random(3))
   const tenants = {}
   let followers
+  let table
   let members
   let working
   let isEnding = false
@@ -160,7 +163,10 @@ export async function simulate(given, journal) {
         tenants[name] = await despiteOutages(() => Store.connect(url, options))
       }
       followers = await startFollowers(store, tenants, random, despiteOutages)
-      const traffic = trafficOf(store, given, { random, note, isOutage })
+      const file = join(given.scratch, `table-${given.lanes[0].replaceAll(/\W/g, '')}.db`)
+      table = await despiteOutages(() => startTable(store, file, random))
+      const client = connect(url, { token: given.adminToken, timeoutMs: 5000 })
+      const traffic = trafficOf(store, client, given, { random, note, isOutage })
       const headers = { authorization: `Bearer ${given.adminToken}` }
       members = membersOf(store, encryption.vault, given, {
         random,
@@ -170,6 +176,7 @@ export async function simulate(given, journal) {
       working = Promise.all([
         operate(),
         repeat(followers.pull, 400),
+        repeat(table.checkTable, 1500),
         ...given.lanes.map(runLane),
         ...[...traffic, ...members.steps].map((step) => repeat(...step)),
       ])
@@ -192,6 +199,7 @@ export async function simulate(given, journal) {
     async catchUp() {
       await store.sync()
       while (followers !== undefined && !(await followers.catchUp())) await sleep(100)
+      await table?.checkTable()
     },
 
     /** Rules work in the background. What they hid after the last compaction would still be in the files. */
@@ -215,6 +223,9 @@ export async function simulate(given, journal) {
       for (const [name, one] of Object.entries({ ...tenants, store, vault: encryption.vault }))
         await tracked(`closing ${name}`, one.close())
       agent.destroy()
+      // This closes the idle connections of fetch().
+      await globalThis[Symbol.for('undici.globalDispatcher.1')]?.destroy()
+      if (table) await tracked('the end of the table', table.stopped)
       if (followers) await tracked('the end of the followers', followers.stopped)
     },
   }

@@ -7,7 +7,7 @@ const YEAR_MS = 365 * 86_400_000
 const counter = { name: 'counter', snapshotEvery: 5, initial: () => 0, apply: (n) => n + 1 }
 
 /** Returns each kind of call, with the longest pause between two of them. */
-export function trafficOf(store, { by, options }, { random, note, isOutage }) {
+export function trafficOf(store, client, { by, options }, { random, note, isOutage }) {
   const { maxPayloadBytes = 100_000 } = options
   let keys = 0
 
@@ -20,7 +20,7 @@ export function trafficOf(store, { by, options }, { random, note, isOutage }) {
     } catch (error) {
       if (!isOutage(error) && !(refusal && error.code === refusal)) throw error
       if (isOutage(error)) assert.notEqual(error.written, undefined, error.stack)
-      note(error.written === 'unknown' ? 'unknown' : 'refused', { key, code: error.code })
+      note(error.written ? 'unknown' : 'refused', { key, code: error.code })
     }
   }
 
@@ -54,7 +54,9 @@ export function trafficOf(store, { by, options }, { random, note, isOutage }) {
     const counted = (before) => ({ fact: 'counted', payload: { by, key, before } })
     if (random(2) === 0) {
       const fold = random(2) === 0 ? counter : { ...counter, name: 'counted', facts: ['counted'] }
-      const executed = store.execute(fold, entity, counted, { attempts: 1000 })
+      const executed = (random(2) === 0 ? store : client).execute(fold, entity, counted, {
+        attempts: 1000,
+      })
       const checked = executed.then(({ state, version, receipt }) => {
         assert.deepEqual([state, version], [receipt.version + 1, receipt.version])
         return receipt
@@ -77,7 +79,7 @@ export function trafficOf(store, { by, options }, { random, note, isOutage }) {
   async function ask() {
     const key = keys++
     const job = { entity: `job:${random(7)}`, fact: 'asked', payload: { by, key } }
-    await noted(key, store.append(job))
+    await noted(key, (random(2) === 0 ? store : client).append(job))
   }
 
   /** Sets timers. A burst of distant ones fills pages on disk, and makes more waiting keys than stay in memory. */

@@ -5,6 +5,7 @@ import type { RecordedEvent } from '../../index.js'
 import type { SqlFailure } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, gate, nodeOf } from '../cluster/nodes.js'
+import { run } from '../helpers/child.js'
 import { atEnd } from '../helpers/cleanup.js'
 import {
   hasPooler,
@@ -14,7 +15,7 @@ import {
   startPostgres,
 } from '../helpers/journal-servers.js'
 import { rejectedArgument } from '../helpers/refusals.js'
-import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { hasTools, toolModule } from '../helpers/tools.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { blocks } from '../server/documented.js'
@@ -53,6 +54,19 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect([await counts(), resets]).toEqual([{ a: 700 }, 1])
     const setting = await pooler.query('SHOW idle_in_transaction_session_timeout')
     expect(setting).toEqual([{ idle_in_transaction_session_timeout: '0' }])
+  })
+
+  test("the manual's first program prints its row", async () => {
+    const [program = ''] = blocks('sql.md', 'js').split(/^(?=import \{ Kysely)/m)
+    const source = program.replace(/^import \{ Store.*/m, '').replace("'./shop'", 'process.argv[1]')
+    const ended = await run(source, [temporaryFolder()], [], 60_000, {
+      DATABASE_URL: postgres.connectionString,
+    })
+    expect(ended).toMatchObject({
+      code: 0,
+      stdout: "[ { id: 'order:1', total: 30 } ]\n",
+      stderr: '',
+    })
   })
 
   test('a higher revision gets in between the batches of a busy process', async () => {

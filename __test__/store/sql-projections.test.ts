@@ -10,10 +10,13 @@ import {
   memoryStore,
   openStore,
   temporaryFolder,
+  testOfWriter,
   testWithFiles,
 } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { eventually } from '../server/servers.js'
+import { connected } from '../rpc/processes.js'
+import { eventually, served } from '../server/servers.js'
+import { fileWith, SECRET, signed } from '../server/signing.js'
 import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
 
 const STOPPED = 'TETRALOG_PROJECTION_STOPPED'
@@ -381,6 +384,31 @@ testWithFiles('a read-only store is refused before the database is touched', asy
     'ERR_READ_ONLY',
   )
   expect(database.all('SELECT name FROM sqlite_master')).toEqual([])
+})
+
+testOfWriter(
+  'a token that may not take the lease is refused before the database is touched',
+  async () => {
+    const { url } = await served({ jwt: { secret: fileWith(SECRET) } })
+    const database = memoryDatabase()
+    for (const tetralog of [{ right: 'read' }, { right: 'append', entity: 'acme/*' }]) {
+      const store = await connected(url, { token: signed({ tetralog }) })
+      await rejected(() => counting(store, database), 'ERR_FORBIDDEN')
+    }
+    expect(database.all('SELECT name FROM sqlite_master')).toEqual([])
+  },
+)
+
+testOfWriter('the metrics have its lag', async () => {
+  const { store, call } = await served()
+  const projection = await counting(store, memoryDatabase(), {
+    apply: () => expect.fail(),
+    onRetry() {},
+  })
+  await store.append(eventsOf('a', 3))
+  expect((await call('/metrics')).text).toMatch(
+    new RegExp(`lag\\w*\\{consumer="${projection.consumer}"\\} 3`),
+  )
 })
 
 test('with a weak durability, events are synced before the tables get them', async () => {

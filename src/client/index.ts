@@ -1,4 +1,5 @@
 // The entry 'tetralog/client': a store on a server, for every runtime that has fetch(). It loads no addon and nothing of Node.js.
+/// <reference lib="esnext.disposable" preserve="true" />
 import { invalidArgument } from '../base/coded-error.js'
 import { integer, readFields } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'

@@ -1,0 +1,20 @@
+// Stands in for 'tetralog' in edge runtimes, which load no addons. It has the same exports, so that a bundler gets as far as the message.
+function refuse() {
+  const message =
+    "This runtime cannot load Tetralog's addon. Connect to a server with 'tetralog/client', which needs only fetch."
+  throw Object.assign(new Error(message), { code: 'ERR_ADDON' })
+}
+
+export const {
+  clock,
+  generateKey,
+  generateSigner,
+  manualTime,
+  PermanentError,
+  RetryLater,
+  Store,
+  TetralogError,
+  uuidFrom,
+  uuidV7,
+  verifyLinks,
+} = refuse()
