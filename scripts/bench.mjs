@@ -23,6 +23,7 @@ const SUITES = {
   cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),
   workers: suite('workers that share a consumer, beside graphile-worker', 'workers'),
   timers: suite('durable timers, beside the delayed jobs of graphile-worker', 'timers'),
+  sql: suite("read models in SQL, beside Emmett's PostgreSQL projector", 'sql'),
   kurrent: suite("the server's processor time beside that of KurrentDB's client", 'kurrent'),
   emmett: suite("the adapter beside Emmett's own stores", 'emmett'),
   growth: suite('stores of growing sizes, and long runs', 'growth'),

@@ -14,7 +14,7 @@ export interface Rivals {
   readonly redis: RedisServer | undefined
 }
 
-function leaveOut(name: string, program: string): undefined {
+export function leaveOut(name: string, program: string): undefined {
   console.log(`${name} is left out. It needs Linux, with ${program} installed.`)
 }
 

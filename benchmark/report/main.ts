@@ -8,10 +8,12 @@ import type { Comparison } from '../compare/results.js'
 import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
 import { inProject, resultsFolder, run } from '../options.js'
 import type { Measured } from '../program.js'
+import { REBUILD } from '../sql/names.js'
 import { commandsTable } from './commands.js'
 import { overTimeTable } from './over-time.js'
 import { type Drawings, growthPlots } from './plots.js'
 import { fillSection } from './sections.js'
+import { ownWritesTable } from './sql.js'
 import {
   aloneTable,
   comparisonTable,
@@ -31,6 +33,7 @@ function read<T>(name: string): T | undefined {
 function makeReport(): Map<string, string> {
   const commands = read<Measured>('commands')
   const timers = read<Measured>('timers')
+  const sql = read<Measured>('sql')
   const comparison = read<Comparison>('compare')
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
@@ -46,6 +49,8 @@ function makeReport(): Map<string, string> {
     cluster: suite('cluster'),
     workers: suite('workers'),
     timers: timers && timersTable(timers),
+    sql: sql && commandsTable(sql, [REBUILD]),
+    'own-writes': sql && ownWritesTable(sql),
     kurrent: suite('kurrent'),
     emmett: suite('emmett'),
     keep: suite('keep'),
