@@ -41,11 +41,10 @@ export interface TransferOptions extends BackupOptions {
   readonly format?: 'ndjson' | 'cloudevents' | undefined
 }
 
-/** What an import reads: a file, the text of one in pieces, or events, which may come one by one. */
+/** What an import reads: a file, the text of one in pieces, as from a stream, or events, which may come one by one. */
 export type ImportSource<E extends EventType = EventType> =
   | string
   | URL
-  | NodeJS.ReadableStream
   | Iterable<Importable<E>>
   | AsyncIterable<Importable<E>>
 
