@@ -146,6 +146,26 @@ test("a proxy's errors are retried, and an answer that it has shortened is not t
   expect(requests).toBe(4)
 })
 
+test.each([
+  [409, 'ERR_READ_ONLY', false, 'unknown'],
+  [409, 'ERR_WRONG_EXPECTED_VERSION', false, false],
+  [500, 'ERR_IO', true, true],
+])(
+  'after a lost answer, %i %s with written: %s reports %s',
+  async (status, code, told, written) => {
+    let requests = 0
+    const url = await mock((request, response) => {
+      if (requests++ === 0) return void request.socket.destroy()
+      response.writeHead(status, { 'content-type': 'application/problem+json' })
+      response.end(JSON.stringify({ status, code, detail: 'Refused.', written: told }))
+    })
+    await expect(connect(url).append({ entity: 'a', fact: 'f' })).rejects.toMatchObject({
+      code,
+      written,
+    })
+  },
+)
+
 test('an older server, and something that is no server, get ERR_FORMAT', async () => {
   const page = await mock((_, response) =>
     response.setHeader('content-type', 'text/html').end('<p>\n'),

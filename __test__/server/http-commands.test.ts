@@ -46,6 +46,7 @@ test.each([
   ['/folds', { entity: 'a', match: {} }, 'entity'],
   ['/folds', { entity: 'a', facts: [] }, 'facts'],
   ['/folds', { entity: 'a', command: 'one' }, 'command'],
+  ['/folds', { match: Array(70).fill({}), facts: [...Array(70).keys()].map(String) }, 'facts'],
   ['/queries', { filter: {} }, 'body.filter'],
   ['/queries', { match: { clock: { from: 'soon' } } }, 'clock.from'],
   ['/queries', { entity: 'a', orderBy: 'clock' }, 'orderBy'],
@@ -53,7 +54,7 @@ test.each([
   ['/subscriptions', { from: 'then' }, 'from'],
   ['/commands/one', { entity: 'a', fact: 'f' }, 'id'],
   [`/commands/${id}?entity=a`, { entity: 'b', fact: 'f' }, 'events[0].entity'],
-])('POST %s refuses %j', async (path, body, argument) => {
+])('POST %s refuses the body %#', async (path, body, argument) => {
   const { call } = await served()
   expect(await call(path, { body })).toMatchObject({
     status: 400,

@@ -91,6 +91,24 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect([await counts(), failures]).toMatchObject([{ a: 1 }, [{ error: { code: '25P02' } }]])
   })
 
+  test('a commit that is refused is reported with its position, after the appends before it', async () => {
+    const store = await memoryStore()
+    for (const entity of 'abbc') await store.append({ entity, fact: 'f' })
+    const { consumer } = await counting(store, poolOf(), {
+      reset: (sql: pg.PoolClient) =>
+        sql.query('CREATE TABLE counts (entity text UNIQUE INITIALLY DEFERRED, events int)'),
+      apply: (sql: pg.PoolClient, { entity }: RecordedEvent) =>
+        sql.query('INSERT INTO counts VALUES ($1, 1)', [entity]),
+      onRetry() {},
+    })
+    await eventually(async () =>
+      expect((await store.consumers.get(consumer))?.error).toMatch(
+        /events from position 2: duplicate key/,
+      ),
+    )
+    expect(await counts()).toEqual({ a: 1, b: 1 })
+  })
+
   test('a commit whose answer is lost is not repeated', async () => {
     const store = await memoryStore()
     const pool = poolOf()
@@ -216,6 +234,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
       })
       await projection.upTo()
       expect([await counts(), failures]).toEqual([{ a: 3 }, 1])
+
+      const reset = (trx: typeof db) => trx.schema.dropTable('counts')
+      await rejectedArgument(() => counting(store, adapter, { name: 'unsent', reset }), 'options')
     },
   )
 })

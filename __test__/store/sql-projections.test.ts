@@ -232,6 +232,57 @@ test('events that expire before they are applied stop it', async () => {
   expect((await store.consumers.get(first.consumer))?.error).toContain('partial: true')
 })
 
+test('upTo() does not resolve for events that expired before they were applied', async () => {
+  allowWarnings(STOPPED)
+  const { store, database } = await filled()
+  const [entered, goOn] = [gate(), gate()]
+  const before = () => {
+    entered.resolve()
+    return goOn.promise
+  }
+  const projection = await counting(store, database, { match: { entity: 'a' }, before })
+  await entered.promise
+  const { position } = await store.append(eventsOf('a', 2))
+  await expire(store, 'a')
+  const waiting = rejected(() => projection.upTo(position), 'ERR_HISTORY_HIDDEN')
+  goOn.resolve()
+  await waiting
+})
+
+test('the checkpoint passes events that do not match within a second or so', async () => {
+  const { store, database } = await filled()
+  await counting(store, database, { match: { entity: 'a' } })
+  const { position } = await store.append(eventsOf('b', 1))
+  const { checkpoint } = (await store.event(position)) as RecordedEvent
+  await eventually(() =>
+    expect(database.all('SELECT checkpoint FROM tetralog_projections')).toEqual([{ checkpoint }]),
+  )
+})
+
+test.each([
+  Object.assign(new Error('no such file: schema.sql'), { code: 'ENOENT', syscall: 'open' }),
+  Object.assign(new Error('canceling statement due to statement timeout'), { code: '57014' }),
+  Object.assign(new Error('SASL authentication failed'), { code: '08P01' }),
+  new Error('Timeout must be a number'),
+])('a reset that fails with "$message" is not taken for an outage', async (error) => {
+  const { store, database } = await filled()
+  await expect(counting(store, database, { reset: () => Promise.reject(error) })).rejects.toBe(
+    error,
+  )
+})
+
+test('the error that is reported has the reason which a query builder has wrapped', async () => {
+  const { store, database } = await filled()
+  const apply = () =>
+    Promise.reject(new Error('Failed query', { cause: new Error('no such table') }))
+  const { consumer } = await counting(store, database, { apply, onRetry() {} })
+  await eventually(async () =>
+    expect((await store.consumers.get(consumer))?.error).toContain(
+      'position 0: no such table; Failed query',
+    ),
+  )
+})
+
 test('an apply that throws rolls back its append, is reported, and is retried', async () => {
   const { store, database } = await filled()
   await eventually(async () =>
@@ -297,7 +348,7 @@ test('a failure at an encrypted event leaves no plaintext in warnings or files',
     await projection.close()
   })
   expect(warnings).toEqual([
-    expect.stringMatching(/position 0: The message may quote personal data/),
+    expect.stringMatching(/position 0: The reason is left out/),
   ])
   expect(filesWith(path, 'top-secret')).toEqual([])
 })

@@ -34,7 +34,7 @@ export interface ProjectionTarget<Sql> {
   isOutage(error: unknown): boolean
   /** Whether the program has closed the database. */
   readonly isClosed: boolean
-  /** Stops using the database, and abandons a transaction that is under way. */
+  /** Stops using the database, and abandons a transaction that is under way if the driver can do that safely. */
   close(): void
 }
 

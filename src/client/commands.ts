@@ -60,7 +60,7 @@ function inputOf(fold: Fold<unknown>, over: unknown): Input {
 export class Commands {
   readonly #transport: Transport
   /** The newest command on each input, and the number of those that are under way. */
-  readonly #turns = new Map<string, { readonly done: Promise<unknown>; readonly length: number }>()
+  readonly #turns = new Map<string, { newest: Promise<unknown> | undefined; length: number }>()
 
   constructor(transport: Transport) {
     this.#transport = transport
@@ -101,15 +101,18 @@ export class Commands {
         'options.unless',
         'cannot be given over a query, which is the condition itself',
       )
-    // Commands that took no turns would only make each other retry.
+    // Concurrent commands on one input would only make each other retry, so they take turns.
     const key = jsonOf(input, 'over')
-    const before = this.#turns.get(key)
-    const turn = before && sleep(before.length * TURN_MS, optionalSignal(given.signal), before.done)
+    const turns = this.#turns.get(key) ?? { newest: undefined, length: 0 }
+    const turn =
+      turns.newest && sleep(turns.length * TURN_MS, optionalSignal(given.signal), turns.newest)
     const done = Promise.resolve(turn).then(() =>
       this.#decideUntilStored(fold, input, decide as never, given),
     )
-    this.#turns.set(key, { done, length: (before?.length ?? 0) + 1 })
-    return done.finally(() => this.#turns.get(key)?.done === done && this.#turns.delete(key))
+    turns.newest = done
+    turns.length++
+    this.#turns.set(key, turns)
+    return done.finally(() => --turns.length === 0 && this.#turns.delete(key))
   }
 
   async #decideUntilStored(
@@ -131,7 +134,7 @@ export class Commands {
       receipt,
     })
     const repeated = async (receipt: Receipt) => {
-      const { state, version, head } = await this.#fold(fold, input, fold.initial(), { partial })
+      const { state, version, head } = await this.#fold(fold, input, fold.initial(), reading)
       return result(state, version ?? head, receipt)
     }
     for (let attempt = 1; ; attempt++) {
@@ -149,7 +152,7 @@ export class Commands {
       try {
         receipt = await this.#send(path, events, { ...options, ...condition, signal: undefined })
         if (receipt.duplicate && id !== undefined) return await repeated(receipt)
-        // The condition has proved that the input has no other new events.
+        // The new state needs only the command's own events, because the condition has ruled out others.
         const own = { after: offset, asOf: receipt.lastPosition, partial: true }
         const { state } = await this.#fold(fold, input, loaded.state, own)
         return result(state, isEntity ? receipt.lastVersion : receipt.lastPosition, {
@@ -202,7 +205,8 @@ export class Commands {
     { signal, ...reading }: Reading,
   ): Promise<End & { readonly state: unknown }> {
     const body = { ...input, facts: fold.facts, name: fold.name, ...reading }
-    let [state, end]: [unknown, End] = [initial, {}]
+    let state = initial
+    let end: End = {}
     const onEnd = (last: End): void => {
       end = last.unless
         ? { ...last, unless: { ...last.unless, match: filtersFrom(last.unless.match as Filter[]) } }

@@ -20,10 +20,9 @@ export function errorOf(problem: Problem, cause?: unknown): CodedError {
 /** Some codes exist only in HTTP. These get the code that a `Store` has for the same mistake. */
 export function asOfStore(problem: Problem, url: string): Problem {
   if (problem.code !== 'ERR_NOT_FOUND') return problem
-  if (problem.detail.startsWith('No consumer'))
-    return { ...problem, code: 'ERR_INVALID_ARGUMENT', argument: 'name' }
+  if (problem.argument) return { ...problem, code: 'ERR_INVALID_ARGUMENT' }
   const detail = `The server at ${url} lacks a route that the client needs: upgrade it, or check the address. ${problem.detail}`
-  return { code: 'ERR_FORMAT', detail, path: url }
+  return { code: 'ERR_FORMAT', detail, path: url, written: false }
 }
 
 export const keyMissing = (what: string, subject?: string): CodedError =>

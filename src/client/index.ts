@@ -87,13 +87,9 @@ export function connect<Events extends EventType = AnyEvents>(
     async latest(given: unknown) {
       const entities = listOf(given).map(checkName)
       const found = new Map<string, RecordedEvent>()
-      // After a cut it begins again, so that all events come from one point in the log.
-      const request = {
-        path: '/queries/latest',
-        body: () => ({ entities }),
-        onFailure: () => found.clear(),
-      }
-      for await (const events of batchesOf(transport, request))
+      // After a cut, it asks only for the rest.
+      const body = () => ({ entities: entities.filter((entity) => !found.has(entity)) })
+      for await (const events of batchesOf(transport, { path: '/queries/latest', body }))
         for (const event of events) found.set(event.entity, event)
       return Array.isArray(given)
         ? entities.map((entity) => found.get(entity))

@@ -210,22 +210,30 @@ export class ClientSubscription implements Subscription {
     let start = await given
     let events: RecordedEvent[] = []
     // Missed events that were announced count with the next event. If the stream is cut before it, they are announced again.
-    let [missed, announced] = [0, 0]
+    let missed = 0
+    let announced = 0
     const batchUpTo = (checkpoint: Checkpoint, live: boolean): Batch => {
       const batch = { events, checkpoint, live, missed }
-      ;[events, missed] = [[], 0]
+      events = []
+      missed = 0
       return batch
     }
     const onFailure = (): void => {
-      ;[this.#isConnected, announced] = [false, 0]
+      this.#isConnected = false
+      announced = 0
     }
     const lines = transport.lines({
-      ...{ path: '/subscriptions', body: () => ({ match, ...start }), signal: this.#ending.signal },
-      ...{ isEndless: true, silenceMs: HEARTBEAT_MS, onFailure, isLast: () => false },
+      path: '/subscriptions',
+      body: () => ({ match, ...start }),
+      signal: this.#ending.signal,
+      isEndless: true,
+      silenceMs: HEARTBEAT_MS,
+      onFailure,
+      isLast: () => false,
     })
     for await (const part of lines) {
       this.#isConnected = true
-      // Other messages are left out. After an error, the server refuses the next request with it.
+      // A `problem` message is ignored: the stream ends after it, and the next request gets the same error.
       for (const data of part.flatMap((line) =>
         /^data: \{"(position|missed)"/.test(line) ? line.slice(6) : [],
       )) {
@@ -235,7 +243,7 @@ export class ClientSubscription implements Subscription {
           : JSON.parse(data)
         announced += progress.missed
         if (progress.checkpoint === undefined) continue
-        // Cuts may keep the end of a batch from ever arriving. The events of one append share their recorded time.
+        // On a bad connection, the end of a batch may never arrive. So a full batch is handed out where a new append begins.
         const last = events.at(-1)
         if (
           event &&
@@ -244,7 +252,9 @@ export class ClientSubscription implements Subscription {
           event.recordedAtUs > last.recordedAtUs
         )
           yield batchUpTo(last.checkpoint, false)
-        ;[start, missed, announced] = [{ after: progress.checkpoint }, missed + announced, 0]
+        start = { after: progress.checkpoint }
+        missed += announced
+        announced = 0
         if (event) events.push(event)
         else yield batchUpTo(progress.checkpoint, progress.live === true)
       }

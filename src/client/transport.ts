@@ -8,6 +8,7 @@ import { asOfStore, errorOf, type Problem } from './errors.js'
 const FIRST_DELAY_MS = 50
 const LONGEST_DELAY_MS = 2000
 const SESSION = 'tetralog-session'
+const CONFLICT = /^ERR_(?:WRONG_EXPECTED_VERSION|CONDITION_FAILED)$/
 
 export type Token = string | (() => string | PromiseLike<string>) | undefined
 
@@ -33,7 +34,7 @@ export interface Request {
 /** The failure of one attempt. */
 interface Failure {
   readonly problem: Problem
-  readonly mayPass: boolean
+  readonly isTransient: boolean
   readonly cause?: unknown
 }
 
@@ -60,7 +61,7 @@ export class Transport {
   #current = 0
   #bearer: string | undefined
   /** What the cluster's nodes have shown so far. With it, none of them answers from an older copy. */
-  #session: string | undefined
+  #session: readonly number[] = []
 
   constructor(urls: readonly string[], token: Token, timeoutMs: number) {
     this.#urls = urls
@@ -78,8 +79,10 @@ export class Transport {
   /** Yields the lines of the answer as they arrive, from as many attempts as it takes. */
   async *lines(request: Request): AsyncGenerator<string[], void> {
     const { signal, isWrite } = request
-    let [failures, refusals, since] = [0, 0, Date.now()]
-    let written: false | 'unknown' = false
+    let failures = 0
+    let refusals = 0
+    let since = Date.now()
+    let written: boolean | 'unknown' = false
     let isEndless = false
     try {
       if (isWrite && this.starting.size > 0)
@@ -87,33 +90,37 @@ export class Transport {
       for (;;) {
         signal?.throwIfAborted()
         const index = this.#current
-        const wasWritten: false | 'unknown' = written
+        const wasWritten: boolean | 'unknown' = written
         const attempt = this.#attempt(this.#urls[index] as string, request, () => {
-          if (isWrite) written = 'unknown'
+          if (isWrite) written ||= 'unknown'
         })
         let step = await attempt.next()
         try {
           for (; !step.done; step = await attempt.next()) {
             yield step.value
-            ;[failures, refusals, since, isEndless] = [0, 0, Date.now(), request.isEndless === true]
+            failures = refusals = 0
+            since = Date.now()
+            isEndless = request.isEndless === true
           }
         } finally {
           await attempt.return(undefined)
         }
         if (step.value === undefined) return
-        const { problem, mayPass, cause } = step.value
+        const { problem, isTransient, cause } = step.value
         request.onFailure?.()
         // A conflict is checked after the ids, so it proves that no attempt was stored.
-        if (problem.written === false) written = problem.status === 409 ? false : wasWritten
+        if (CONFLICT.test(problem.code)) written = false
+        else if (isWrite)
+          written = problem.written === true || wasWritten || (problem.written ?? 'unknown')
         // A server ends a stream when its token expires.
         if (problem.status === 401 || isEndless) this.#bearer = undefined
-        if (mayPass) this.#current = (index + 1) % this.#urls.length
+        if (isTransient) this.#current = (index + 1) % this.#urls.length
         const mayRenew =
           problem.status === 401 &&
           typeof this.#token === 'function' &&
           (refusals++ === 0 || /expired/.test(problem.detail))
-        const leftMs = isEndless && mayPass ? Infinity : since + this.#timeoutMs - Date.now()
-        if (!(mayPass || mayRenew) || leftMs <= 0) throw errorOf({ ...problem, written }, cause)
+        const leftMs = isEndless && isTransient ? Infinity : since + this.#timeoutMs - Date.now()
+        if (!(isTransient || mayRenew) || leftMs <= 0) throw errorOf({ ...problem, written }, cause)
         const delayMs = Math.min(FIRST_DELAY_MS * 2 ** failures++, LONGEST_DELAY_MS)
         await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
       }
@@ -149,7 +156,7 @@ export class Transport {
       const headers = {
         ...(body && { 'content-type': 'application/json' }),
         ...(bearer && { authorization: `Bearer ${bearer}` }),
-        ...(this.#session && { [SESSION]: this.#session }),
+        ...(this.#session.length > 0 && { [SESSION]: this.#session.join('.') }),
         ...request.headers,
       }
       const method = request.method ?? 'POST'
@@ -160,13 +167,16 @@ export class Transport {
       )
       const { status } = response
       const type = response.headers.get('content-type') ?? ''
-      this.#session = response.headers.get(SESSION) ?? this.#session
+      // Answers to concurrent requests arrive in any order, so each count keeps its maximum.
+      const counts = response.headers.get(SESSION)?.split('.')
+      if (counts)
+        this.#session = counts.map((count, nth) => Math.max(+count, this.#session[nth] ?? 0))
       if (type.includes('problem+json')) {
         const problem = asOfStore((await watched(response.json())) as Problem, url)
         isComplete = true
-        const mayPass =
+        const isTransient =
           status === 503 && (request.isEndless || problem.retryable || this.#urls.length > 1)
-        return { problem, mayPass: mayPass || status === 408 }
+        return { problem, isTransient: isTransient || status === 408 }
       }
       if (status >= 500 || status === 408 || status === 429)
         throw new Error(`a proxy has answered with status ${status}`)
@@ -174,7 +184,7 @@ export class Transport {
         const detail = `The answer from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
         return {
           problem: { code: 'ERR_FORMAT', detail, path: url, written: false },
-          mayPass: false,
+          isTransient: false,
         }
       }
       request.onResponse?.(response.headers)
@@ -210,7 +220,7 @@ export class Transport {
       const isUnsent = !isSent || code === 'ECONNREFUSED'
       return {
         problem: { ...problem, retryable: true, written: !isUnsent && 'unknown' },
-        mayPass: true,
+        isTransient: true,
         cause,
       }
     } finally {
@@ -227,7 +237,7 @@ export class Transport {
     if (typeof bearer !== 'string' || !/^\s*[!-~]+\s*$/.test(bearer))
       throw invalidArgument(
         'options.token',
-        'must be a text of visible ASCII characters, or a function that returns one',
+        'must be, or return, a text of visible ASCII characters: check what it gives',
       )
     this.#bearer = bearer.trim()
     return this.#bearer

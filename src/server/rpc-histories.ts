@@ -4,7 +4,13 @@ import { isThenable } from '../base/thenable.js'
 import { integer } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
 import { findStates, type WantedState } from '../features/folds/history.js'
-import { type Bounds, EntityInput, type FoldInput, MatchInput } from '../features/folds/input.js'
+import {
+  type Bounds,
+  combinationsOf,
+  EntityInput,
+  type FoldInput,
+  MatchInput,
+} from '../features/folds/input.js'
 import {
   CONTENDED,
   HISTORIES,
@@ -89,12 +95,10 @@ async function answer(
   return [states, range, batchBytes, isComplete]
 }
 
-/** Each filter is combined with each of the fold's facts, so a short request could ask for any amount of work. */
 function isSmall({ filters = [], facts = [], states }: HistoryRequest): boolean {
   const lists = [filters, facts, states, ...filters.map(({ fact = [] }) => fact)]
   if (!lists.every(Array.isArray) || states.length > MOST_STATES) return false
-  const patterns = filters.reduce((sum, { fact }) => sum + 1 + (fact?.length ?? 0), 1)
-  return patterns * Math.max(facts.length, 1) <= MOST_COMBINATIONS
+  return combinationsOf(filters, facts) <= MOST_COMBINATIONS
 }
 
 function inputOf(

@@ -23,7 +23,11 @@ export interface PostgresPool extends Pick<PostgresClient, 'on' | 'off'> {
 /** The parts of a synchronous SQLite database that are used, as better-sqlite3 and `node:sqlite` have them. */
 export interface SqliteDatabase {
   exec(text: string): unknown
-  prepare(text: string): { all(): unknown[]; finalize?(): unknown }
+  prepare(text: string): {
+    all(): unknown[]
+    setReturnArrays?(isOn: false): unknown
+    finalize?(): unknown
+  }
 }
 
 /** Connects another driver or a query builder. `Sql` is what `reset` and `apply` get. */
@@ -56,28 +60,52 @@ export function driverFor(database: unknown): () => Driver<unknown> {
   const given = has('connect', 'query') ? 'a single client' : describe(database)
   throw invalidArgument(
     'database',
-    `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter with transaction() and query(), not ${given}`,
+    `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter, not ${given}. For a query builder, write an adapter with transaction() and query(), as docs/sql.md shows`,
   )
 }
 
-/** SQLSTATE classes and system errors that mean an outage, a failover, a lack of resources or a lost race for a lock. */
+/** The SQLSTATE codes of a lost connection, a shutdown, a failover, a lack of resources and a lost race for a lock. */
+const OUTAGE_STATE = /^(?:080\w\w|40\w{3}|53\w{3}|57P0\w|25006|25P03|55P03)$/
+/** The same in the codes of the operating system, SQLite and MySQL. */
 const OUTAGE_CODE =
-  /^(?:(?:08|40|53|57)\w{3}|25006|25P03|55P03|E(?!RR?_)[A-Z_]+|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
-/** These errors have no code. */
+  /^(?:ECONN\w+|E(?:HOST|NET)\w+|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
+/** These errors of pg and SQLite have no code. */
 const OUTAGE_MESSAGE =
-  /^connection terminated|connection error|^(?:query read )?timeout|^database is locked|transaction within a transaction/i
+  /^Connection terminated|^Client has encountered a connection error|^Query read timeout|^timeout (?:expired|exceeded when trying to connect)|^database is locked|transaction within a transaction/
+/** PgBouncer gives one code to all its errors. These are mistakes in the address, and the others are outages. */
+const POOLER = { code: '08P01', refusal: /authentication|no such|not allowed|SSL required/i }
 
 export function isOutage(error: unknown): boolean {
   // Query builders wrap the errors of their driver.
-  return [error, Object(error).cause].some(
-    (one) => OUTAGE_CODE.test(String(Object(one).code)) || OUTAGE_MESSAGE.test(messageOf(one)),
+  return [error, Object(error).cause].some((one) => {
+    const { code, syscall } = Object(one)
+    if (code === POOLER.code) return !POOLER.refusal.test(messageOf(one))
+    return (
+      syscall === 'connect' ||
+      OUTAGE_STATE.test(code) ||
+      OUTAGE_CODE.test(code) ||
+      OUTAGE_MESSAGE.test(messageOf(one))
+    )
+  })
+}
+
+/** Without this check, a forgotten `execute()` in Kysely would skip every event silently. */
+function refuseUnsentQuery(result: unknown): unknown {
+  if (typeof (result as { toOperationNode?: unknown } | undefined)?.toOperationNode !== 'function')
+    return result
+  throw invalidArgument(
+    'options',
+    'has a function that returned a query without running it: call its execute()',
   )
 }
 
 async function drive<T>(steps: Steps<T>): Promise<T> {
   let step = steps.next()
   try {
-    while (!step.done) step = steps.next(isThenable(step.value) ? await step.value : step.value)
+    while (!step.done) {
+      const { value } = step
+      step = steps.next(isThenable(value) ? await value : refuseUnsentQuery(value))
+    }
     return step.value
   } finally {
     // After a rejection, this runs their `finally` blocks.
@@ -136,25 +164,20 @@ const turns = new WeakMap<SqliteDatabase, Mutex>()
 function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
   const mutex = turns.get(database) ?? new Mutex()
   turns.set(database, mutex)
-  let isInTransaction = false
-  const rollBack = (): void => {
-    try {
-      if (isInTransaction) database.exec('ROLLBACK')
-    } catch {
-      // Some errors make SQLite roll back by itself.
-    }
-    isInTransaction = false
-  }
   function* inTransaction<T>(steps: Steps<T>): Steps<T> {
     database.exec('BEGIN IMMEDIATE')
-    isInTransaction = true
+    let isCommitted = false
     try {
       const result = yield* steps
       database.exec('COMMIT')
-      isInTransaction = false
+      isCommitted = true
       return result
     } finally {
-      rollBack()
+      try {
+        if (!isCommitted) database.exec('ROLLBACK')
+      } catch {
+        // Some errors make SQLite roll back by itself.
+      }
     }
   }
   return {
@@ -162,6 +185,7 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
       if (!text.startsWith('SELECT')) return database.exec(text)
       const statement = database.prepare(text)
       try {
+        statement.setReturnArrays?.(false)
         return statement.all()
       } finally {
         statement.finalize?.()
@@ -170,7 +194,8 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
     run: (access, steps) =>
       mutex.run(() => drive(access === 'write' ? inTransaction(steps(database)) : steps(database))),
     isClosed: () => ['open', 'isOpen'].some((name) => Reflect.get(database, name) === false),
-    close: rollBack,
+    // An async `apply` may still be running. After a rollback here, its next statement would be committed at once.
+    close() {},
   }
 }
 

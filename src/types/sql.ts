@@ -3,9 +3,9 @@ import type { EventType, RecordedEvent } from './events.js'
 import type { ProjectOptions } from './folds.js'
 
 /** An attempt that has failed, and will be repeated. */
-export interface SqlFailure {
+export interface SqlFailure<Event = RecordedEvent> {
   /** The event at which `apply` failed. It is undefined if something else failed, such as the connection or the commit. */
-  readonly event: RecordedEvent | undefined
+  readonly event: Event | undefined
   /** The number of failures in a row, from 1. */
   readonly attempt: number
   readonly error: unknown
@@ -26,7 +26,7 @@ export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
   /** Called until the events that were stored at the start are in the tables. `events` counts those that this process has applied. */
   readonly onProgress?: ProjectOptions['onProgress']
   /** Called after each failed attempt. Without it, a failure raises a warning. */
-  readonly onRetry?: ((failure: SqlFailure) => void) | undefined
+  readonly onRetry?: ((failure: SqlFailure<Event>) => void) | undefined
   /** Closes the projection on an abort. While it waits for the database at its start, `projectInto()` rejects instead. */
   readonly signal?: AbortSignal | undefined
 }

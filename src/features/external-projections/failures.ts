@@ -11,7 +11,15 @@ const LONGEST_DELAY_MS = 5000
 /** A locked SQLite file or a dropped connection is common, and deserves a warning only if it lasts. */
 const ATTEMPTS_BEFORE_WARNING = 5
 const MAX_MESSAGE_LENGTH = 1000
-const WITHHELD = 'The message may quote personal data, so only onRetry gets it.'
+const WITHHELD = 'The reason is left out, because it may quote personal data. onRetry gets it.'
+
+function reasonOf(error: unknown): string {
+  // Query builders wrap the driver's error, which has the reason. A failed connection to several addresses has only a code.
+  const { cause } = Object(error)
+  return (cause === undefined ? [error] : [cause, error])
+    .map((one) => messageOf(one) || String(Object(one).code))
+    .join('; ')
+}
 
 export class Failures {
   /** The number of failures in a row. */
@@ -29,15 +37,16 @@ export class Failures {
     return Math.min(FIRST_DELAY_MS * 2 ** (this.count - 1), LONGEST_DELAY_MS)
   }
 
-  add({ error, event, isOutage, mayQuotePlaintext }: TargetFailure): void {
+  add({ error, event, from, isOutage, mayQuotePlaintext }: TargetFailure): void {
     const { name, onRetry } = this.#definition
     const attempt = ++this.count
     const what =
-      event === undefined
+      from === undefined
         ? 'The database has failed'
-        : `apply() has failed at the event at position ${event.position}`
-    // A failed connection to several addresses has only a code.
-    const reason = (messageOf(error) || String(Object(error).code)).slice(0, MAX_MESSAGE_LENGTH)
+        : event === undefined
+          ? `The database has refused the transaction of the events from position ${from}`
+          : `apply() has failed at the event at position ${event.position}`
+    const reason = reasonOf(error).slice(0, MAX_MESSAGE_LENGTH)
     const isEncrypted = event !== undefined && hasPlaintext(event)
     const isSecret = isEncrypted || (mayQuotePlaintext && event === undefined && !isOutage)
     const message = `${what}: ${isSecret ? WITHHELD : reason}`

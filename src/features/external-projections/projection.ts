@@ -62,6 +62,8 @@ class ExternalProjection implements SqlProjection {
   #keepsAlive = true
   /** The highest position for which upTo() has resolved. It may be past the checkpoint, if the last events do not match. */
   #reached = -1
+  /** The position of the checkpoint when it was last read. */
+  #saved = -1
   #failure: { readonly error: unknown } | undefined
   #hasBegun = false
   #stop!: () => void
@@ -87,7 +89,7 @@ class ExternalProjection implements SqlProjection {
     this.#context = context
     this.#definition = definition
     this.#tables = new Tables(context, definition, openTarget(definition.name), () =>
-      this.#wakeWaiters(),
+      this.#onCheckpoint(),
     )
     this.#runner = new Runner(context, definition, this.#tables)
     this.stopped = this.#run()
@@ -205,9 +207,12 @@ class ExternalProjection implements SqlProjection {
     if (this.#waiters.size === 0) this.#runner.setAwaited(false)
   }
 
-  #wakeWaiters(): void {
-    for (const waiter of this.#waiters)
-      if (waiter.position <= this.#tables.position) waiter.resolve()
+  #onCheckpoint(): void {
+    const { position } = this.#tables
+    // It goes back if the database was restored.
+    if (position < this.#saved) this.#reached = -1
+    this.#saved = position
+    for (const waiter of this.#waiters) if (waiter.position <= position) waiter.resolve()
   }
 
   #throwIfEnded(): void {

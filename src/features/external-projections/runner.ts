@@ -4,7 +4,9 @@ import { messageOf } from '../../base/describe.js'
 import { hasCode, isWriterUnavailable } from '../../base/errors.js'
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../../base/platform.js'
 import { SYNC } from '../../log/calls.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
+import { checkpointAt } from '../../log/read/by-position.js'
 import { readHead } from '../../log/read/single-events.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { subscribe } from '../../log/subscribe/subscription.js'
@@ -23,8 +25,6 @@ export const POLL_MS = 1000
 const WAITING_POLL_MS = { first: 2, longest: 100 }
 /** A standby steps in when events have waited this long at one checkpoint. The owner may be frozen, or cut off from the database. */
 const STEP_IN_MS = 10_000
-/** Events that do not match move the checkpoint only in steps of this size, which spares the database a write for each. */
-const UNSAVED_POSITIONS = 4096
 
 type Batches = AsyncIterator<readonly RecordedEvent[], undefined>
 
@@ -162,10 +162,7 @@ export class Runner implements LeaseHolder {
         const hasNews = batch.length > 0 || missedBefore + missed !== lease.missed
         const wanted = withoutSystemEvents(batch, this.filters)
         this.#isLive = false
-        if (hasNews || position - tables.position >= UNSAVED_POSITIONS) {
-          await this.#syncUpTo(position)
-          if (!(await tables.commit(wanted, checkpoint))) return
-        }
+        if (hasNews && !(await this.#commit(wanted, checkpoint))) return
         lease.missed = missedBefore + missed
         this.#isLive = events.live
         this.#advance(position, wanted.length)
@@ -179,8 +176,6 @@ export class Runner implements LeaseHolder {
 
   /** Waits for the next batch. Returns undefined if this process cannot go on from its checkpoint. */
   async #next(batches: Batches): Promise<readonly RecordedEvent[] | undefined> {
-    const tables = this.#tables
-    const { id, checkpoint } = tables.state
     const next = batches.next()
     let hasCome = false
     const note = (): void => {
@@ -189,14 +184,33 @@ export class Runner implements LeaseHolder {
     }
     next.then(note, note)
     while (this.isActive) {
-      const untilPollMs = tables.checkedAt + POLL_MS - now()
+      const untilPollMs = this.#tables.checkedAt + POLL_MS - now()
       if (untilPollMs <= 0) {
-        const saved = await tables.refresh()
-        if (saved.id !== id || saved.checkpoint !== checkpoint) break
+        if (!(await this.#poll())) break
       } else if (hasCome) return (await next).value
       else await this.#sleep(untilPollMs)
     }
     return undefined
+  }
+
+  /**
+   * Checks that the database still has the checkpoint that this process left there. It also moves that past the events that did not
+   * match, which spares the database a write for each of them.
+   */
+  async #poll(): Promise<boolean> {
+    const tables = this.#tables
+    if (this.#passed > tables.position) {
+      const passed = await checkpointAt(this.#context.session, this.#passed)
+      if (typeof passed === 'string') return this.#commit([], passed)
+    }
+    const { id, checkpoint } = tables.state
+    const saved = await tables.refresh()
+    return saved.id === id && saved.checkpoint === checkpoint
+  }
+
+  async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
+    await this.#syncUpTo(positionOf(checkpoint || -1))
+    return this.#tables.commit(events, checkpoint)
   }
 
   #advance(position: number, applied: number): void {

@@ -18,6 +18,8 @@ export class TargetFailure {
   readonly isOutage: boolean
   /** The event that was being applied. */
   event: RecordedEvent | undefined
+  /** The position of the first event that could not be committed. */
+  from: number | undefined
   /** Whether the transaction had decrypted events, which the error may quote. */
   mayQuotePlaintext = false
 
@@ -56,13 +58,18 @@ export class Tables {
     return positionOf(this.state.checkpoint || -1)
   }
 
-  /** Returns the position of the first matching event up to `asOf` that the tables lack. */
+  /** Returns a position that the checkpoint has yet to reach, or undefined if the tables have all matching events up to `asOf`. */
   async firstMissing(asOf: number): Promise<number | undefined> {
+    const { session } = this.#context
+    const { filters, partial } = this.#definition
     const after = this.position
     if (after >= asOf) return undefined
-    const window = { after, asOf, decrypt: false }
-    return (await new LogQuery(this.#context.session, this.#definition.filters, window).first())
-      ?.position
+    const first = await new LogQuery(session, filters, { after, asOf, decrypt: false }).first()
+    if (first !== undefined) return first.position
+    // The tables also lack events that expired before they were applied.
+    return !partial && (await countMissed(session, filters, { after, asOf })) > 0
+      ? after + 1
+      : undefined
   }
 
   /** Reads the state, and first resets tables of a lower revision. Throws if this process must not use them. */
@@ -83,8 +90,9 @@ export class Tables {
     try {
       return await this.#commit(events, checkpoint)
     } catch (failure) {
-      if (failure instanceof TargetFailure && !failure.isOutage && failure.event !== undefined)
-        await this.#commitBefore(failure.event, events).catch(() => {})
+      if (!(failure instanceof TargetFailure) || failure.isOutage) throw failure
+      await this.#commitBefore(failure.event ?? events.at(-1), events).catch(() => {})
+      failure.from = events.find(({ position }) => position > this.position)?.position
       throw failure
     }
   }
@@ -111,11 +119,22 @@ export class Tables {
     )
   }
 
-  /** Commits the appends before that of a failing event. The events of one append share their recorded time, so none is split. */
-  async #commitBefore(failed: RecordedEvent, events: readonly RecordedEvent[]): Promise<void> {
-    const earlier = events.filter(({ recordedAtUs }) => recordedAtUs < failed.recordedAtUs)
-    const last = earlier.at(-1)
-    if (last !== undefined) await this.#commit(earlier.map(asStored), last.checkpoint)
+  /**
+   * Commits the events that were recorded before a failing one, an append at a time, which also finds the append that a database
+   * refuses only at the commit. An append's events share their recorded time.
+   */
+  async #commitBefore(
+    failed: RecordedEvent | undefined,
+    events: readonly RecordedEvent[],
+  ): Promise<void> {
+    let start = 0
+    for (const [nth, event] of events.entries()) {
+      if (event.recordedAtUs === failed?.recordedAtUs) return
+      if (event.recordedAtUs === events[nth + 1]?.recordedAtUs) continue
+      if (!(await this.#commit(events.slice(start, nth + 1).map(asStored), event.checkpoint)))
+        return
+      start = nth + 1
+    }
   }
 
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {

@@ -298,6 +298,15 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 }
 
+/** Each filter is combined with each of a fold's facts, so a server limits their product before it does that work. */
+export function combinationsOf(
+  filters: readonly Pick<CheckedFilter, 'fact'>[],
+  facts: readonly unknown[],
+): number {
+  const patterns = filters.reduce((sum, { fact }) => sum + 1 + (fact?.length ?? 0), 1)
+  return patterns * Math.max(facts.length, 1)
+}
+
 /** Leaves only some facts to a filter. */
 function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilter {
   const matching = (one: string | Glob): string[] =>

@@ -4,9 +4,10 @@ import { boolean, integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { decided, idempotencyKeyOfCommand } from '../../features/folds/execute.js'
 import { checkFactsOf } from '../../features/folds/fold.js'
-import { type Bounds, type FoldInput, inputOf } from '../../features/folds/input.js'
+import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../features/folds/input.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
+import { checkFilters } from '../../log/read/filter.js'
 import { countMissed } from '../../log/read/missed.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { contextOf } from '../../store.js'
@@ -19,6 +20,7 @@ import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './qu
 import type { Call } from './route.js'
 
 const MEMBERS = ['entity', 'match', 'facts', 'name', 'after', 'asOf', 'partial', 'command'] as const
+const MOST_COMBINATIONS = 4096
 
 export async function sendFoldEvents(call: Call): Promise<void> {
   const { store, exchange } = call
@@ -83,6 +85,13 @@ function foldInputOf(
   if (entity === undefined && typeof match !== 'object')
     throw invalidArgument('body', 'must have an entity, or filters as match')
   const over = entity === undefined ? matchOf(match) : wellFormed(entity, 'entity')
+  if (typeof over !== 'string' && facts !== undefined) {
+    if (combinationsOf(checkFilters(over, 'match'), facts as string[]) > MOST_COMBINATIONS)
+      throw invalidArgument(
+        'facts',
+        `make more than ${MOST_COMBINATIONS} combinations with the filters: list fewer, or leave them out`,
+      )
+  }
   return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')
 }
 
@@ -128,6 +137,11 @@ export async function showCommand(call: Call): Promise<void> {
 export async function appendCommand(call: Call): Promise<void> {
   const { key, entity } = commandOf(call)
   const body = await readPosted(await call.exchange.body())
+  if (Array.isArray(body.events) && body.events.length === 0)
+    throw invalidArgument(
+      'events',
+      'is empty: a command that decides on no events needs no request',
+    )
   const decision = decided(body.events, entity) as readonly NewEvent[]
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
   sendReceipt(call, await appendOnce(contextOf(call.store, 'execute'), key, events, options), '../')

@@ -35,7 +35,7 @@ export async function consumerOf({ store, exchange, parameters }: Call): Promise
 
 export function noConsumer(name: string): HttpError {
   const detail = `No consumer is called ${describe(name)}: GET /consumers lists them.`
-  return new HttpError(404, 'ERR_NOT_FOUND', detail)
+  return new HttpError(404, 'ERR_NOT_FOUND', detail, { argument: 'name' })
 }
 
 const nameOf = async (call: Call): Promise<string> => (await consumerOf(call)).name

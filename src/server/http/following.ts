@@ -55,7 +55,6 @@ export async function followPosted(call: Call): Promise<void> {
     ['match', 'from', 'after'],
     FILTERED_BODY,
   )
-  call.exchange.releaseBody()
   subscribeOptions(start)
   const reported = new WeakMap<Subscription, number>()
   const newlyMissed = (subscription: Subscription, total: number): number => {

@@ -49,7 +49,9 @@ export async function sendLines(
   }
   const begin = () => exchange.begin(200, { 'content-type': NDJSON, ...headers })
   await pump(exchange, { read: () => read(last), bytesOf: contentBytes, textOf }, begin)
-  if (!exchange.isAbandoned) exchange.end(`${withHexClocks({ end: await end() })}\n`)
+  if (exchange.isAbandoned) return
+  await exchange.write(`${withHexClocks({ end: await end() })}\n`)
+  exchange.end()
 }
 
 export function refuseEntityWithMatch({ entity, match }: Fields<'entity' | 'match'>): void {
