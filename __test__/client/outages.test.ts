@@ -171,6 +171,8 @@ test('an older server, and something that is no server, get ERR_FORMAT', async (
     response.setHeader('content-type', 'text/html').end('<p>\n'),
   )
   await rejected(() => connect(page).latest('a'), 'ERR_FORMAT')
+  const moved = await mock((_, response) => response.writeHead(301, { location: page }).end())
+  await rejected(() => connect(moved).append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT')
   const { message } = await rejected(
     async () => connect(`${(await served()).url}/older`).latest('a'),
     'ERR_FORMAT',
@@ -198,6 +200,31 @@ test('a token function is asked again when its token expires, also by a subscrip
   await client.execute(count, 'acme/1', () => ({ fact: 'f' }))
   expect([(await next).value?.position, asked]).toEqual([2, 4])
   await events.return?.()
+})
+
+test('a call does not go on with a token that has other limits, and calls share a request for one', async () => {
+  const { store, url } = await served({ jwt: { secret: fileWith(SECRET) } })
+  const exp = Math.ceil(inSeconds(3))
+  let asked = 0
+  const token = async () =>
+    asked++ === 0
+      ? signed({ exp, tetralog: { right: 'append', entity: 'acme/*' } })
+      : signed({ tetralog: { right: 'append', entity: ['acme/*', 'team/*'] } })
+  const client = connect(url, { token })
+  await Promise.all(upTo(5).map(() => client.latest('acme/1')))
+  expect(asked).toBe(1)
+  const decide = async () => {
+    await eventually(async () => {
+      await client.latest('acme/1')
+      expect(asked).toBe(2)
+    })
+    return { fact: 'f' }
+  }
+  const error = await rejected(
+    () => client.execute(count, [{}], async () => ({ ...(await decide()), entity: 'acme/1' })),
+    'ERR_FORBIDDEN',
+  )
+  expect([error.written, await store.head()]).toEqual([false, -1])
 })
 
 test('a limited token sees its own events and commands', async () => {

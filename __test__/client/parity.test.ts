@@ -88,6 +88,8 @@ describe.each(['Store', 'client'])('%s', (kind) => {
         metadata: { a: 1 },
       },
       { payload: 'a string', contentType: 'application/json', clock: new Uint8Array() },
+      { payload: at(5), metadata: at(6) },
+      { payload: { toJSON: () => ({ base64: 'AQID' }) }, metadata: [1] },
       { payload: '<a/>', contentType: 'text/xml' },
       { payload: bytes, contentType: 'application/json' },
       { payload: bytes, contentType: 'text/plain' },

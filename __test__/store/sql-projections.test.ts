@@ -17,7 +17,7 @@ import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
-import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
+import { counting, countSql, countsIn, memoryDatabase } from '../sql/databases.js'
 
 const STOPPED = 'TETRALOG_PROJECTION_STOPPED'
 
@@ -283,6 +283,31 @@ test('the error that is reported has the reason which a query builder has wrappe
   )
 })
 
+test('a batch stops where SQLite has rolled it back, even if apply has caught the error', async () => {
+  const { store, database } = await filled()
+  const failures: SqlFailure[] = []
+  const apply = (sql: typeof database, { entity, position }: RecordedEvent) =>
+    sql.exec(position === 0 && failures.length === 0 ? 'ROLLBACK' : countSql(entity))
+  await (
+    await counting(store, database, { apply, onRetry: (one: SqlFailure) => failures.push(one) })
+  ).upTo()
+  expect([countsIn(database), failures]).toMatchObject([
+    { a: 2, b: 1 },
+    [{ event: { position: 0 } }],
+  ])
+})
+
+test('tables whose reset has committed and then failed are rebuilt by any revision', async () => {
+  const { store, database } = await filled()
+  const first = await counting(store, database)
+  await first.upTo()
+  await first.close()
+  const reset = (sql: typeof database) => sql.exec('DELETE FROM counts; COMMIT; nonsense')
+  await expect(counting(store, database, { revision: 2, reset })).rejects.toThrow('nonsense')
+  await (await counting(store, database)).upTo()
+  expect(countsIn(database)).toEqual({ a: 2, b: 1 })
+})
+
 test('an apply that throws rolls back its append, is reported, and is retried', async () => {
   const { store, database } = await filled()
   await eventually(async () =>
@@ -347,9 +372,7 @@ test('a failure at an encrypted event leaves no plaintext in warnings or files',
     )
     await projection.close()
   })
-  expect(warnings).toEqual([
-    expect.stringMatching(/position 0: The reason is left out/),
-  ])
+  expect(warnings).toEqual([expect.stringMatching(/position 0: The reason is left out/)])
   expect(filesWith(path, 'top-secret')).toEqual([])
 })
 

@@ -26,7 +26,7 @@ import {
 } from './encode.js'
 import { keyMissing } from './errors.js'
 import { batchesOf } from './reads.js'
-import { sleep, type Transport } from './transport.js'
+import { type Request, sleep, type Transport, type View } from './transport.js'
 
 const APPEND_KEYS = ['expect', 'unless', 'durability', 'signal'] as const
 const EXECUTE_KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const
@@ -49,6 +49,7 @@ interface Reading {
   readonly partial: unknown
   readonly command?: string
   readonly signal?: AbortSignal | undefined
+  readonly view?: View
 }
 
 function inputOf(fold: Fold<unknown>, over: unknown): Input {
@@ -74,7 +75,7 @@ export class Commands {
       '/events',
       events,
       readFields(options, 'options', APPEND_KEYS),
-      headers,
+      { headers },
     )
     // Only an earlier attempt of this call can have used the key.
     return hasIds ? receipt : { ...receipt, duplicate: false }
@@ -139,7 +140,8 @@ export class Commands {
     }
     for (let attempt = 1; ; attempt++) {
       const startedAt = Date.now()
-      const loaded = await this.#fold(fold, input, fold.initial(), { ...reading, command })
+      const view = {}
+      const loaded = await this.#fold(fold, input, fold.initial(), { ...reading, command, view })
       if (loaded.receipt) return repeated(receiptOf(loaded.receipt))
       const offset = (loaded.version ?? loaded.head) as number
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
@@ -150,7 +152,12 @@ export class Commands {
       const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
       let receipt: Receipt | undefined
       try {
-        receipt = await this.#send(path, events, { ...options, ...condition, signal: undefined })
+        receipt = await this.#send(
+          path,
+          events,
+          { ...options, ...condition, signal: undefined },
+          { view },
+        )
         if (receipt.duplicate && id !== undefined) return await repeated(receipt)
         // The new state needs only the command's own events, because the condition has ruled out others.
         const own = { after: offset, asOf: receipt.lastPosition, partial: true }
@@ -177,7 +184,7 @@ export class Commands {
     path: string,
     events: readonly unknown[],
     options: Fields<(typeof APPEND_KEYS)[number]>,
-    headers = {},
+    more: Pick<Request, 'headers' | 'view'>,
   ): Promise<Receipt> {
     const { signal, unless, ...rest } = options
     const given = {
@@ -188,8 +195,8 @@ export class Commands {
     // Written once, so that every attempt sends the same, whatever the caller changes meanwhile.
     const body = new Json(jsonOf(given, 'options'))
     const request = {
+      ...more,
       path,
-      headers,
       body: () => body,
       signal: optionalSignal(signal),
       isWrite: true,
@@ -202,7 +209,7 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     initial: unknown,
-    { signal, ...reading }: Reading,
+    { signal, view, ...reading }: Reading,
   ): Promise<End & { readonly state: unknown }> {
     const body = { ...input, facts: fold.facts, name: fold.name, ...reading }
     let state = initial
@@ -214,7 +221,7 @@ export class Commands {
     }
     for await (const events of batchesOf(
       this.#transport,
-      { path: '/folds', body: () => body, signal },
+      { path: '/folds', body: () => body, signal, view },
       onEnd,
       false,
     )) {

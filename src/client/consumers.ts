@@ -37,7 +37,7 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
         'signal',
       ])
       ownWorker ??= randomUuid()
-      const waiting = { signal: optionalSignal(signal), silenceMs: Number(given.waitMs) || 0 }
+      const waiting = { signal: optionalSignal(signal), waitMs: Number(given.waitMs) || 0 }
       const text = await send(pathOf(name, '/receive'), { worker: ownWorker, ...given }, waiting)
       // Each event is taken as it is written, so that its numbers keep their digits.
       let end = 0

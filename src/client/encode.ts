@@ -139,14 +139,14 @@ export function encodeEvent(event: unknown, index: number): Json {
   const { entity, fact, scope, clock, id, tags, contentType, payload, metadata, expect, encrypt } =
     event as Fields<(typeof EVENT_KEYS)[number]>
   if (encrypt !== undefined) throw keyMissing(`${argument}.encrypt`)
-  // Over HTTP, `{ base64 }` means bytes, unless the event says otherwise.
-  const looksLikeBytes = (value: unknown): boolean => isRecord(value) && 'base64' in value
+  // Over HTTP, `{ base64 }` means bytes, and a date's string means text, unless the event says that they are JSON.
+  const isJson = (value: unknown): boolean => value === Object(value) && !isBytes(value)
   const line = {
     ...{ entity, fact, scope, tags, expect, contentType, payload, metadata },
     ...(isBytes(payload) && { payload: base64Of(payload), payloadIs: 'bytes' }),
-    ...(looksLikeBytes(payload) && { contentType: contentType ?? 'application/json' }),
+    ...(isJson(payload) && { contentType: contentType ?? 'application/json' }),
     ...(isBytes(metadata) && { metadata: base64Of(metadata) }),
-    ...(looksLikeBytes(metadata) && { metadataIs: 'json' }),
+    ...(isJson(metadata) && { metadataIs: 'json' }),
     ...(clock !== undefined && { clock: clockOf(clock, `${argument}.clock`) }),
     ...(id !== undefined && { id: checkUuid(id, `${argument}.id`) }),
     // These mark an exported event, whose clock and id the server takes literally, even if they are all digits or zeros.

@@ -7,8 +7,6 @@ import type { Json } from './encode.js'
 import { errorOf } from './errors.js'
 import type { Transport } from './transport.js'
 
-/** An idle stream gets a heartbeat at this interval. */
-const HEARTBEAT_MS = 15_000
 const BATCH_EVENTS = 512
 
 type Change = 'caughtUp' | 'fellBehind'
@@ -227,7 +225,6 @@ export class ClientSubscription implements Subscription {
       body: () => ({ match, ...start }),
       signal: this.#ending.signal,
       isEndless: true,
-      silenceMs: HEARTBEAT_MS,
       onFailure,
       isLast: () => false,
     })

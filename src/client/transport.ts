@@ -7,10 +7,19 @@ import { asOfStore, errorOf, type Problem } from './errors.js'
 
 const FIRST_DELAY_MS = 50
 const LONGEST_DELAY_MS = 2000
+/** An idle subscription gets a heartbeat at this interval. */
+const HEARTBEAT_MS = 15_000
+/** How long a call waits for the token that another call has asked for. In workerd, that one may never continue. */
+const SHARING_MS = 2000
 const SESSION = 'tetralog-session'
 const CONFLICT = /^ERR_(?:WRONG_EXPECTED_VERSION|CONDITION_FAILED)$/
 
 export type Token = string | (() => string | PromiseLike<string>) | undefined
+
+/** The claims of the token with which a call has read or written something. */
+export interface View {
+  claims?: string
+}
 
 export interface Request {
   readonly method?: 'GET' | 'PUT'
@@ -23,8 +32,10 @@ export interface Request {
   readonly isWrite?: true
   /** Set for a subscription. Once it was answered, it never gives up. */
   readonly isEndless?: true
-  /** How long a healthy server may be silent, in addition to the timeout. */
-  readonly silenceMs?: number
+  /** Shared by the requests of one command, which must all see the store through the same token limits. */
+  readonly view?: View | undefined
+  /** How long the server may wait for events, in addition to the timeout. */
+  readonly waitMs?: number
   onResponse?(headers: Headers): void
   onFailure?(): void
   /** Whether a line completes the answer. */
@@ -52,6 +63,19 @@ export async function sleep(
   await Promise.resolve(unlessAborted(elapsed, signal)).finally(() => clearTimeout(timer))
 }
 
+/** Returns the claims of a JWT, without those that change at every renewal. */
+function claimsOf(bearer = ''): string {
+  try {
+    const payload = bearer.split('.')[1] ?? ''
+    return atob(payload.replace(/-/g, '+').replace(/_/g, '/')).replace(
+      /"(?:exp|iat|nbf|jti)":[^,}]*/g,
+      '',
+    )
+  } catch {
+    return ''
+  }
+}
+
 export class Transport {
   /** Subscriptions from `'now'` that have yet to learn the head. A later append waits for them, so that they get its events. */
   readonly starting = new Set<Promise<unknown>>()
@@ -60,6 +84,7 @@ export class Transport {
   readonly #timeoutMs: number
   #current = 0
   #bearer: string | undefined
+  #asking: Promise<unknown> | undefined
   /** What the cluster's nodes have shown so far. With it, none of them answers from an older copy. */
   #session: readonly number[] = []
 
@@ -78,12 +103,13 @@ export class Transport {
 
   /** Yields the lines of the answer as they arrive, from as many attempts as it takes. */
   async *lines(request: Request): AsyncGenerator<string[], void> {
-    const { signal, isWrite } = request
+    const { signal, isWrite, view = {}, waitMs = 0 } = request
     let failures = 0
     let refusals = 0
     let since = Date.now()
     let written: boolean | 'unknown' = false
     let isEndless = false
+    let claims = ''
     try {
       if (isWrite && this.starting.size > 0)
         await sleep(this.#timeoutMs, signal, Promise.all(this.starting))
@@ -91,12 +117,19 @@ export class Transport {
         signal?.throwIfAborted()
         const index = this.#current
         const wasWritten: boolean | 'unknown' = written
-        const attempt = this.#attempt(this.#urls[index] as string, request, () => {
+        const attempt = this.#attempt(this.#urls[index] as string, request, (bearer) => {
+          claims = claimsOf(bearer)
+          // Other limits mean other events, and other idempotency keys.
+          if ((view.claims ?? claims) !== claims) {
+            const detail = 'The token was renewed with other claims during the call.'
+            throw errorOf({ code: 'ERR_FORBIDDEN', detail, written, needed: 'read' })
+          }
           if (isWrite) written ||= 'unknown'
         })
         let step = await attempt.next()
         try {
           for (; !step.done; step = await attempt.next()) {
+            if (!request.isEndless) view.claims = claims
             yield step.value
             failures = refusals = 0
             since = Date.now()
@@ -112,6 +145,7 @@ export class Transport {
         if (CONFLICT.test(problem.code)) written = false
         else if (isWrite)
           written = problem.written === true || wasWritten || (problem.written ?? 'unknown')
+        if (written) view.claims = claims
         // A server ends a stream when its token expires.
         if (problem.status === 401 || isEndless) this.#bearer = undefined
         if (isTransient) this.#current = (index + 1) % this.#urls.length
@@ -119,7 +153,8 @@ export class Transport {
           problem.status === 401 &&
           typeof this.#token === 'function' &&
           (refusals++ === 0 || /expired/.test(problem.detail))
-        const leftMs = isEndless && isTransient ? Infinity : since + this.#timeoutMs - Date.now()
+        const leftMs =
+          isEndless && isTransient ? Infinity : since + this.#timeoutMs + waitMs - Date.now()
         if (!(isTransient || mayRenew) || leftMs <= 0) throw errorOf({ ...problem, written }, cause)
         const delayMs = Math.min(FIRST_DELAY_MS * 2 ** failures++, LONGEST_DELAY_MS)
         await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
@@ -135,15 +170,15 @@ export class Transport {
   async *#attempt(
     url: string,
     request: Request,
-    onSending: () => void,
+    onSending: (bearer: string | undefined) => void,
   ): AsyncGenerator<string[], Failure | undefined> {
-    const { path, signal, silenceMs = 0 } = request
+    const { path, signal, waitMs = request.isEndless ? HEARTBEAT_MS : 0 } = request
     const body = request.body && jsonOf(request.body(), 'options')
     const connection = new AbortController()
     const cut = (): void => connection.abort()
     const watched = <T>(step: Promise<T>): Promise<T> => {
       // With several addresses, the others need a part of the time.
-      const timer = setTimeout(cut, this.#timeoutMs / this.#urls.length + silenceMs)
+      const timer = setTimeout(cut, this.#timeoutMs / this.#urls.length + waitMs)
       return Promise.resolve(unlessAborted(step, connection.signal)).finally(() =>
         clearTimeout(timer),
       )
@@ -161,9 +196,15 @@ export class Transport {
       }
       const method = request.method ?? 'POST'
       isSent = true
-      onSending()
+      onSending(bearer)
       const response = await watched(
-        fetch(url + path, { method, headers, body: body ?? null, signal: connection.signal }),
+        fetch(url + path, {
+          method,
+          headers,
+          body: body ?? null,
+          redirect: 'manual',
+          signal: connection.signal,
+        }),
       )
       const { status } = response
       const type = response.headers.get('content-type') ?? ''
@@ -231,8 +272,15 @@ export class Transport {
 
   async #authorize(): Promise<string | undefined> {
     const token = this.#token
+    if (this.#asking) await sleep(SHARING_MS, undefined, this.#asking)
     if (token === undefined || this.#bearer !== undefined) return this.#bearer
-    const bearer: unknown = typeof token === 'function' ? await token() : token
+    const asked = Promise.resolve(typeof token === 'function' ? token() : token)
+    const answered = asked.then((bearer) => this.#accept(bearer))
+    this.#asking = answered
+    return answered.finally(() => (this.#asking = undefined))
+  }
+
+  #accept(bearer: unknown): string {
     // An error of fetch() would quote it.
     if (typeof bearer !== 'string' || !/^\s*[!-~]+\s*$/.test(bearer))
       throw invalidArgument(

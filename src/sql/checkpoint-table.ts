@@ -82,8 +82,10 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     steps: Steps,
   ): Steps<boolean> {
     const claim = { attempt: crypto.randomUUID() }
+    // A migration script in `reset` may commit and then fail. The tables must not count as those of any revision then.
+    const reset = next.revision === expected.revision ? {} : { revision: -1 }
     // This locks the row. A rival waits here, and then finds another checkpoint than it expects.
-    yield this.#update(sql, claim, expected)
+    yield this.#update(sql, { ...claim, ...reset }, expected)
     if ((yield* this.#select(sql))?.attempt !== claim.attempt) return false
     yield* steps
     // If `apply` has swallowed an error, PostgreSQL rejects this. Its COMMIT would roll back and report success.

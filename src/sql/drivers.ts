@@ -14,7 +14,7 @@ export interface PostgresClient {
 }
 
 /** The parts of a `pg.Pool` that are used. */
-export interface PostgresPool extends Pick<PostgresClient, 'on' | 'off'> {
+export interface PostgresPool extends Pick<PostgresClient, 'on'> {
   readonly totalCount: number
   readonly ending?: boolean
   connect(): Promise<PostgresClient>
@@ -22,6 +22,8 @@ export interface PostgresPool extends Pick<PostgresClient, 'on' | 'off'> {
 
 /** The parts of a synchronous SQLite database that are used, as better-sqlite3 and `node:sqlite` have them. */
 export interface SqliteDatabase {
+  readonly inTransaction?: boolean
+  readonly isTransaction?: boolean
   exec(text: string): unknown
   prepare(text: string): {
     all(): unknown[]
@@ -71,7 +73,7 @@ const OUTAGE_CODE =
   /^(?:ECONN\w+|E(?:HOST|NET)\w+|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
 /** These errors of pg and SQLite have no code. */
 const OUTAGE_MESSAGE =
-  /^Connection terminated|^Client has encountered a connection error|^Query read timeout|^timeout (?:expired|exceeded when trying to connect)|^database is locked|transaction within a transaction/
+  /^Connection terminated|^Client has encountered a connection error|^Query read timeout|^timeout (?:expired|exceeded when trying to connect)|^database is locked|^The connection is busy/
 /** PgBouncer gives one code to all its errors. These are mistakes in the address, and the others are outages. */
 const POOLER = { code: '08P01', refusal: /authentication|no such|not allowed|SSL required/i }
 
@@ -119,10 +121,13 @@ async function drive<T>(steps: Steps<T>): Promise<T> {
  */
 const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'"
 
+/** pg emits an error for each lost connection, which ends the process unless somebody listens. */
+const ignore = (): void => {}
+const guarded = new WeakSet<PostgresPool>()
+
 function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
-  // pg emits an error for each lost connection, which ends the process unless somebody listens.
-  const ignore = (): void => {}
-  pool.on('error', ignore)
+  if (!guarded.has(pool)) pool.on('error', ignore)
+  guarded.add(pool)
   let inUse: PostgresClient | undefined
   const release = (destroy: boolean): void => {
     if (!destroy) inUse?.off('error', ignore)
@@ -151,10 +156,7 @@ function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
       }
     },
     isClosed: () => pool.ending === true,
-    close() {
-      release(true)
-      pool.off('error', ignore)
-    },
+    close: () => release(true),
   }
 }
 
@@ -164,14 +166,27 @@ const turns = new WeakMap<SqliteDatabase, Mutex>()
 function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
   const mutex = turns.get(database) ?? new Mutex()
   turns.set(database, mutex)
+  /** Early versions of `node:sqlite` do not tell. */
+  const hasTransaction = (): boolean | undefined => database.inTransaction ?? database.isTransaction
   function* inTransaction<T>(steps: Steps<T>): Steps<T> {
+    if (hasTransaction() === true)
+      throw new Error('The connection is busy with a transaction of the program.')
     database.exec('BEGIN IMMEDIATE')
     let isCommitted = false
     try {
-      const result = yield* steps
+      let step = steps.next()
+      while (!step.done) {
+        const result = yield step.value
+        // Later statements would be committed at once, and again with each retry.
+        if (hasTransaction() === false)
+          throw new Error(
+            'The transaction has ended early, through a COMMIT or an error that was caught.',
+          )
+        step = steps.next(result)
+      }
       database.exec('COMMIT')
       isCommitted = true
-      return result
+      return step.value
     } finally {
       try {
         if (!isCommitted) database.exec('ROLLBACK')
