@@ -1,8 +1,9 @@
 // The program behind `npm run shop:cluster`. It starts three nodes and some customers, lets you kill nodes, starts them
 // again, and checks that nothing is lost.
 import { type ChildProcess, fork } from 'node:child_process'
+import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -12,7 +13,7 @@ import { Customers, check } from './customers.js'
 import type { NodeSettings } from './node.js'
 
 const DOWN_MS = 3000
-const firstPort = Number(process.env.PORT ?? 3000)
+const firstPort = Number(process.env.PORT ?? 3000) || randomInt(20_000, 30_000)
 const address = process.env.SHOP_JOURNAL || undefined
 if (address !== undefined && !/^(postgres|postgresql|nats|tls):\/\//.test(address)) {
   console.error('SHOP_JOURNAL must begin with postgres:// or nats://. Without it, files are used.')
@@ -23,8 +24,11 @@ const folder = mkdtempSync(join(tmpdir(), 'shop-'))
 const outbox = join(folder, 'mails')
 const paths = [1, 2, 3].map((number) => join(folder, `node-${number}`))
 const keys = generateKey()
+const secret = join(folder, 'secret')
+writeFileSync(secret, generateKey(), { mode: 0o600 })
 const nodes: ChildProcess[] = []
-const urls: string[] = []
+const ports = paths.map((_, nth) => firstPort + nth)
+const urls = ports.map((port) => `http://127.0.0.1:${port}`)
 let customers: Customers | undefined
 let isClosing = false
 
@@ -32,7 +36,12 @@ let isClosing = false
 function start(nth: number): Promise<void> {
   const settings: NodeSettings = {
     path: paths[nth] as string,
-    port: firstPort === 0 ? 0 : firstPort + nth,
+    port: firstPort + nth,
+    storePort: firstPort + nth + 100,
+    ports,
+    storePorts: ports.map((port) => port + 100),
+    database: `${paths[nth]}.sqlite`,
+    secret,
     outbox,
     vault: join(folder, 'vault'),
     journal: address ?? join(folder, 'journal'),
@@ -43,9 +52,8 @@ function start(nth: number): Promise<void> {
   nodes[nth] = node
   return new Promise((resolve) => {
     let hasListened = false
-    node.once('message', (port) => {
+    node.once('message', () => {
       hasListened = true
-      urls[nth] = `http://127.0.0.1:${port}`
       console.log(`Node ${nth + 1} (pid ${node.pid}) takes requests at ${urls[nth]}`)
       resolve()
     })

@@ -17,7 +17,6 @@ export class Customers {
   #turn = 0
   #isStopped = false
 
-  /** `urls` may change later. */
   constructor(urls: readonly string[]) {
     this.#urls = urls
     this.#running = this.#run()

@@ -3,11 +3,10 @@ import { type Journal, Store } from 'tetralog'
 import { directoryJournal } from './directory-journal.js'
 import { personal, type ShopEvent } from './events.js'
 import { mailAnswers } from './mails.js'
-import { openShop } from './service.js'
+import { openShop, type ShopSettings } from './service.js'
 
-export interface NodeSettings {
+export interface NodeSettings extends ShopSettings {
   readonly path: string
-  readonly port: number
   readonly outbox: string
   readonly vault: string
   /** The address of PostgreSQL or NATS, or a directory. */
@@ -26,6 +25,7 @@ async function journalOf({ journal, name }: NodeSettings): Promise<Journal> {
 
 // ^C reaches the nodes too, but cluster.ts checks them one last time before it lets go.
 process.on('SIGINT', () => {})
+if (!process.connected) process.exit() // cluster.ts has ended while this module was loading
 const toStop = new Promise((resolve) => process.on('disconnect', resolve).on('SIGTERM', resolve))
 
 const settings = JSON.parse(process.env.SHOP_NODE as string) as NodeSettings
@@ -36,8 +36,8 @@ const store = await Store.open<ShopEvent>(settings.path, {
   encryption: { keys: { env: 'SHOP_KEYS' }, vault, personal },
 })
 await mailAnswers(store, settings.outbox)
-const shop = await openShop(store, settings.port)
-if (process.connected) process.send?.(shop.port)
+const shop = await openShop(store, settings)
+if (process.connected) process.send?.('listening')
 
 await toStop
 await shop.close()

@@ -1,6 +1,7 @@
 // The page that shows the shop. It draws the overview again whenever something happens.
 
-export const page = `<!doctype html>
+/** `shops` are the addresses of the shop's nodes, and `stores` those of the store's servers. */
+export const pageFor = (shops: string[], stores: string[]): string => `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
@@ -29,13 +30,28 @@ export const page = `<!doctype html>
 <table><thead><tr><th>item<th>left</thead><tbody id="items"></tbody></table>
 <table><thead><tr><th>customer<th>address<th>order<th>status<th></thead><tbody id="orders"></tbody></table>
 <script type="module">
-  const at = (id) => document.getElementById(id)
+  import { connect } from '/client.js'
 
-  // One id for each click: if the request has to be repeated, the shop knows it again.
-  async function post(path, body = {}) {
-    const headers = { 'idempotency-key': crypto.randomUUID() }
-    const response = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) })
-    at('message').textContent = response.ok ? '' : (await response.json()).error
+  const at = (id) => document.getElementById(id)
+  const shops = ${JSON.stringify(shops)}
+  let turn = 0
+
+  // Repeats a request at the next node until one answers. By its key, the shop recognises a repetition.
+  async function call(method, path, body) {
+    const request = { method, headers: { 'idempotency-key': crypto.randomUUID() }, body: JSON.stringify(body) }
+    for (; ; turn++) {
+      try {
+        const response = await fetch(shops[turn % shops.length] + path, { ...request, signal: AbortSignal.timeout(3000) })
+        if (response.status < 500) return await response.json()
+      } catch {
+        // That worker or node is down.
+      }
+      await new Promise((resolve) => setTimeout(resolve, 200))
+    }
+  }
+
+  async function post(path, body) {
+    at('message').textContent = (await call('POST', path, body)).error ?? ''
   }
 
   function row(...cells) {
@@ -46,7 +62,7 @@ export const page = `<!doctype html>
 
   const steps = { confirmed: ['Pay', 'payment'], paid: ['Ship', 'shipment'] }
 
-  function nextStep(id, { status }) {
+  function nextStep({ id, status }) {
     if (!(status in steps)) return ''
     const [textContent, action] = steps[status]
     const button = Object.assign(document.createElement('button'), { textContent })
@@ -55,20 +71,20 @@ export const page = `<!doctype html>
   }
 
   function address({ customer, address }) {
-    if (address === undefined) return ''
+    if (address === null) return ''
     const button = Object.assign(document.createElement('button'), { textContent: 'Erase' })
-    button.onclick = () => fetch('/customers/' + encodeURIComponent(customer), { method: 'DELETE' })
+    button.onclick = () => call('DELETE', '/customers/' + encodeURIComponent(customer))
     const cell = document.createElement('span')
     cell.append(address + ' ', button)
     return cell
   }
 
   async function draw() {
-    const { orders, items } = await (await fetch('/overview')).json()
+    const { orders, items } = await call('GET', '/overview')
     at('items').replaceChildren(...Object.entries(items).map(([name, left]) => row(name, left)))
     at('orders').replaceChildren(
-      ...Object.entries(orders).map(([id, order]) =>
-        row(order.customer, address(order), order.quantity + ' × ' + order.item, order.status, nextStep(id, order)),
+      ...orders.map((order) =>
+        row(order.customer, address(order), order.quantity + ' × ' + order.item, order.status, nextStep(order)),
       ),
     )
   }
@@ -84,9 +100,8 @@ export const page = `<!doctype html>
     post('/orders', { ...order, quantity: Number(order.quantity) })
   }
 
-  // The browser connects again on its own, and asks for what it has missed.
-  const events = new EventSource('/events')
-  events.onopen = draw
-  events.onmessage = draw
+  // The client reconnects on its own, with a new token, and misses nothing. Its first batch comes at once, even if it is empty.
+  const store = connect(${JSON.stringify(stores)}, { token: async () => (await call('POST', '/tokens')).token })
+  for await (const batch of store.subscribe({}, { from: 'now' }).batches()) await draw()
 </script>
 `

@@ -1,19 +1,25 @@
 // The answers to requests.
+import { readFileSync } from 'node:fs'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { type Projection, type Store, TetralogError, uuidFrom } from 'tetralog'
 import type { ShopEvent } from './events.js'
+import type { OrderList } from './order-list.js'
 import { type NewOrder, pay, place, Refused, ship } from './orders.js'
-import type { Overview } from './overview.js'
-import { page } from './page.js'
 import { deliver } from './stock.js'
 
 export interface Parts {
   readonly store: Store<ShopEvent>
-  readonly view: Projection<Overview>
-  /** Aborted when the service stops. */
-  readonly stopping: AbortSignal
+  readonly orders: OrderList
+  readonly items: Projection<Map<string, number>>
+  /** The origins whose pages may call. */
+  readonly origins: readonly string[]
+  readonly newToken: () => Promise<string>
+  readonly page: string
 }
+
+/** The client is one file without imports, so a page can load it without a bundler. */
+const client = readFileSync(new URL(import.meta.resolve('tetralog/client')))
 
 class BadRequest extends Error {}
 
@@ -22,32 +28,36 @@ export async function answer(
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
+  if (shop.origins.includes(request.headers.origin ?? '')) {
+    response.setHeader('access-control-allow-origin', request.headers.origin as string)
+    response.setHeader('access-control-allow-methods', 'POST, DELETE')
+    response.setHeader('access-control-allow-headers', 'idempotency-key')
+  }
   try {
-    await route(shop, request, response)
+    if (request.method === 'OPTIONS') response.end()
+    else await route(shop, request, response)
   } catch (error) {
-    if (response.headersSent) response.destroy()
-    else send(response, statusOf(error), { error: error instanceof Error ? error.message : error })
+    send(response, statusOf(error), { error: error instanceof Error ? error.message : error })
   }
 }
 
 async function route(shop: Parts, request: IncomingMessage, response: ServerResponse) {
-  const { store, view } = shop
+  const { store, orders, items } = shop
   const { pathname } = new URL(request.url ?? '/', 'http://shop')
   const [, collection, name = '', action] = pathname.split('/').map(decodeURIComponent)
   switch (`${request.method} ${collection} ${action ?? ''}`.trim()) {
     case 'GET':
-      response.setHeader('content-type', 'text/html; charset=utf-8')
-      response.end(page)
-      return
-    case 'GET overview': {
-      const { orders, items } = await view.upTo() // so that everybody finds their own orders in it
+      return response.setHeader('content-type', 'text/html; charset=utf-8').end(shop.page)
+    case 'GET client.js':
+      return response.setHeader('content-type', 'text/javascript').end(client)
+    case 'POST tokens':
+      return send(response, 200, { token: await shop.newToken() })
+    case 'GET overview':
+      await store.sync() // for writes that another node has acknowledged
       return send(response, 200, {
-        orders: Object.fromEntries(orders),
-        items: Object.fromEntries(items),
+        orders: await orders.read(),
+        items: Object.fromEntries(await items.upTo()),
       })
-    }
-    case 'GET events':
-      return stream(shop, request, response)
     case 'POST orders': {
       const order = newOrder(await json(request))
       const id = commandOf(request)
@@ -72,39 +82,6 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
     default:
       return send(response, 404, { error: 'There is nothing here.' })
   }
-}
-
-/**
- * Sends events as they happen. A browser that was cut off says which one it had last, and goes on after it: no event is
- * missing, none comes twice.
- */
-async function stream(
-  { store, stopping }: Parts,
-  request: IncomingMessage,
-  response: ServerResponse,
-) {
-  const gone = new AbortController()
-  response.on('close', () => gone.abort())
-  const signal = AbortSignal.any([gone.signal, stopping])
-  const last = request.headers['last-event-id']
-  const start = typeof last === 'string' ? { after: last } : { from: 'now' as const }
-  const events = store.subscribe(undefined, { ...start, signal })
-  response.writeHead(200, {
-    'content-type': 'text/event-stream',
-    'cache-control': 'no-store',
-    connection: 'close', // so that no idle connection holds up a service that stops
-  })
-  response.flushHeaders()
-  try {
-    for await (const event of events) {
-      const ready = response.write(`id: ${event.checkpoint}\ndata: ${JSON.stringify(event)}\n\n`)
-      if (!ready)
-        await new Promise((resolve) => response.once('drain', resolve).once('close', resolve))
-    }
-  } catch (error) {
-    if (!signal.aborted) throw error
-  }
-  response.end()
 }
 
 /** Makes the id of a command from the key that the caller has chosen. Whoever repeats a request sends the same one. */

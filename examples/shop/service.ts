@@ -1,43 +1,61 @@
-// The shop as a service: a store, a read model, consumers, and a server that people and programs talk to.
+// The shop as a service: a store, read models, consumers, and a server that people and programs talk to.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import type { Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
-import { overview } from './overview.js'
+import { serveEvents } from './live.js'
+import { openOrderList } from './order-list.js'
+import { pageFor } from './page.js'
 import { answer } from './requests.js'
-import { answerOrders } from './stock.js'
+import { answerOrders, levels } from './stock.js'
 import { cancelUnpaid } from './unpaid.js'
 
 /** Short enough to watch an order being cancelled. A real shop would wait for days. */
 const PAY_WITHIN_MS = Number(process.env.SHOP_PAY_WITHIN_MS ?? 60_000)
 
-export interface Shop {
+export interface ShopSettings {
   readonly port: number
+  /** The port at which this process serves the store to pages. Unlike the shop's, it cannot be shared. */
+  readonly storePort: number
+  /** These two ports of every process. A page turns to the next when one is down. */
+  readonly ports: readonly number[]
+  readonly storePorts: readonly number[]
+  /** The SQLite file, which no other running process may use. */
+  readonly database: string
+  /** The file with the secret that signs tokens, the same for all processes. */
+  readonly secret: string
+}
+
+export interface Shop {
   /** Answers the requests that have come, finishes the orders that are being handled, and closes the store. */
   close(): Promise<void>
 }
 
-export async function openShop(store: Store<ShopEvent>, port: number): Promise<Shop> {
-  const view = store.project(overview)
+const urlOf = (port: number): string => `http://127.0.0.1:${port}`
+
+export async function openShop(store: Store<ShopEvent>, settings: ShopSettings): Promise<Shop> {
+  const { port, storePort, ports, storePorts, database, secret } = settings
+  const orders = await openOrderList(store, database)
+  const items = store.project(levels)
   // Each process answers a share of the orders.
   await answerOrders(store)
   // One process runs the timers, and the others stand by.
   await cancelUnpaid(store, PAY_WITHIN_MS)
 
-  const stopping = new AbortController()
-  const shop = { store, view, stopping: stopping.signal }
+  const origins = ports.flatMap((one) => [urlOf(one), `http://localhost:${one}`])
+  const newToken = await serveEvents(store, storePort, origins, secret)
+  const page = pageFor(ports.map(urlOf), storePorts.map(urlOf))
+  const shop = { store, orders, items, origins, newToken, page }
   const server = createServer((request, response) => void answer(shop, request, response))
   server.listen(port, '127.0.0.1')
   await once(server, 'listening')
 
   return {
-    port: (server.address() as AddressInfo).port,
     async close() {
       const closed = once(server, 'close')
       server.close()
-      stopping.abort() // ends the streams of live events, which would never end on their own
       await closed
+      await orders.close()
       await store.close()
     },
   }

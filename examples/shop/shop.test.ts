@@ -7,11 +7,15 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { decodeJwt } from 'jose'
 import { Store } from 'tetralog'
+import { connect } from 'tetralog/client'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { personal } from './events.js'
 
 const program = fileURLToPath(new URL('../../dist/examples/shop/main.js', import.meta.url))
 
+const SLOTS = [0, 1, 2]
 const LONG_MS = 120_000
 vi.setConfig({ testTimeout: LONG_MS, hookTimeout: LONG_MS })
 
@@ -65,26 +69,38 @@ async function post(
   const headers = { 'idempotency-key': key }
   const init = { method: 'POST', headers, body: JSON.stringify(body), signal: signal ?? null }
   const response = await fetch(`${shop.url}${path}`, init)
-  return { status: response.status, body: (await response.json()) as { id: string } }
+  return { status: response.status, body: (await response.json()) as { id: string; token: string } }
 }
 
-type Overview = { orders: Record<string, { status: string }>; items: Record<string, number> }
+type Order = { id: string; status: string; address: string | null }
+type Overview = { orders: Order[]; items: Record<string, number> }
+
+const overview = async () => (await (await fetch(`${shop.url}/overview`)).json()) as Overview
 
 /** Asks until each of the orders has an answer. */
 async function answered(count: number): Promise<Overview> {
   for (;;) {
-    const overview = (await (await fetch(`${shop.url}/overview`)).json()) as Overview
-    const open = Object.values(overview.orders).filter(({ status }) => status === 'placed')
-    if (open.length === 0 && Object.keys(overview.orders).length >= count) return overview
+    const { orders, items } = await overview()
+    if (orders.length >= count && orders.every(({ status }) => status !== 'placed'))
+      return { orders, items }
     await setTimeout(20)
   }
 }
+
+const storeUrls = () =>
+  SLOTS.map((slot) => `http://127.0.0.1:${Number(new URL(shop.url).port) + 100 + slot}`)
+const token = async () => (await post('/tokens')).body.token
 
 const filesWith = (path: string, text: string): string[] =>
   readdirSync(path, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name))
     .filter((file) => readFileSync(file).includes(text))
+
+const listOf = (slot: number) => join(folder, `store-orders-${slot}.sqlite`)
+/** Returns the slots whose SQLite file or write-ahead log has a text. */
+const listsWith = (text: string) =>
+  SLOTS.filter((slot) => filesWith(folder, text).some((file) => file.startsWith(listOf(slot))))
 
 const apples = (quantity: number) => ({ customer: 'ada', item: 'apple', quantity })
 
@@ -99,16 +115,13 @@ test('orders are confirmed while the stock lasts, and a repeated request changes
   }
   expect(ids.slice(2)).toEqual(ids.slice(0, 2))
   const { orders, items } = await answered(2)
-  expect(
-    Object.values(orders)
-      .map(({ status }) => status)
-      .sort(),
-  ).toEqual(['confirmed', 'rejected'])
+  expect(orders.map(({ status }) => status).sort()).toEqual(['confirmed', 'rejected'])
   expect(items).toEqual({ apple: 2 })
+  expect(orders.map(({ id }) => id)).toEqual(ids.slice(2))
 
-  const [confirmed, rejected] = ids
-    .slice(2)
-    .sort((a) => (orders[a]?.status === 'confirmed' ? -1 : 1))
+  const [confirmed, rejected] = ['confirmed', 'rejected'].map(
+    (wanted) => orders.find(({ status }) => status === wanted)?.id,
+  )
   const [payment, shipment] = [randomUUID(), randomUUID()]
   for (let i = 0; i < 2; i++) {
     expect((await post(`/orders/${confirmed}/payment`, {}, payment)).status).toBe(200)
@@ -128,57 +141,97 @@ test('an unpaid order is cancelled and gives its items back, although the shop i
   await answered(1)
   await kill()
   shop = await open('impatient', 1000)
-  const cancelled = { orders: { [id]: { status: 'cancelled' } }, items: { apple: 5 } }
+  const cancelled = { orders: [{ id, status: 'cancelled' }], items: { apple: 5 } }
   await vi.waitFor(async () => expect(await answered(1)).toMatchObject(cancelled), LONG_MS)
   expect((await post(`/orders/${id}/payment`)).status).toBe(409)
 })
 
-test('an address is in no file, and every worker forgets it when its customer is erased', async () => {
+test('every worker lists an order as soon as it is acknowledged', async () => {
+  await started(3)
+  for (let round = 0; round < 5; round++) {
+    const { id } = (await post('/orders', apples(1))).body
+    const all = await Promise.all(Array.from({ length: 6 }, overview))
+    expect(all.map(({ orders }) => orders.at(-1)?.id)).toEqual(all.map(() => id))
+  }
+})
+
+test('an address is only in the order lists, and every worker forgets it when its customer is erased', async () => {
   await started(3)
   await post('/items/apple/deliveries', { quantity: 5 })
   await post('/orders', { ...apples(1), address: '12 Harbour Lane' })
   await post('/orders', { ...apples(1), customer: 'bob', address: '7 Mill Road' })
-  const addresses = async () =>
-    Object.values((await answered(2)).orders).map(
-      (order) => (order as { address?: string }).address,
-    )
+  const addresses = async () => (await answered(2)).orders.map(({ address }) => address)
   expect(await addresses()).toEqual(['12 Harbour Lane', '7 Mill Road'])
+  await vi.waitFor(() => expect(listsWith('Harbour Lane')).toEqual(SLOTS), LONG_MS)
 
   for (let i = 0; i < 2; i++)
     expect((await fetch(`${shop.url}/customers/ada`, { method: 'DELETE' })).status).toBe(200)
   // Requests at the same time take connections of their own, which go to the workers in turn.
   const all = await Promise.all(Array.from({ length: 9 }, addresses))
-  expect(all).toEqual(all.map(() => [undefined, '7 Mill Road']))
+  expect(all).toEqual(all.map(() => [null, '7 Mill Road']))
   expect((await answered(2)).items).toEqual({ apple: 3 })
   expect((await post('/orders', apples(1))).status).toBe(409)
+  await vi.waitFor(() => expect(filesWith(folder, 'Harbour Lane')).toEqual([]), LONG_MS)
 
   shop.process.kill('SIGTERM')
   await once(shop.process, 'close')
-  expect(filesWith(folder, 'Mill Road')).toEqual([])
-  expect(filesWith(folder, 'apple')).not.toEqual([])
+  expect(filesWith(folder, 'Mill Road').sort()).toEqual(SLOTS.map(listOf))
+  expect(filesWith(join(folder, 'store'), 'apple')).not.toEqual([])
   await using store = await Store.open(join(folder, 'store'), { readOnly: true })
   expect(await store.stream('customer:ada').toArray()).toMatchObject([{ fact: 'forgotten' }])
 })
 
-test('a browser that connects again gets each event once', async () => {
-  const read = async (last: string | undefined, count: number) => {
-    const headers: Record<string, string> = last === undefined ? {} : { 'last-event-id': last }
-    const response = await fetch(`${shop.url}/events`, { headers })
-    let text = ''
-    const decoder = new TextDecoder()
-    for await (const bytes of response.body as unknown as AsyncIterable<Uint8Array>) {
-      text += decoder.decode(bytes, { stream: true })
-      if (text.split('\n\n').length > count) break
-    }
-    return text
-      .split('\n\n')
-      .slice(0, count)
-      .map((message) => message.split('\n')[0]?.slice(4))
+test('a worker that was down during an erasure drops the address from its file', async () => {
+  await started(3)
+  await post('/orders', { ...apples(1), address: '12 Harbour Lane' })
+  await vi.waitFor(() => expect(listsWith('Harbour Lane')).toEqual(SLOTS), LONG_MS)
+  await kill()
+  {
+    const sharing = { shared: true, lockTimeoutMs: LONG_MS }
+    await using vault = await Store.open(join(folder, 'store-vault'), sharing)
+    const keys = readFileSync(join(folder, 'store.key'), 'utf8')
+    const encryption = { keys, vault, personal }
+    await using store = await Store.open(join(folder, 'store'), { ...sharing, encryption })
+    await store.erase('ada', { append: { entity: 'customer:ada', fact: 'forgotten' } })
   }
-  for (let i = 0; i < 6; i++) await post('/items/pear/deliveries', { quantity: 1 })
-  const first = await read('', 4)
-  const rest = await read(first.at(-1), 2)
-  expect([...first, ...rest].map((id) => Number(id?.split(':')[0]))).toEqual([0, 1, 2, 3, 4, 5])
+  expect(listsWith('Harbour Lane')).toEqual(SLOTS)
+
+  shop = await open()
+  await vi.waitFor(() => expect(filesWith(folder, 'Harbour Lane')).toEqual([]), LONG_MS)
+  expect((await answered(1)).orders).toMatchObject([{ customer: 'ada', address: null }])
+})
+
+test("a page's token expires soon, may only read, and shows no address", async () => {
+  const { id } = (await post('/orders', { ...apples(1), address: '12 Harbour Lane' })).body
+  expect(decodeJwt(await token()).exp).toBeLessThanOrEqual(Date.now() / 1000 + 300)
+  const page = connect(storeUrls(), { token })
+  const placed = await page.stream(`order:${id}`).first()
+  expect(placed?.fact).toBe('placed')
+  expect(placed?.text()).not.toContain('Harbour Lane')
+  const forbidden = { code: 'ERR_FORBIDDEN' }
+  await expect(page.append({ entity: `order:${id}`, fact: 'paid' })).rejects.toMatchObject(
+    forbidden,
+  )
+  await expect(connect(storeUrls()).latest(`order:${id}`)).rejects.toMatchObject(forbidden)
+})
+
+test('a client gets each event once while the workers are killed', async () => {
+  await started(3)
+  const events = connect(storeUrls(), { token }).subscribe()[Symbol.asyncIterator]()
+  const positions: unknown[] = []
+  for (const [nth, pid] of shop.workers.slice(0, 3).entries()) {
+    for (let i = 0; i < 2; i++) {
+      const key = randomUUID()
+      const deliver = () =>
+        post('/items/pear/deliveries', { quantity: 1 }, key, AbortSignal.timeout(3000))
+      await vi.waitFor(async () => expect((await deliver()).status).toBe(200), LONG_MS)
+      positions.push((await events.next()).value?.position)
+      if (i === 0) process.kill(pid, 'SIGKILL')
+      await started(4 + nth)
+    }
+  }
+  await events.return?.()
+  expect(positions).toEqual([0, 1, 2, 3, 4, 5])
 })
 
 test('every order has one answer, however often the shop is killed', async () => {
@@ -190,10 +243,8 @@ test('every order has one answer, however often the shop is killed', async () =>
     shop = await open()
   }
   const { orders, items } = await answered(placed)
-  const confirmed = Object.values(orders).filter(({ status }) => status === 'confirmed')
-  expect([placed, Object.keys(orders).length, confirmed.length, items.apple]).toEqual([
-    40, 40, 20, 0,
-  ])
+  const confirmed = orders.filter(({ status }) => status === 'confirmed')
+  expect([placed, orders.length, confirmed.length, items.apple]).toEqual([40, 40, 20, 0])
 })
 
 test('no order is lost or answered twice while one worker after the other is killed', async () => {
@@ -227,7 +278,7 @@ test('no order is lost or answered twice while one worker after the other is kil
     isKilling = false
     await Promise.all(customers)
   }
-  expect(Object.keys((await answered(taken.length)).orders).sort()).toEqual(taken.sort())
+  expect((await answered(taken.length)).orders.map(({ id }) => id).sort()).toEqual(taken.sort())
 
   await using store = await Store.open(join(folder, 'store'), { readOnly: true })
   for (const id of taken) {
@@ -236,6 +287,9 @@ test('no order is lost or answered twice while one worker after the other is kil
   }
   expect(await store.query({ fact: 'confirmed' }).count()).toBe(20)
   expect(await store.query({ fact: 'reserved' }).count()).toBe(20)
+  // Each replacement has continued the file of its slot.
+  const consumers = await store.consumers.list().toArray()
+  expect(consumers.filter(({ name }) => name.startsWith('orders@'))).toHaveLength(3)
 })
 
 test.skipIf(spawnSync('python3', ['--version']).status !== 0)(
@@ -251,9 +305,9 @@ test.skipIf(spawnSync('python3', ['--version']).status !== 0)(
 )
 
 test('the shop stops at once and in order, with a browser connected', async () => {
-  const events = await fetch(`${shop.url}/events`)
+  await using events = connect(storeUrls(), { token }).subscribe()
   await post('/items/apple/deliveries', { quantity: 1 })
+  expect((await events[Symbol.asyncIterator]().next()).value?.fact).toBe('delivered')
   shop.process.kill('SIGTERM')
   expect(await once(shop.process, 'close')).toEqual([0, null])
-  await events.text()
 })

@@ -1,17 +1,30 @@
 // The stock: how many of an item are left, and who gets them.
-import type { Consumer, Fold, Store } from 'tetralog'
+import type { Consumer, Fold, RecordedEvent, Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
+
+function countAfter(count: number, event: RecordedEvent<ShopEvent>): number {
+  if (event.fact === 'delivered') return count + event.payload.quantity
+  if (event.fact === 'reserved') return count - event.payload.quantity
+  if (event.fact === 'released') return count + event.payload.quantity
+  return count
+}
 
 /** The number of an item that nobody has ordered. */
 const free: Fold<number, ShopEvent> = {
   name: 'free',
   decrypt: false,
   initial: () => 0,
-  apply: (count, event) => {
-    if (event.fact === 'delivered') return count + event.payload.quantity
-    if (event.fact === 'reserved') return count - event.payload.quantity
-    if (event.fact === 'released') return count + event.payload.quantity
-    return count
+  apply: countAfter,
+}
+
+/** A read model in memory: what is left of each item. */
+export const levels: Fold<Map<string, number>, ShopEvent> = {
+  name: 'levels',
+  facts: ['delivered', 'reserved', 'released'],
+  initial: () => new Map(),
+  apply: (items, event) => {
+    const item = event.entity.slice('item:'.length)
+    items.set(item, countAfter(items.get(item) ?? 0, event))
   },
 }
 

@@ -4,7 +4,7 @@ import cluster from 'node:cluster'
 import { Store } from 'tetralog'
 import { personal, type ShopEvent } from './events.js'
 import { mailAnswers } from './mails.js'
-import { openShop } from './service.js'
+import { openShop, type ShopSettings } from './service.js'
 
 // ^C reaches the workers too, before the SIGTERM of main.ts.
 const toStop = new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve))
@@ -14,7 +14,7 @@ const vault = await Store.open(`${path}-vault`, sharing)
 const encryption = { keys: { env: 'SHOP_KEYS' }, vault, personal }
 const store = await Store.open<ShopEvent>(path, { ...sharing, encryption })
 await mailAnswers(store, process.env.SHOP_OUTBOX as string)
-const shop = await openShop(store, Number(process.env.PORT ?? 3000))
+const shop = await openShop(store, JSON.parse(process.env.SHOP_WORKER as string) as ShopSettings)
 await toStop
 await shop.close()
 await vault.close()
