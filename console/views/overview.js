@@ -25,8 +25,10 @@ const PROBED_BYTES = 4_000_000
 const NAMES_EVERY_MS = 10_000
 
 /** @param {Stats} stats */
-const compressedTo = ({ bytes, diskBytes }) =>
-  diskBytes < bytes ? `, compressed to ${size(diskBytes)}` : ''
+function compressedTo({ bytes, diskBytes, coldBytes }) {
+  if (coldBytes > 0) return `: ${size(coldBytes)} cold, ${size(diskBytes)} on disk`
+  return diskBytes < bytes ? `, compressed to ${size(diskBytes)}` : ''
+}
 
 /** @type {import('../parts.js').View} */
 export function overview(_query, signal) {

@@ -167,6 +167,11 @@ export function bucketReason(error: unknown): BucketReason | undefined {
   return code === 'ERR_BUCKET' ? reason : undefined
 }
 
+/** Whether a read of cold events has failed for a reason that passes, or that an operator can remove while the program runs. */
+export function isBucketUnavailable(error: unknown): boolean {
+  return bucketReason(error) === 'unreachable' || bucketReason(error) === 'refused'
+}
+
 export function closed(): TetralogError {
   return coded('ERR_CLOSED', 'The store is closed: open it again to continue.', {})
 }

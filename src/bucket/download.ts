@@ -1,9 +1,9 @@
 // Writes the files of a restore point into a folder.
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { fromNative, fromSystem, hasCode } from '../base/errors.js'
+import { bucketReason, fromNative, fromSystem, hasCode } from '../base/errors.js'
 import { finishRestore, restoreRange } from '../native/binding.js'
-import { indexName } from './files.js'
+import { coldName, indexName } from './files.js'
 import {
   damaged,
   type Increment,
@@ -13,6 +13,7 @@ import {
   objectsOf,
   type Range,
   type StoredFile,
+  type StoredRange,
 } from './format.js'
 import type { Plan, Reached } from './plan.js'
 import { inParallel } from './work.js'
@@ -25,6 +26,8 @@ interface Written {
   readonly length: number
   /** Set if the file is a sealed segment as a manifest lists it, so that another plan can keep it. */
   readonly identity?: string
+  /** The names of its value files. */
+  readonly values?: readonly string[]
 }
 
 const identityOf = (file: StoredFile): string =>
@@ -39,10 +42,19 @@ export interface Selection {
 export class Download {
   readonly #folder: string
   readonly #selection: Selection | undefined
+  readonly #keepsCold: boolean
   readonly #written = new Map<string, Written>()
 
-  constructor(folder: string, selection?: Selection) {
+  /** With `keepsCold`, cold segments stay in the bucket. */
+  constructor(
+    folder: string,
+    {
+      selection,
+      keepsCold = false,
+    }: { readonly selection?: Selection; readonly keepsCold?: boolean } = {},
+  ) {
     this.#folder = folder
+    this.#keepsCold = keepsCold
     this.#selection = selection
   }
 
@@ -75,7 +87,11 @@ export class Download {
     )
     await inParallel(files, FILES_AT_ONCE, async (file) => {
       if (this.#isWanted(file.name) && !this.#written.has(file.name))
-        await this.#fetchFile(plan, file)
+        await this.#fetchFile(plan, file).catch((error: unknown) => {
+          // A repair gives up the events of a cold segment whose only copy is lost.
+          if (!(this.#selection && file.cold && bucketReason(error) === 'missing')) throw error
+          this.#written.delete(file.name)
+        })
       else for (const { size } of objectsOf({ files: [file] })) plan.advance(size)
     })
     return await plan.replay((increment, key) => this.#append(increment, plan.history.where(key)))
@@ -88,19 +104,25 @@ export class Download {
   }
 
   async #fetchFile(plan: Plan, file: StoredFile): Promise<void> {
-    const { name, salt, objects, index, sealed, compressed } = file
-    const where = (key: string): string => plan.history.where(key)
+    const { name, salt, objects, index, cold, values = [], sealed, compressed } = file
+    const expand = async (to: string, object: StoredRange): Promise<void> =>
+      this.#expand(to, object, await plan.fetch(object), plan.history.where(object.key))
     this.#written.set(name, { salt, length: 0 })
+    // Without its index, opening the store would download the segment anyway.
+    const staysCold = this.#keepsCold && cold !== undefined && index !== undefined
+    if (staysCold) await expand(coldName(name), cold)
+    else plan.advance(cold?.size ?? 0)
     for (const object of objects) {
-      const bytes = await plan.fetch(object)
-      if (compressed) await this.#writeAsItIs(`${name}.zst`, bytes)
-      else await this.#expand(name, object, bytes, where(object.key))
+      if (staysCold) plan.advance(object.size)
+      else if (compressed) await this.#writeAsItIs(`${name}.zst`, await plan.fetch(object))
+      else await expand(name, object)
     }
-    if (index !== undefined)
-      await this.#expand(indexName(name), index, await plan.fetch(index), where(index.key))
+    if (index !== undefined) await expand(indexName(name), index)
+    for (const object of values) await expand(object.name, object)
     this.#written.set(name, {
       salt,
       length: lengthOf(file),
+      values: values.map((object) => object.name),
       ...(sealed && { identity: identityOf(file) }),
     })
   }
@@ -144,7 +166,10 @@ export class Download {
   async #remove(isRemoved: (name: string) => boolean): Promise<void> {
     const remove = (name: string) => rm(join(this.#folder, name), { recursive: true, force: true })
     for (const name of [...this.#written.keys()].filter(isRemoved)) {
-      await Promise.all([name, `${name}.zst`, indexName(name)].map(remove))
+      const values = this.#written.get(name)?.values ?? []
+      await Promise.all(
+        [name, `${name}.zst`, coldName(name), indexName(name), ...values].map(remove),
+      )
       this.#written.delete(name)
     }
     await remove('state')

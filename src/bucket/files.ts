@@ -1,7 +1,7 @@
 // Uploads the files that a manifest lists. It remembers what the bucket has, also after a failure, and sends only the rest.
 import type { NativeRange } from '../native/pin.js'
 import type { Bucket } from './backends/bucket.js'
-import { lengthOf, objectsOf, type StoredFile, type StoredRange } from './format.js'
+import { lengthOf, type NamedRange, type StoredFile, type StoredRange } from './format.js'
 import { fileKey } from './keys.js'
 import type { LocalFile, Moment } from './source.js'
 import { inParallel, SMALL_AT_ONCE, sha256 } from './work.js'
@@ -18,6 +18,10 @@ export class StoredFiles {
   #byName = new Map<string, StoredFile>()
   /** Whether the last upload has sent a sealed segment whose index was still being written. */
   #awaitsIndex = false
+  /** The keys of segments' objects that have turned out to be missing or damaged. */
+  readonly #lost = new Set<string>()
+  /** The value files of the last upload's segments. */
+  #valueFiles = new Map<string, string[]>()
 
   constructor(bucket: Bucket, lease: string) {
     this.#bucket = bucket
@@ -37,38 +41,80 @@ export class StoredFiles {
     })
   }
 
-  /** Whether segments were sealed, replaced or compressed since the last upload. */
+  get(name: string): StoredFile | undefined {
+    return this.#byName.get(name)
+  }
+
+  /** Returns the files of the last upload. */
+  list(): StoredFile[] {
+    return [...this.#byName.values()]
+  }
+
+  /** Whether segments were sealed, replaced or compressed since the last upload, or cold ones have other value files. */
   differFrom(moment: Moment): boolean {
-    const isSame = ({ name, salt, isSealed, isCompressed }: LocalFile): boolean => {
+    const valueFiles = valueFilesOf(moment)
+    const isSame = ({ name, salt, isSealed, isCompressed, isCold }: LocalFile): boolean => {
       const stored = this.#byName.get(name)
+      const values = stored?.values?.map((file) => file.name) ?? []
       return (
-        stored?.salt === salt && stored.sealed === isSealed && stored.compressed === isCompressed
+        stored?.salt === salt &&
+        stored.sealed === isSealed &&
+        stored.compressed === isCompressed &&
+        (!isCold || values.join() === (valueFiles.get(name) ?? []).join())
       )
     }
     return this.#awaitsIndex || !moment.files().every(isSame)
   }
 
-  /** Forgets the files that have one of these objects, so that they are uploaded again. */
+  /** Forgets the files that have one of these objects, so that they are uploaded again. A cold segment itself cannot be. */
   forget(keys: ReadonlySet<string>): void {
-    for (const file of this.#byName.values())
-      if (objectsOf({ files: [file] }).some(({ key }) => keys.has(key)))
-        this.#byName.delete(file.name)
+    const isKept = ({ key }: StoredRange): boolean => !keys.has(key)
+    for (const { index, cold, values, ...file } of this.#byName.values()) {
+      const rest = {
+        ...(index && isKept(index) && { index }),
+        ...(cold && isKept(cold) && { cold }),
+      }
+      this.#byName.set(file.name, {
+        ...file,
+        ...rest,
+        ...(values && { values: values.filter(isKept) }),
+      })
+      for (const { key } of file.objects) if (keys.has(key)) this.#lost.add(key)
+    }
   }
 
-  async upload(moment: Moment, signal: AbortSignal): Promise<StoredFile[]> {
+  async upload(moment: Moment, signal: AbortSignal): Promise<void> {
     const files = moment.files()
     this.#awaitsIndex = false
+    this.#valueFiles = valueFilesOf(moment)
     await inParallel(files, FILES_AT_ONCE, (file) => this.#upload(moment, file, signal))
-    const stored = files.map(({ name }) => this.#byName.get(name) as StoredFile)
-    this.#byName = new Map(stored.map((file) => [file.name, file]))
-    return stored
+    this.#byName = new Map(files.map(({ name }) => [name, this.#byName.get(name) as StoredFile]))
+    this.#lost.clear()
+  }
+
+  /** Lists a segment of the last upload as cold. */
+  async addColdFile(
+    moment: Moment,
+    name: string,
+    file: NativeRange,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const cold = await this.#put(coldName(name), 0, file, signal)
+    const values = await this.#uploadValues(moment, name, [], signal)
+    this.#byName.set(name, {
+      ...(this.#byName.get(name) as StoredFile),
+      compressed: true,
+      cold,
+      values,
+    })
   }
 
   async #upload(moment: Moment, file: LocalFile, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
-    const { name, salt, isSealed: sealed, isCompressed: compressed } = file
+    const { name, salt, isSealed: sealed, isCompressed: compressed, isCold } = file
     const found = this.#byName.get(name)
-    let stored = found?.salt === salt && found.sealed === sealed ? found : undefined
+    const isLost = !isCold && found?.objects.some(({ key }) => this.#lost.has(key))
+    let stored = found?.salt === salt && found.sealed === sealed && !isLost ? found : undefined
     const isNew = stored === undefined
     if (stored === undefined || (!sealed && lengthOf(stored) < file.length)) {
       const kept = stored !== undefined && stored.objects.length < MOST_OBJECTS ? stored : undefined
@@ -78,16 +124,47 @@ export class StoredFiles {
       const fingerprint = (await moment.fingerprint(name, range.end)) as string
       stored = { name, salt, objects, fingerprint, sealed, compressed }
     }
-    stored = { ...stored, compressed }
-    this.#byName.set(name, stored)
-    if (!sealed || stored.index !== undefined) return
-    const index = await moment.pin.readIndex(name)
-    if (index === null) this.#awaitsIndex ||= isNew
-    else
-      this.#byName.set(name, {
-        ...stored,
-        index: await this.#put(indexName(name), 0, index, signal),
-      })
+    const { cold, values = [], ...local } = stored
+    const update = (change: Partial<StoredFile>): void => {
+      stored = { ...(stored as StoredFile), ...change }
+      this.#byName.set(name, stored)
+    }
+    if (!isCold) stored = local
+    update({ compressed })
+    if (sealed && stored.index === undefined) {
+      const index = await this.#putCompanion(moment, indexName(name), signal)
+      if (index === undefined) this.#awaitsIndex ||= isNew
+      else update({ index })
+    }
+    if (!isCold) return
+    const coldFile = cold ?? (await this.#putCompanion(moment, coldName(name), signal))
+    if (coldFile !== undefined) update({ cold: coldFile })
+    update({ values: await this.#uploadValues(moment, name, values, signal) })
+  }
+
+  async #uploadValues(
+    moment: Moment,
+    segment: string,
+    known: readonly NamedRange[],
+    signal: AbortSignal,
+  ): Promise<NamedRange[]> {
+    const values: NamedRange[] = []
+    for (const name of this.#valueFiles.get(segment) ?? []) {
+      const stored =
+        known.find((file) => file.name === name) ?? (await this.#putCompanion(moment, name, signal))
+      if (stored !== undefined) values.push({ ...stored, name })
+    }
+    return values
+  }
+
+  /** Returns undefined if there is no such file. */
+  async #putCompanion(
+    moment: Moment,
+    name: string,
+    signal: AbortSignal,
+  ): Promise<StoredRange | undefined> {
+    const file = await moment.pin.readCompanion(name)
+    return file === null ? undefined : this.#put(name, 0, file, signal)
   }
 
   async #put(
@@ -101,5 +178,14 @@ export class StoredFiles {
     return { key, offset, length: end - offset, size: bytes.length, sha256: hash }
   }
 }
+
+function valueFilesOf(moment: Moment): Map<string, string[]> {
+  const bySegment = new Map<string, string[]>()
+  for (const [segment, name] of moment.pin.valueFiles())
+    bySegment.set(segment, [...(bySegment.get(segment) ?? []), name].sort())
+  return bySegment
+}
+
+export const coldName = (segment: string): string => `${segment}.cold`
 
 export const indexName = (segment: string): string => segment.replace(/seg$/, 'idx')

@@ -56,6 +56,14 @@ export interface StoredFile {
   /** Whether it is compressed on the disk, and so is restored in that form. */
   readonly compressed: boolean
   readonly index?: StoredRange
+  /** Set if the segment is cold: the file that stands for it on the disk. */
+  readonly cold?: StoredRange
+  /** The files of declared indexes for a cold segment. Building them again would download it. */
+  readonly values?: readonly NamedRange[]
+}
+
+export interface NamedRange extends StoredRange {
+  readonly name: string
 }
 
 /** A manifest with its increments up to a number, which is not included. */
@@ -102,7 +110,9 @@ export const lengthOf = ({ objects }: StoredFile): number =>
   objects.reduce((sum, { length }) => sum + length, 0)
 
 export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
-  files.flatMap(({ objects, index }) => (index === undefined ? objects : [...objects, index]))
+  files.flatMap(({ objects, index = [], cold = [], values = [] }) =>
+    objects.concat(index, cold, values),
+  )
 
 /** Returns the last member of a JSON object, which has the checksum of the text before it. */
 const checksumOf = (before: Buffer | string): string =>
@@ -214,7 +224,8 @@ const isPoint = shape({
   lost: isCount,
 })
 
-const isStoredRange = shape({ ...RANGE, key: (key) => isKeyIn('files/', key), sha256: isHex })
+const STORED = { ...RANGE, key: (key: unknown) => isKeyIn('files/', key), sha256: isHex }
+const isStoredRange = shape(STORED)
 
 const areContiguous: Check = (objects) => {
   if (!listOf(isStoredRange)(objects)) return false
@@ -235,6 +246,10 @@ const isManifest = shape({
       sealed: isFlag,
       compressed: isFlag,
       index: optional(isStoredRange),
+      cold: optional(isStoredRange),
+      values: optional(
+        listOf(shape({ ...STORED, name: matches(/^runs\/v[\da-f-]{1,100}\.values$/) })),
+      ),
     }),
   ),
 })

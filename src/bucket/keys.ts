@@ -10,7 +10,9 @@ const PATTERNS: Readonly<Record<Folder, RegExp>> = {
   'leases/': new RegExp(`^leases/${LEASE}$`),
   'manifests/': new RegExp(String.raw`^manifests/${LEASE}-\d{12}\.json$`),
   'increments/': new RegExp(String.raw`^increments/${LEASE}-\d{12}$`),
-  'files/': new RegExp(String.raw`^files/${LEASE}-[0-9a-f]{16}/[\d.]+\.(?:seg|idx)\.zst$`),
+  'files/': new RegExp(
+    String.raw`^files/${LEASE}-[0-9a-f]{16}/(?:[\d.]+\.(?:seg|idx|seg\.cold)|v[\da-f-]+\.values)\.zst$`,
+  ),
 }
 
 const randomId = (): string => randomBytes(8).toString('hex')

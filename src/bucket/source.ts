@@ -5,7 +5,7 @@ import type { NativePin } from '../native/pin.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'
 
-export type Engine = Pick<NativeStore, 'pin' | 'fence'>
+export type Engine = Pick<NativeStore, 'pin' | 'fence' | 'hasOffloadingDue' | 'noteOffloading'>
 
 export interface LocalFile {
   readonly name: string
@@ -14,6 +14,7 @@ export interface LocalFile {
   readonly length: number
   readonly isSealed: boolean
   readonly isCompressed: boolean
+  readonly isCold: boolean
 }
 
 type Lineage = Pick<Point, 'link' | 'tombstone' | 'lost'>

@@ -2,6 +2,7 @@
 import { bucketError, fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
+import { lostObject } from './cold-reads.js'
 import { StoredFiles } from './files.js'
 import { encodeManifest, type Span } from './format.js'
 import { collectGarbage } from './garbage.js'
@@ -9,11 +10,15 @@ import { type Head, History, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
 import { leaseOf, manifestKey } from './keys.js'
 import { awaitFreeLease, type Holder, Lease, type Waiting } from './lease.js'
+import { OffloadBatch } from './offloading.js'
 import type { Moment } from './source.js'
 import type { Times } from './times.js'
 
 /** The name of a segment of the log that a compaction has written. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
+
+/** How long a manifest may wait for the segments that become cold with it. */
+const OFFLOAD_MS = 10_000
 
 /** The part of the history from which a directory was restored, under a lease that it took for that. */
 export interface Origin extends Span {
@@ -101,11 +106,27 @@ export class Tenure {
       .some(({ name, salt }) => REWRITTEN.test(name) && listed.get(name) !== salt)
   }
 
-  /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. */
-  async putManifest(moment: Moment, purges: boolean, signal: AbortSignal): Promise<void> {
-    const { next } = this.increments
+  /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. Returns the segments that may leave the disk once the lease is confirmed. */
+  async putManifest(
+    moment: Moment,
+    purges: boolean,
+    localBytes: number | undefined,
+    signal: AbortSignal,
+  ): Promise<OffloadBatch> {
+    const [{ next }, beganAt] = [this.increments, now()]
     const parent = this.#newest ? { manifest: this.#newest.key, end: next } : this.#adopted
-    const files = await this.#files.upload(moment, signal)
+    await this.#files.upload(moment, signal)
+    const batch = new OffloadBatch(moment)
+    // Increments wait for the first manifest. Later, offloading gets at least the time of the upload, so that it keeps up.
+    if (localBytes !== undefined && this.#newest !== undefined)
+      await batch.prepare(
+        this.#bucket,
+        this.#files,
+        localBytes,
+        Math.max(2 * (now() - beganAt), OFFLOAD_MS),
+        signal,
+      )
+    const files = this.#files.list()
     const manifest = { point: moment.point, next, ...(parent && !purges && { parent }), files }
     // A request that has failed may still arrive, so each attempt has a key of its own.
     const key = manifestKey(this.lease.id, ++this.#manifests)
@@ -113,6 +134,7 @@ export class Tenure {
     this.#newest = { ...manifest, key, end: undefined }
     this.#writtenAt = this.#comparedAt = now()
     this.#lacksObjects = false
+    return batch
   }
 
   /** Follows a manifest and a confirmation. Rejects with 'missing' if that manifest has lost objects. */
@@ -125,7 +147,13 @@ export class Tenure {
     if (first === undefined) return
     this.#files.forget(missing)
     this.#lacksObjects = true
-    throw history.missing(first, 'The store uploads its files again.')
+    const lost = newest.files
+      .filter(({ cold }) => cold)
+      .flatMap(({ objects }) => objects)
+      .find(({ key }) => missing.has(key))
+    throw lost
+      ? lostObject(this.#bucket, lost.key)
+      : history.missing(first, 'The store uploads its files again.')
   }
 }
 
@@ -146,6 +174,7 @@ async function withHead<T>(
     try {
       if (head !== undefined)
         await refuseOtherHistory(history.bucket, head, moment, { isNode, wasHolder })
+      await refuseLostColdSegments(history.bucket, head, moment)
       return await work(head, moment)
     } catch (error) {
       // The state log was replaced meanwhile. If the store has closed, the next pin fails.
@@ -153,6 +182,24 @@ async function withHead<T>(
     } finally {
       moment.release()
     }
+  }
+}
+
+/** Garbage collection keeps only what manifests list, and a new prefix would never get the cold segments. */
+async function refuseLostColdSegments(
+  { label }: Bucket,
+  head: Head | undefined,
+  moment: Moment,
+): Promise<void> {
+  const keys = new Map(head?.manifest.files.map(({ name, objects }) => [name, objects[0]?.key]))
+  for (const { name } of moment.files().filter(({ isCold }) => isCold)) {
+    // It is null if the cold file is damaged. Reads report that.
+    const key = await moment.pin.coldKey(name).catch(() => null)
+    if (key === null ? keys.has(name) : keys.get(name) === key) continue
+    throw bucketError(
+      'diverged',
+      `The store has the cold segment ${name}, which the backup in ${label} lacks. Give it the prefix to which it has moved its segments. To change the prefix, close the store, and copy the backup with 'tetralog restore --to-bucket'.`,
+    )
   }
 }
 

@@ -2,9 +2,11 @@
 // beside the rounds, except for a manifest that increments are waiting for.
 import { type ErrorData, toData } from '../base/error-data.js'
 import { bucketError, bucketReason, closed, fromNative, hasCode } from '../base/errors.js'
-import { dateNow, now } from '../base/platform.js'
+import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
+import type { NativeProblem } from '../native/pin.js'
 import type { Bucket } from './backends/bucket.js'
 import { type Holder, LeaseVanished } from './lease.js'
+import type { OffloadBatch } from './offloading.js'
 import { type Engine, Moment } from './source.js'
 import { type Origin, Tenure } from './tenure.js'
 import type { Times } from './times.js'
@@ -20,6 +22,7 @@ export interface UploaderSettings {
   readonly intervalMs: number
   /** Infinite if it is not known, so that only purges collect garbage. */
   readonly historyMs: number
+  readonly localBytes: number | undefined
   readonly times: Times
 }
 
@@ -56,6 +59,11 @@ type Task = 'round' | 'manifest' | 'lease'
 
 export const isConflict = (error: unknown): boolean =>
   bucketReason(error) === 'locked' || bucketReason(error) === 'diverged'
+
+const nativeProblem = (problem: ErrorData): NativeProblem => ({
+  reason: bucketReason(problem) ?? 'refused',
+  message: problem.message,
+})
 
 export class Uploader {
   /** Settles with the first attempt to take the lease. */
@@ -121,7 +129,11 @@ export class Uploader {
   }
 
   async #run(): Promise<void> {
-    const { intervalMs, times } = this.#settings
+    const { intervalMs, localBytes, times } = this.#settings
+    // The disk must not fill up during a long interval.
+    const hurry = (): void =>
+      void (this.#problems.size === 0 && this.#isOffloadingDue && this.#pause.abort())
+    const hurrying = localBytes === undefined ? undefined : setInterval(hurry, times.pollMs / 10)
     for (let failures = 0; ; ) {
       const [isLast, beganAt] = [this.#closing.signal.aborted, now()]
       this.#pause = new AbortController()
@@ -132,6 +144,7 @@ export class Uploader {
       const pause = failures > 0 ? backoff : beganAt + intervalMs - now()
       if (!isLast) await sleep(Math.max(pause, 0), this.#pause.signal).catch(() => {})
     }
+    clearInterval(hurrying)
     const tenure = this.#tenure
     tenure?.end(closed())
     await this.#background
@@ -151,6 +164,12 @@ export class Uploader {
 
   get #isPurgeWanted(): boolean {
     return this.#wantedPurge > this.#status.purged
+  }
+
+  get #isOffloadingDue(): boolean {
+    const { localBytes } = this.#settings
+    const isFree = this.#background === undefined && !this.#closing.signal.aborted
+    return localBytes !== undefined && isFree && this.#engine.hasOffloadingDue(localBytes)
   }
 
   async #tryRound(isLast: boolean): Promise<boolean> {
@@ -198,7 +217,7 @@ export class Uploader {
     })
     this.#tenure = tenure
     this.#wasDisplaced = false
-    this.#engine.fence(undefined, false)
+    this.#engine.fence(undefined)
     this.#problems.clear()
     this.#update({ position: tenure.adoptedPosition })
     this.#starting?.resolve()
@@ -216,6 +235,11 @@ export class Uploader {
     const [completeAt, purge] = [dateNow(), this.#isPurgeWanted ? this.#wantedPurge : undefined]
     const onConfirmed = await this.#hooks.beforePinning()
     const moment = await this.#pin()
+    const putManifest = (signal: AbortSignal): Promise<OffloadBatch> => {
+      const localBytes = this.#closing.signal.aborted ? undefined : this.#settings.localBytes
+      return tenure.putManifest(moment, purge !== undefined, localBytes, signal)
+    }
+    let batch: OffloadBatch | undefined
     let isHandedOver = false
     try {
       const backlog = increments.backlogOf(moment)
@@ -225,22 +249,22 @@ export class Uploader {
       }
       if (backlog === 'manifest') {
         await this.#background
-        await tenure.putManifest(moment, purge !== undefined, tenure.signal)
+        batch = await putManifest(tenure.signal)
         increments.startAfter(moment)
       } else if (backlog !== 'none') await increments.send(moment, backlog)
       this.#update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
-      const isPut = backlog === 'manifest'
       this.#awaitsManifest = this.#closing.signal.aborted && tenure.lacksRewritten(moment)
-      if (!isPut && !this.#isManifestDue(tenure, moment, purge)) return
+      if (batch === undefined && !this.#isManifestDue(tenure, moment, purge)) return
       isHandedOver = true
       this.#inBackground(tenure, async (signal) => {
         try {
-          if (!isPut) await tenure.putManifest(moment, purge !== undefined, signal)
+          batch ??= await putManifest(signal)
+          await tenure.lease.confirm(signal)
+          onConfirmed()
+          await batch.commit(signal)
         } finally {
           moment.release()
         }
-        await tenure.lease.confirm(signal)
-        onConfirmed()
         if (purge !== undefined || this.#isCollectionDue(tenure))
           await tenure.collect(this.#settings.historyMs, signal)
         if (purge !== undefined) this.#notePurged(purge)
@@ -258,6 +282,7 @@ export class Uploader {
     return (
       this.#problems.has('manifest') ||
       this.#isCollectionDue(tenure) ||
+      this.#isOffloadingDue ||
       tenure.needsManifest(moment, times)
     )
   }
@@ -279,7 +304,8 @@ export class Uploader {
         // Each attempt adds a manifest, so one that keeps failing must become rare.
         const { retryMs, sealedMs, manifestMs } = this.#settings.times
         const { count } = this.#failed
-        const pause = Math.min(retryMs * 2 ** count, this.#isPurgeWanted ? sealedMs : manifestMs)
+        const isUrgent = this.#isPurgeWanted || this.#settings.localBytes !== undefined
+        const pause = Math.min(retryMs * 2 ** count, isUrgent ? sealedMs : manifestMs)
         this.#failed = { count: count + 1, until: now() + pause }
         const error = this.#note('manifest', thrown, tenure)
         for (const waiter of this.#purges.splice(0)) waiter.reject(error)
@@ -324,13 +350,15 @@ export class Uploader {
     this.#problems.clear()
     this.#problems.set('round', problem)
     this.#status.isBehind = true
-    if (isConflict(error) && !this.#settings.isNode)
-      this.#engine.fence(problem.message, bucketReason(error) === 'diverged')
+    if (isConflict(error) && !this.#settings.isNode) this.#engine.fence(nativeProblem(problem))
   }
 
   #update(change: Partial<UploadStatus>): void {
     const [problem] = this.#problems.values()
     this.#status = { ...this.#status, ...change }
+    const { localBytes } = this.#settings
+    if (localBytes !== undefined)
+      this.#engine.noteOffloading(localBytes, problem && nativeProblem(problem))
     this.#hooks.report({ ...this.#status, problem })
   }
 }

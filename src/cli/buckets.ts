@@ -1,6 +1,6 @@
 // The bucket of a store, for commands.
 import type { BucketOptions } from '../types/index.js'
-import { type Options, UsageError, type Values, variable } from './command.js'
+import { byteCount, type Options, UsageError, type Values, variable } from './command.js'
 import { secondsOf } from './filters.js'
 
 /** The option of all commands that open the files of a store. */
@@ -22,6 +22,11 @@ export const UPLOADS = {
     value: 'TIME',
     help: 'how far back a restore can go; default: 7d',
   },
+  'local-bytes': {
+    type: 'string',
+    value: 'BYTES',
+    help: 'keep older segments only in the bucket, like 50GB; or TETRALOG_LOCAL_BYTES',
+  },
 } as const satisfies Options
 
 /** Returns undefined if no bucket is given. */
@@ -39,6 +44,17 @@ export function bucketOf(values: Values<typeof UPLOADS>): BucketOptions | undefi
   }
   const [intervalMs, historyMs] = [duration('bucket-interval'), duration('bucket-history')]
   return url === undefined ? undefined : { url, intervalMs, historyMs }
+}
+
+/** Like `bucketOf()`, for a command that keeps uploading. */
+export function uploadsOf(values: Values<typeof UPLOADS>): BucketOptions | undefined {
+  const bucket = bucketOf(values)
+  const localBytes =
+    byteCount(values['local-bytes'], '--local-bytes') ??
+    byteCount(variable('TETRALOG_LOCAL_BYTES'), 'TETRALOG_LOCAL_BYTES')
+  if (bucket === undefined && localBytes !== undefined)
+    throw new UsageError('--local-bytes needs --bucket or TETRALOG_BUCKET')
+  return bucket && { ...bucket, localBytes }
 }
 
 const FLAGS: Readonly<Record<string, string>> = {

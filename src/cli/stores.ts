@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { bucketReason, TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
+import { readBucketRecord } from '../log/bucket-record.js'
 import { bucketSettings } from '../open/bucket/options.js'
 import { restoreIfVacant, restorePoints } from '../open/bucket/restore.js'
 import { storeOptions } from '../open/options.js'
@@ -38,7 +39,8 @@ export const withSigner = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
 async function openReader(call: StoreCall, directory: string, signs: boolean): Promise<Store> {
   const { signal, terminal, values } = call
   const integrity = integrityOf(values, signs)
-  return Store.open(directory, { readOnly: true, integrity, signal, onProgress: terminal.progress })
+  const [bucket, onProgress] = [bucketOf(values), terminal.progress]
+  return Store.open(directory, { readOnly: true, integrity, bucket, signal, onProgress })
 }
 
 /** Opens a store for changing it, through its writer if it has one. It must be there, unless `create` is set. */
@@ -57,6 +59,7 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       bucket: bucket && {
         ...bucketSettings(bucket, 'options.bucket'),
         historyMs: Number.POSITIVE_INFINITY,
+        localBytes: (await readBucketRecord(path))?.localBytes,
       },
     }
     if (create && bucket !== undefined && call.values.bucket === undefined)

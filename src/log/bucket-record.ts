@@ -12,6 +12,8 @@ export interface BucketRecord {
   readonly url: string
   /** Whether a compaction has begun whose purge has not reached the bucket. */
   readonly purge: boolean
+  /** The limit with which the store was last opened. Commands keep to it. */
+  readonly localBytes?: number | undefined
   /** The part of the history from which the directory was restored, and the lease that it took for that. */
   readonly origin?: { readonly lease: string; readonly manifest: string; readonly end: number }
 }

@@ -1,6 +1,6 @@
 // Declares the writer calls that the log itself makes. Each feature declares its own in a file of this name.
 
-import type { ClusterStats, StoreStats } from '../types/index.js'
+import type { BucketStats, ClusterStats, StoreStats } from '../types/index.js'
 import type { Call, CallDeclaration } from './writer.js'
 
 /** Takes a packed submission, and returns the packed outcomes. */
@@ -42,7 +42,9 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
 /** The figures that only the writer knows. */
 export const WRITER_STATS: CallDeclaration<
   undefined,
-  Pick<StoreStats, 'syncedPosition' | 'pendingBytes' | 'bucket'>
+  Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & {
+    readonly bucket?: Omit<BucketStats, 'coldBytes'>
+  }
 > = { name: 'unsettled', action: 'stats()', right: 'read' }
 
 /** An entry of a journal. */

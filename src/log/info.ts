@@ -111,9 +111,17 @@ export async function readStats({
     ])
     const stats = parseJson(text) as StoreStats
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
-    // A server of an earlier release has no compression, and does not report it.
-    const own = { diskBytes: stats.diskBytes ?? stats.bytes, pendingAppends: queue.size }
-    return { ...stats, ...ofWriter, ...(cluster && { cluster }), ...own }
+    // A server of an earlier release reports neither of these.
+    const { diskBytes = stats.bytes, coldBytes = 0 } = stats
+    const { bucket: uploads, ...rest } = ofWriter ?? {}
+    const own = { diskBytes, coldBytes, pendingAppends: queue.size }
+    return {
+      ...stats,
+      ...rest,
+      ...(uploads && { bucket: { ...uploads, coldBytes } }),
+      ...(cluster && { cluster }),
+      ...own,
+    }
   } catch (error) {
     throw fromNative(error)
   }

@@ -6,8 +6,11 @@ import { UPLOAD } from './calls.js'
 import { afterEarlierWrites } from './close.js'
 import type { StoreContext } from './context.js'
 
+/** The engine adds the rest. */
+export type UploadStats = Omit<BucketStats, 'coldBytes'>
+
 export interface BucketBackup {
-  stats(): BucketStats
+  stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */
   upload(): Promise<void>
   /**

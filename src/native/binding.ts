@@ -1,17 +1,17 @@
 // The only import of the native addon. The rest of src relies on its interfaces alone.
 import native from '#binding'
 import type { Integrity } from '../base/integrity.js'
-import type { NativePin, NativePoint } from './pin.js'
+import type { NativePin, NativePoint, NativeProblem } from './pin.js'
 
 /**
- * One read, bounded by the head at its beginning. Its calls must not overlap. A result of `false` asks for the same call again,
- * which `ReadTurns` makes. A read over RPC never has it.
+ * One read, bounded by the head at its beginning. Its calls must not overlap. A boolean result asks for the same call again, with it as
+ * `isCold`, which `ReadTurns` makes. Only a cold step may wait for the bucket. A read over RPC never has such a result.
  */
 export interface NativeRead {
-  next(): Promise<Uint8Array | null | false>
+  next(isCold?: boolean): Promise<Uint8Array | null | boolean>
   /** Lets events come with their previous links, from the next batch on. */
   wantPreviousLinks(): void
-  count(): Promise<number | false>
+  count(isCold?: boolean): Promise<number | boolean>
   explain(): Promise<string>
   cancel(): void
 }
@@ -19,7 +19,7 @@ export interface NativeRead {
 /** A read of this process's engine. */
 export interface AddonRead extends NativeRead {
   /** Like `next()`, for a caller that only passes the batch on. */
-  nextNative(): Promise<NativeBatch | null | false>
+  nextNative(isCold?: boolean): Promise<NativeBatch | null | boolean>
 }
 
 /** A condition of an append that indexes alone cannot decide. */
@@ -97,8 +97,14 @@ export type NativeCompaction = 'all' | 'expired' | 'final' | 'rekey'
 export interface NativeStore {
   /** Pins the files as far as they are synced. It syncs first, except on a node. */
   pin(): Promise<NativePin>
-  /** Makes writes fail with ERR_BUCKET and a message. Without a message they succeed again. */
-  fence(message: string | undefined, hasDiverged: boolean): void
+  /** Makes writes fail with ERR_BUCKET. Without a problem they succeed again. */
+  fence(problem: NativeProblem | undefined): void
+  /** Whether segments may be cold. */
+  readonly hasCold: boolean
+  /** Whether segments have to become cold to leave `localBytes` of the others. */
+  hasOffloadingDue(localBytes: number): boolean
+  /** Says how offloading goes. A compaction of cold segments waits for it, and fails with its problem. */
+  noteOffloading(localBytes: number, problem: NativeProblem | undefined): void
   info(): string
   /** Returns a number that changes whenever `info()` does, and costs less. It is -1 if there is damage, which may grow. */
   infoState(): number
@@ -162,7 +168,8 @@ export interface NativeStore {
   woken(): Promise<number | number[]>
   /** Lets `onOutcomes` be called once, with no outcomes, when another process or thread has published events. */
   watch(): void
-  verify(entity: string | null): NativeVerify
+  /** With `skipsCold` it reads nothing from the bucket. */
+  verify(entity: string | null, skipsCold?: boolean): NativeVerify
   /**
    * Hides the events of a read that has not begun, in the same commit as one packed append. With `members` it redacts these
    * members, or everything if there are none. Without an append it only reports what that would do. Returns the result as JSON.
@@ -464,6 +471,7 @@ interface NativeStoreClass {
     origin: NativeOrigin | undefined,
     integrity: Integrity | undefined,
     cacheBytes: number | undefined,
+    objects?: NativeObjects,
   ): Promise<NativeStore>
   memory(
     maxPayloadBytes: number,
@@ -495,8 +503,26 @@ interface Cipher {
   decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): 0 | 1
 }
 
+/** Passes an engine's requests for cold segments to another thread. It closes with the engine. */
+export interface NativeObjects {
+  /** It is null once the engine is gone. */
+  readonly id: number | null
+  /** Leaves it to the engine, so that it closes if that is collected without being closed. */
+  release(): void
+  /** Fails the pending requests, because their thread has stopped. */
+  reset(): void
+  close(): void
+}
+
 /** Functions that need no store. */
 interface Tools {
+  /** Makes this thread get the requests of a `NativeObjects`. Each needs one call of the next two functions. */
+  serveObjects(
+    id: number,
+    onRequest: (request: number, key: string, offset: number, length: number) => void,
+  ): void
+  answerRequest(id: number, request: number, bytes: Uint8Array): void
+  failRequest(id: number, request: number, problem: NativeProblem): void
   /** Decompresses bytes into a file of a store that is being restored. At offset 0 it makes the file. */
   restoreRange(path: string, offset: number, length: number, bytes: Uint8Array): Promise<void>
   /** Syncs the restored files in a directory, and makes them a store. */
@@ -525,10 +551,16 @@ interface Tools {
     cut: boolean,
     copies: SegmentCopies | undefined,
     integrity: Integrity | undefined,
+    objects: NativeObjects | undefined,
     opening: NativeOpening,
   ): Promise<string>
   /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
-  emptyLog(path: string, integrity: Integrity | undefined, opening: NativeOpening): Promise<string>
+  emptyLog(
+    path: string,
+    integrity: Integrity | undefined,
+    objects: NativeObjects | undefined,
+    opening: NativeOpening,
+  ): Promise<string>
   /** Takes the writer's lock of a directory, without opening a store. */
   lockDirectory(path: string): Promise<{ release(): void }>
   /** Returns the offset of each event of a packed append, and the end of the last. It is empty if the engine cannot decode it. */
@@ -566,6 +598,9 @@ interface Tools {
 }
 
 export const {
+  serveObjects,
+  answerRequest,
+  failRequest,
   restoreRange,
   finishRestore,
   attach,
@@ -592,6 +627,10 @@ export const { encrypt, decrypt } = (native.cipher as () => Cipher)()
 export const pointReads: () => PointReads = native.pointReads as () => PointReads
 
 export const NativeOpening = native.NativeOpening as new () => NativeOpening
+/** `onDemand` gets true when a thread has to call `serveObjects()`, and false when that may end. */
+export const NativeObjects = native.NativeObjects as new (
+  onDemand: (isNeeded: boolean) => void,
+) => NativeObjects
 export const NativeTime = native.NativeTime as new () => NativeTime
 export const NativeZstd = native.NativeZstd as new (compresses: boolean) => NativeZstd
 export const nativeStore = native.NativeStore as NativeStoreClass
@@ -618,8 +657,8 @@ export function openNative(
   options: NativeOptions,
   opening: NativeOpening,
   onOutcomes: OnOutcomes,
-  isNode = false,
-  origin?: NativeOrigin,
+  node?: { readonly origin?: NativeOrigin | undefined },
+  objects?: NativeObjects,
 ): Promise<NativeStore> {
   return nativeStore.open(
     path,
@@ -634,9 +673,10 @@ export function openNative(
     options.networkFileSystem,
     opening,
     onOutcomes,
-    isNode,
-    origin,
+    node !== undefined,
+    node?.origin,
     options.integrity,
     options.cacheBytes,
+    objects,
   )
 }

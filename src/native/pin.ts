@@ -18,7 +18,15 @@ export interface NativeFile {
   readonly salt: Buffer
   readonly length: number
   readonly isSealed: boolean
+  /** A cold segment counts as compressed too. */
   readonly isCompressed: boolean
+  readonly isCold: boolean
+}
+
+/** An error with the code ERR_BUCKET. */
+export interface NativeProblem {
+  readonly reason: string
+  readonly message: string
 }
 
 /** Compressed bytes of a file, up to an offset. */
@@ -45,7 +53,17 @@ export interface NativePin {
   fingerprint(name: string, offset: number): Promise<Buffer | null>
   /** Verifies and compresses whole frames, until they have `wanted` bytes or the file ends. */
   read(name: string, offset: number, wanted: number): Promise<NativeRange>
-  /** Compresses the index of a sealed segment; null if it has none yet. */
-  readIndex(name: string): Promise<NativeRange | null>
+  /** Compresses a file that belongs to a sealed segment: its index, its cold file or a value file. Returns null if there is none. */
+  readCompanion(name: string): Promise<NativeRange | null>
+  /** Returns the files of declared indexes. */
+  valueFiles(): [segment: string, name: string][]
+  /** Returns the key of a cold segment's object; null for any other file. */
+  coldKey(name: string): Promise<string | null>
+  /** Returns the segments that have to become cold to leave `localBytes` of the others, oldest first. */
+  dueForOffloading(localBytes: number): Promise<string[]>
+  /** Verifies a segment's object, as it was downloaded, and makes the segment's cold file. */
+  coldFile(name: string, key: string, object: Uint8Array): Promise<NativeRange>
+  /** Replaces a segment by the bytes that `coldFile()` has returned. */
+  offload(name: string, coldFile: Uint8Array): Promise<void>
   release(): void
 }

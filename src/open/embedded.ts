@@ -34,13 +34,13 @@ import {
   type NativeStore,
   nativeStore,
   type OnOutcomes,
-  openNative,
 } from '../native/binding.js'
 import type { MovedTime } from '../native/manual-time.js'
 import { observed } from '../native/observed-engine.js'
 import type { ProgressOptions } from '../native/progress.js'
 import { watched } from '../native/progress.js'
 import { beginBackup } from './bucket/backup.js'
+import { openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
 import { ownWriter } from './handlers.js'
 import { joinCluster, openNodeEngine } from './node.js'
@@ -69,7 +69,7 @@ export async function openDirectory(
   const { node, signal } = options
   const open = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
     node === undefined
-      ? openNative(path, options, opening, onOutcomes)
+      ? openFiles(path, options, opening, onOutcomes)
       : openNodeEngine(path, options, node, signal, opening, onOutcomes),
   )
   // First, because a node may compact while it catches up.

@@ -26,16 +26,10 @@ import type { Saved } from '../cluster/replica.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
-import {
-  type NativeNode,
-  type NativeOpening,
-  type NativeOptions,
-  type NativeStore,
-  type OnOutcomes,
-  openNative,
-} from '../native/binding.js'
+import type { NativeNode, NativeOpening, NativeStore, OnOutcomes } from '../native/binding.js'
 import { type ProgressOptions, watched } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
+import { type DirectoryOptions, openFiles, withObjects } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
 import { settings } from './options.js'
 
@@ -53,7 +47,7 @@ function hasNoStore(path: string): boolean {
 /** Opens the engine of a node. An empty directory becomes the store that the journal is about. */
 export async function openNodeEngine(
   path: string,
-  options: NativeOptions,
+  options: DirectoryOptions,
   { journal, timeoutMs }: NodeSettings,
   signal: AbortSignal | undefined,
   opening: NativeOpening,
@@ -69,7 +63,7 @@ export async function openNodeEngine(
     const origin = isNew
       ? await retryWhileUnavailable(timeoutMs, signal, () => originOf(keyed))
       : undefined
-    const open = () => openNative(path, options, opening, onOutcomes, true, origin)
+    const open = () => openFiles(path, options, opening, onOutcomes, { origin })
     const engine = await open()
     if (!engine.hasLost) return engine
     const refills = await retryWhileUnavailable(timeoutMs, signal, () =>
@@ -81,7 +75,9 @@ export async function openNodeEngine(
     })
     if (!refills) return engine
     await engine.close()
-    await prepareRefill(path, options.integrity, opening)
+    await withObjects(options.bucket?.location, (objects) =>
+      prepareRefill(path, options.integrity, objects, opening),
+    )
     return await open()
   } catch (error) {
     if (isNew) await guarded.close()
@@ -210,7 +206,7 @@ async function withNode<T>(
   const options = { ...settings({}), create: false, integrity }
   const engine = await watched(
     { signal: undefined, onProgress: undefined },
-    (opening) => openNative(path, options, opening, () => {}, true),
+    (opening) => openFiles(path, options, opening, () => {}, {}),
     async () => {},
   )
   let native: NativeNode | undefined

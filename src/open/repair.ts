@@ -6,10 +6,11 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { parseJson } from '../base/platform.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
-import { repair as nativeRepair } from '../native/binding.js'
+import { type NativeObjects, repair as nativeRepair } from '../native/binding.js'
 import { type ProgressOptions, watched } from '../native/progress.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
-import { type RepairRun, repairFromBucket } from './bucket/repair.js'
+import { withObjects } from './bucket/cold.js'
+import { type RepairRun, refuseOtherPrefix, repairFromBucket } from './bucket/repair.js'
 import type { CheckedRepairOptions } from './options.js'
 
 /** The report as the engine has it. */
@@ -34,22 +35,28 @@ export async function repair(
   const integrity =
     givenIntegrity &&
     (await unlessAborted(readIntegrity(givenIntegrity, directory), progressOptions.signal))
-  const run = (how: RepairRun) => repairFiles(directory, how, integrity, progressOptions)
-  if (bucket === undefined) return run({ dryRun, cut })
-  return repairFromBucket(bucket.location, { dryRun, cut }, progressOptions, run)
+  if (bucket === undefined)
+    return repairFiles(directory, { dryRun, cut }, integrity, undefined, progressOptions)
+  await refuseOtherPrefix(directory, bucket.location)
+  return withObjects(bucket.location, (objects) =>
+    repairFromBucket(bucket.location, { dryRun, cut }, progressOptions, (how) =>
+      repairFiles(directory, how, integrity, objects, progressOptions),
+    ),
+  )
 }
 
 async function repairFiles(
   directory: string,
   { dryRun, cut, copies }: RepairRun,
   integrity: Integrity | undefined,
+  objects: NativeObjects | undefined,
   progressOptions: ProgressOptions,
 ): Promise<RepairReport> {
   // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
       progressOptions,
-      (opening) => nativeRepair(directory, dryRun, cut, copies, integrity, opening),
+      (opening) => nativeRepair(directory, dryRun, cut, copies, integrity, objects, opening),
       async () => {},
     ),
   )

@@ -66,7 +66,7 @@ export class Reads {
   async next(read: AddonRead, id: number): Promise<SentBatch> {
     let batch: NativeBatch | null = null
     try {
-      batch = await (this.#ahead.take(id) ?? this.turns.run(() => read.nextNative()))
+      batch = await (this.#ahead.take(id) ?? this.turns.run((isCold) => read.nextNative(isCold)))
       return batch && new EngineBytes(batch)
     } finally {
       // The client may have used the id for another read meanwhile.
@@ -106,7 +106,7 @@ export class Reads {
 
 async function onlyBatchOf(read: AddonRead, turns: ReadTurns): Promise<SentBatch> {
   try {
-    const batch = await turns.run(() => read.nextNative())
+    const batch = await turns.run((isCold) => read.nextNative(isCold))
     return batch && new EngineBytes(batch)
   } finally {
     read.cancel()

@@ -47,7 +47,7 @@ export class ReadAhead {
     if (Number.isNaN(hidings)) return
     if (!makeRoom(this.#batches, MOST_OF_CONNECTION) || !makeRoom(all, MOST_OF_ALL)) return
     const endRead = (): void => this.#endRead(id)
-    const batch = this.#turns.run(() => read.nextNative())
+    const batch = this.#turns.run((isCold) => read.nextNative(isCold))
     const ahead = { batch, hidings, startedAt: now(), endRead }
     this.#batches.set(id, ahead)
     all.add(ahead)

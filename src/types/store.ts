@@ -351,8 +351,10 @@ export interface StoreStats {
   readonly syncedPosition: number
   /** The size of the log before compression, without indexes. */
   readonly bytes: number
-  /** The size of the log on disk: less than `bytes` if segments are compressed. */
+  /** The size of the log on disk: less than `bytes` if segments are compressed or cold. */
   readonly diskBytes: number
+  /** The part of `bytes` that is in cold segments, whose events are read from the bucket. */
+  readonly coldBytes: number
   readonly segments: number
   readonly pendingAppends: number
   readonly pendingBytes: number

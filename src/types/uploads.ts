@@ -18,6 +18,11 @@ export interface BucketOptions extends BucketAddress {
   readonly intervalMs?: number | undefined
   /** How far back a restore can go. Default: 7 days. */
   readonly historyMs?: number | undefined
+  /**
+   * Above this size of the segments on disk, the oldest become cold: their events stay only in the bucket, and are read from there.
+   * Default: all segments stay on disk.
+   */
+  readonly localBytes?: number | undefined
 }
 
 export interface BucketStats {
@@ -27,6 +32,8 @@ export interface BucketStats {
   readonly position: number
   /** The most time for which a write has been waiting for its upload. It is 0 if the bucket has everything. */
   readonly lagMs: number
+  /** The size of the cold segments before compression. */
+  readonly coldBytes: number
   /** Why uploads fail. The reason is `'local'` if the store cannot be read, for example because it is damaged. */
   readonly problem:
     | { readonly reason: BucketReason | 'local'; readonly message: string }

@@ -89,7 +89,7 @@ pub use host::{Host, ManualHost, SystemHost};
 pub use index::{Coordinate, IndexDefinition, IndexStatus};
 pub use integrity::{Integrity, Key, KeyId, KeyRing, keyed_hash};
 pub use json::JsonMatch;
-pub use log::{Appended, Identity, Known, Losses};
+pub use log::{Appended, Identity, Known, Losses, Offloading};
 pub use options::{Durability, StoreOptions};
 pub use outcome::{Outcome, OutcomeSink, Receipt};
 pub use progress::{OpenProgress, Progress, Unobserved};

@@ -1,6 +1,9 @@
 //! Options of opening a store.
 
+use std::sync::Arc;
+
 use crate::error::{Argument, Error, Result, Setting};
+use crate::fs::ObjectStore;
 use crate::integrity::Integrity;
 use crate::limits;
 
@@ -40,8 +43,10 @@ pub struct StoreOptions {
     pub first_segment_bytes: u64,
     /// Size up to which segments grow. Default: 256 MiB; 1 MiB to 4 GiB - 1.
     pub segment_max_bytes: u64,
-    /// Memory for decompressed blocks of compressed segments. Default: 64 MiB.
+    /// Memory for decompressed blocks of compressed and cold segments. Default: 64 MiB.
     pub cache_bytes: u64,
+    /// The bucket that has the cold segments. Default: `None`.
+    pub objects: Option<Arc<dyn ObjectStore>>,
     /// Keeps damage of one frame from concerning others, at the cost of some space. Each frame defines all
     /// of its strings, and closing always leaves an index, which records whose events are lost. With
     /// `read_only`, an index counts even if the last of its frames is damaged. Default: false.
@@ -70,6 +75,7 @@ impl Default for StoreOptions {
             first_segment_bytes: limits::SEGMENT_MIN_BYTES,
             segment_max_bytes: limits::SEGMENT_DEFAULT_BYTES,
             cache_bytes: limits::CACHE_DEFAULT_BYTES,
+            objects: None,
             isolates_damage: false,
             network_file_system: false,
             is_node: false,

@@ -324,7 +324,9 @@ impl TailerState {
         match shared.check_location(self.end.segment()) {
             // The log goes on in the next segment, whose file is checked the next time.
             Err(_) if self.is_rewritten(shared) => {}
-            Err(_) if shared.fs.is_compressed(&self.end.segment().path) => {}
+            Err(_)
+                if shared.fs.form_of(&self.end.segment().path) != crate::fs::SegmentForm::Plain => {
+            }
             checked => checked?,
         }
         self.look_by_path(shared);

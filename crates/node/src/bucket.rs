@@ -8,9 +8,11 @@ use napi::Result;
 use napi::bindgen_prelude::{AsyncTask, Buffer};
 use napi_derive::napi;
 use parking_lot::Mutex;
-use tetralog_core::{BucketFault, CompressedRange, Error, LogEnd, Pin, RestorePoint, format_uuid};
+use tetralog_core::fs::SegmentForm;
+use tetralog_core::{CompressedRange, Error, LogEnd, Offloading, Pin, RestorePoint, format_uuid};
 
 use crate::convert::to_js;
+use crate::objects::NativeProblem;
 use crate::store::{NativeStore, to_u64};
 use crate::work::Work;
 
@@ -37,6 +39,7 @@ pub struct NativeFile {
     pub length: f64,
     pub is_sealed: bool,
     pub is_compressed: bool,
+    pub is_cold: bool,
 }
 
 /// A [`CompressedRange`].
@@ -105,12 +108,16 @@ impl NativePin {
     #[napi(catch_unwind)]
     pub fn files(&self, from: String) -> Result<Vec<NativeFile>> {
         let pin = self.held()?;
-        let files = pin.files.iter().filter(|file| file.name >= from).map(|file| NativeFile {
-            name: file.name.clone(),
-            salt: buffer(&file.salt()),
-            length: file.approximate_length() as f64,
-            is_sealed: file.end.is_none(),
-            is_compressed: file.end.is_none() && pin.is_compressed(file),
+        let files = pin.files.iter().filter(|file| file.name >= from).map(|file| {
+            let form = if file.end.is_none() { pin.form_of(file) } else { SegmentForm::Plain };
+            NativeFile {
+                name: file.name.clone(),
+                salt: buffer(&file.salt()),
+                length: file.approximate_length() as f64,
+                is_sealed: file.end.is_none(),
+                is_compressed: form != SegmentForm::Plain,
+                is_cold: form == SegmentForm::Cold,
+            }
         });
         Ok(files.collect())
     }
@@ -166,14 +173,56 @@ impl NativePin {
         Work::start(move || pin?.read(&name, to_u64(offset), to_u64(wanted)), range)
     }
 
-    /// Compresses the index of a sealed segment; null if it has none yet.
+    /// Compresses a file that belongs to a sealed segment; null if there is none.
     #[napi(catch_unwind)]
-    pub fn read_index(
+    pub fn read_companion(
         &self,
         name: String,
     ) -> AsyncTask<Work<Option<CompressedRange>, Option<NativeRange>>> {
         let pin = self.pin();
-        Work::start(move || pin?.read_index(&name), |index| index.map(range))
+        Work::start(move || pin?.read_companion(&name), |file| file.map(range))
+    }
+
+    /// The files of declared indexes, each after the name of its segment.
+    #[napi(catch_unwind)]
+    pub fn value_files(&self) -> Result<Vec<(String, String)>> {
+        Ok(self.held()?.value_files())
+    }
+
+    /// The key of a cold segment's object; null for any other file.
+    #[napi(catch_unwind)]
+    pub fn cold_key(&self, name: String) -> AsyncTask<Work<Option<String>, Option<String>>> {
+        let pin = self.pin();
+        Work::start(move || pin?.cold_key(&name), |key| key)
+    }
+
+    /// The segments that have to become cold, oldest first.
+    #[napi(catch_unwind)]
+    pub fn due_for_offloading(
+        &self,
+        local_bytes: f64,
+    ) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+        let pin = self.pin();
+        Work::start(move || pin?.due_for_offloading(to_u64(local_bytes)), |names| names)
+    }
+
+    /// Verifies the object of a segment, and makes its cold file.
+    #[napi(catch_unwind)]
+    pub fn cold_file(
+        &self,
+        name: String,
+        key: String,
+        object: &[u8],
+    ) -> AsyncTask<Work<CompressedRange, NativeRange>> {
+        let (pin, object) = (self.pin(), object.to_vec());
+        Work::start(move || pin?.cold_file(&name, &key, object), range)
+    }
+
+    /// Replaces a segment by its cold file. It may have to wait for a compaction.
+    #[napi(catch_unwind)]
+    pub fn offload(&self, name: String, cold_file: &[u8]) -> AsyncTask<Work<(), ()>> {
+        let (pin, cold_file) = (self.pin(), cold_file.to_vec());
+        Work::start(move || pin?.offload(&name, &cold_file), |()| ())
     }
 
     /// Lets go of the files.
@@ -192,13 +241,28 @@ impl NativeStore {
         Work::start(move || store?.pin(), |pin| NativePin { pin: Mutex::new(Some(Arc::new(pin))) })
     }
 
-    /// Makes writes fail with a message, because the bucket belongs to another writer, or with `has_diverged` to
-    /// another history. Without a message they succeed again.
+    /// Makes writes fail, because the bucket belongs to another writer or history. Without a problem they succeed
+    /// again.
     #[napi(catch_unwind)]
-    pub fn fence(&self, message: Option<String>, has_diverged: bool) -> Result<()> {
-        let fault = if has_diverged { BucketFault::Diverged } else { BucketFault::Locked };
-        self.live()?.store.fence(message.map(|message| Error::Bucket { fault, message }));
+    pub fn fence(&self, problem: Option<NativeProblem>) -> Result<()> {
+        self.live()?.store.fence(problem.map(Into::into));
         Ok(())
+    }
+
+    /// Says how offloading goes, so that a compaction can wait for it.
+    #[napi(catch_unwind)]
+    pub fn note_offloading(&self, local_bytes: f64, problem: Option<NativeProblem>) {
+        let (local_bytes, problem) = (to_u64(local_bytes), problem.map(Into::into));
+        if let Ok(store) = self.engine() {
+            store.note_offloading(Offloading { local_bytes, problem });
+        }
+    }
+
+    /// Whether segments have to become cold.
+    #[napi(catch_unwind)]
+    pub fn has_offloading_due(&self, local_bytes: f64) -> bool {
+        let due = self.engine().and_then(|store| store.has_offloading_due(to_u64(local_bytes)));
+        due.unwrap_or(false)
     }
 }
 

@@ -78,6 +78,6 @@ impl NativeStore {
             }
             Ok(told.to_string())
         };
-        writing(env, self.is_node(), compact, |text| text)
+        writing(env, self.is_node() || self.has_cold(), compact, |text| text)
     }
 }

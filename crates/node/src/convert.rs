@@ -135,7 +135,7 @@ pub fn stats_json(stats: &StoreStats, protection: Option<Protection>) -> String 
     let mut json = json!({
         "events": stats.events, "entities": stats.entities, "head": position(stats.head),
         "syncedPosition": position(stats.synced_position), "bytes": stats.bytes,
-        "diskBytes": stats.disk_bytes, "segments": stats.segments,
+        "diskBytes": stats.disk_bytes, "coldBytes": stats.cold_bytes, "segments": stats.segments,
         "pendingAppends": stats.pending_appends, "pendingBytes": stats.pending_bytes,
     });
     if let Some(progress) = stats.rebuilding {

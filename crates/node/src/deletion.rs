@@ -136,6 +136,7 @@ impl From<NativeRule> for Retention {
 pub struct NativeExpiry {
     expiry: Lent<Mutex<Expiry>>,
     is_of_node: bool,
+    has_cold: bool,
 }
 
 #[napi]
@@ -145,28 +146,36 @@ impl NativeExpiry {
     #[napi(catch_unwind)]
     pub fn search(&self) -> AsyncTask<Work<Option<u64>, Option<f64>>> {
         let expiry = self.expiry.get();
-        Work::start(move || expiry?.lock().search(), |found| found.map(|events| events as f64))
+        Work::once(
+            self.has_cold,
+            move || expiry?.lock().search(),
+            |found| found.map(|events| events as f64),
+        )
     }
 
     /// The newest waiting event that a packed query matches.
     #[napi(catch_unwind)]
     pub fn newest(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
-        Work::start(move || expiry?.lock().newest(&query?), |found| found.map(NativeFound::from))
+        Work::once(
+            self.has_cold,
+            move || expiry?.lock().newest(&query?),
+            |found| found.map(NativeFound::from),
+        )
     }
 
     /// Leaves the waiting events that a packed query matches to the next application of the rule.
     #[napi(catch_unwind)]
     pub fn spare(&self, query: &[u8]) -> AsyncTask<Work<(), ()>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
-        Work::start(move || expiry?.lock().spare(&query?), |()| ())
+        Work::once(self.has_cold, move || expiry?.lock().spare(&query?), |()| ())
     }
 
     /// The names of the encrypted snapshots that the entities of the waiting events may have.
     #[napi(catch_unwind)]
     pub fn encrypted_snapshots(&self) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
         let expiry = self.expiry.get();
-        Work::start(move || expiry?.lock().encrypted_snapshots(), |names| names)
+        Work::once(self.has_cold, move || expiry?.lock().encrypted_snapshots(), |names| names)
     }
 
     /// Leaves the waiting events that some states need to the next application of the rule. Reports for each state
@@ -178,14 +187,19 @@ impl NativeExpiry {
     ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
         let expiry = self.expiry.get();
         let states: Vec<NeededEvents> = states.into_iter().map(Into::into).collect();
-        Work::start(move || expiry?.lock().spare_needed(&states), |spared| spared)
+        Work::once(self.has_cold, move || expiry?.lock().spare_needed(&states), |spared| spared)
     }
 
     /// Hides the waiting events. Returns their number.
     #[napi(catch_unwind)]
     pub fn hide<'env>(&self, env: &'env Env) -> Writing<'env, u64, f64> {
         let expiry = self.expiry.get();
-        writing(env, self.is_of_node, move || expiry?.lock().hide(), |hidden| hidden as f64)
+        writing(
+            env,
+            self.is_of_node || self.has_cold,
+            move || expiry?.lock().hide(),
+            |hidden| hidden as f64,
+        )
     }
 }
 
@@ -207,9 +221,9 @@ impl NativeStore {
             };
             let store = store?;
             let expiry = lender.lend(Mutex::new(store.expiry(filters, rule.into())?));
-            Ok(NativeExpiry { expiry, is_of_node: store.is_node() })
+            Ok(NativeExpiry { expiry, is_of_node: store.is_node(), has_cold: store.has_cold() })
         };
-        Work::start(begin, |expiry| expiry)
+        Work::once(self.has_cold(), begin, |expiry| expiry)
     }
 
     /// Whether retention rules have hidden any event.
@@ -236,7 +250,7 @@ impl NativeStore {
     ) -> AsyncTask<Work<f64, f64>> {
         let (store, needs) = (self.engine(), needs.map(StateNeeds::from));
         let find = move || newest_expired(&*store?, &entity, (after, as_of), needs.as_ref());
-        Work::start(find, |version| version)
+        Work::repeatable(find, |version| version)
     }
 
     /// Like `newest_expired`; null if that would have to wait.
@@ -263,7 +277,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn newest_lost(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
-        Work::start(move || store?.newest_lost(&query?), |found| found.map(NativeFound::from))
+        Work::repeatable(move || store?.newest_lost(&query?), |found| found.map(NativeFound::from))
     }
 
     /// Whether an older version has hidden events by rules of a name.
@@ -276,7 +290,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn may_have_expired(&self, query: &[u8]) -> AsyncTask<Work<bool, bool>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
-        Work::start(move || store?.may_have_expired(&query?), |may| may)
+        Work::repeatable(move || store?.may_have_expired(&query?), |may| may)
     }
 
     /// Hides the events of a read that has not begun, in the same commit as one packed append. With
@@ -305,7 +319,7 @@ impl NativeStore {
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
-        writing(env, self.is_node(), delete, |text| text)
+        writing(env, self.is_node() || self.has_cold(), delete, |text| text)
     }
 
     /// Number of commits so far that hid events or showed them again.
@@ -329,7 +343,7 @@ impl NativeStore {
             let store = store?;
             store.would_change(&*read?, &removal_of(&store, redaction), &queries?)
         };
-        Work::start(ask, |changed| changed)
+        Work::once(self.has_cold(), ask, |changed| changed)
     }
 
     /// The entity of each event of the append with an idempotency key, as far as it is known after a
@@ -340,7 +354,7 @@ impl NativeStore {
         idempotency_key: &[u8],
     ) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
         let (store, idempotency_key) = (self.engine(), idempotency_key.to_vec());
-        Work::start(move || store?.entities_for(&idempotency_key), |entities| entities)
+        Work::repeatable(move || store?.entities_for(&idempotency_key), |entities| entities)
     }
 
     /// Whether any commit since that number concerns the events of a packed read. Of an entity
@@ -357,7 +371,7 @@ impl NativeStore {
             let store = store?;
             store.is_changed_among(&store.read(spec?)?, facts.as_deref(), to_u64(since))
         };
-        Work::start(ask, |changed| changed)
+        Work::repeatable(ask, |changed| changed)
     }
 
     /// The result of the deletion with an id, or of taking it back, as JSON; null if that is not stored.
@@ -371,7 +385,7 @@ impl NativeStore {
         let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
         writing(
             env,
-            self.is_node(),
+            self.is_node() || self.has_cold(),
             move || Ok(store?.decision(id, is_undone)?.as_ref().map(deleted_json)),
             |text| text,
         )
@@ -389,6 +403,6 @@ impl NativeStore {
         let id = id.first_chunk().copied().unwrap_or_default();
         let undelete =
             move || store?.undelete_if(id, &fencing_tokens?).map(|undone| deleted_json(&undone));
-        writing(env, self.is_node(), undelete, |text| text)
+        writing(env, self.is_node() || self.has_cold(), undelete, |text| text)
     }
 }

@@ -68,7 +68,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn missed(&self, spec: &[u8]) -> AsyncTask<Work<u64, f64>> {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
-        Work::start(move || store?.missed(&spec?), |events| events as f64)
+        Work::repeatable(move || store?.missed(&spec?), |events| events as f64)
     }
 
     /// Ends a follower's wait.

@@ -41,6 +41,6 @@ impl NativeStore {
             Known::Other => 3,
         };
         let look = move || Ok(store?.identify(&events)?.into_iter().map(number).collect());
-        Work::start(look, Uint8Array::from)
+        Work::repeatable(look, Uint8Array::from)
     }
 }

@@ -53,7 +53,7 @@ impl NativeStore {
             extra: extra.into(),
             path: joined(path),
         };
-        Work::start(move || store?.prove_event(to_u64(position), size.map(to_u64)), convert)
+        Work::repeatable(move || store?.prove_event(to_u64(position), size.map(to_u64)), convert)
     }
 
     /// The hashes that prove that the tree over `to` events begins with that over `from`.

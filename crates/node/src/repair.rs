@@ -8,6 +8,7 @@ use tetralog_core::{Action, Copies, RepairOptions, RepairReport};
 
 use crate::convert::{all_damage_json, losses_json};
 use crate::integrity::{NativeIntegrity, integrity_of};
+use crate::objects::{NativeObjects, object_store};
 use crate::opening::NativeOpening;
 use crate::work::Work;
 
@@ -29,17 +30,20 @@ pub fn repair(
     cut: bool,
     copies: Option<SegmentCopies>,
     integrity: Option<NativeIntegrity>,
+    objects: Option<&NativeObjects>,
     opening: &NativeOpening,
 ) -> Result<AsyncTask<Work<String, String>>> {
+    let (may_fetch, objects) = (objects.is_some(), object_store(objects));
     let copies =
         copies.map(|SegmentCopies { folder, names }| Copies { folder: folder.into(), names });
-    let options = RepairOptions { dry_run, cut, copies, integrity: integrity_of(integrity)? };
+    let options =
+        RepairOptions { dry_run, cut, copies, objects, integrity: integrity_of(integrity)? };
     let watched = opening.watched();
     let repair = move || {
         let report = tetralog_core::repair(path, options, &*watched)?;
         Ok(report_json(&report, dry_run))
     };
-    Ok(Work::start(repair, |text| text))
+    Ok(Work::once(may_fetch, repair, |text| text))
 }
 
 /// Empties the log of a node whose journal has all its events. Returns the directory with the old files.
@@ -47,14 +51,17 @@ pub fn repair(
 pub fn empty_log(
     path: String,
     integrity: Option<NativeIntegrity>,
+    objects: Option<&NativeObjects>,
     opening: &NativeOpening,
 ) -> Result<AsyncTask<Work<String, String>>> {
+    let (may_fetch, objects) = (objects.is_some(), object_store(objects));
     let (integrity, watched) = (integrity_of(integrity)?, opening.watched());
     let empty = move || {
-        let kept = tetralog_core::empty_log(path, integrity, &*watched)?.kept.unwrap_or_default();
+        let kept =
+            tetralog_core::empty_log(path, integrity, objects, &*watched)?.kept.unwrap_or_default();
         Ok(kept.to_string_lossy().into_owned())
     };
-    Ok(Work::start(empty, |kept| kept))
+    Ok(Work::once(may_fetch, empty, |kept| kept))
 }
 
 fn report_json(report: &RepairReport, dry_run: bool) -> String {

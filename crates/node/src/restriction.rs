@@ -35,14 +35,14 @@ impl NativeStore {
         let (store, limits) = (self.engine(), limits.to_vec());
         let id = id.first_chunk().copied().unwrap_or_default();
         let find = move || Ok(store?.appended_within(&limits, &id)?.map(appended_json));
-        Work::start(find, |text| text)
+        Work::repeatable(find, |text| text)
     }
 
     /// Whether a deletion after this deletion epoch may concern events within some limits.
     #[napi(catch_unwind)]
     pub fn is_touched_since(&self, limits: &[u8], since: f64) -> AsyncTask<Work<bool, bool>> {
         let (store, within) = (self.engine(), Restriction::unpack(limits));
-        Work::start(move || store?.is_touched_since(&*within?, to_u64(since)), |is| is)
+        Work::repeatable(move || store?.is_touched_since(&*within?, to_u64(since)), |is| is)
     }
 
     /// The fingerprint of a packed read, as JSON.
@@ -54,6 +54,6 @@ impl NativeStore {
             let Fingerprint { intact, hash } = store.fingerprint(&store.read(spec?)?)?;
             Ok(json!({ "intact": intact, "hash": hash.to_string() }).to_string())
         };
-        Work::start(find, |text| text)
+        Work::repeatable(find, |text| text)
     }
 }

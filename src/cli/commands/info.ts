@@ -2,9 +2,10 @@ import { resolve } from 'node:path'
 import { stringifyJson } from '../../base/platform.js'
 import { type BucketRecord, readBucketRecord } from '../../log/bucket-record.js'
 import { WRITER_STATS } from '../../log/calls.js'
+import type { UploadStats } from '../../log/upload.js'
 import { isServerUrl } from '../../rpc/address.js'
 import { contextOf, type Store } from '../../store.js'
-import type { BucketStats, ClusterStats } from '../../types/index.js'
+import type { ClusterStats } from '../../types/index.js'
 import { askWriter, reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
@@ -26,7 +27,8 @@ export const info = command({
     const { words, terminal } = call
     terminal.endWithReader()
     await withReader(call, async (store) => {
-      const { events, entities, head, bytes, diskBytes, segments, integrity } = await store.stats()
+      const { events, entities, head, bytes, diskBytes, coldBytes, segments, integrity } =
+        await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
       const location = words[0] as string
@@ -40,11 +42,23 @@ export const info = command({
       if (!terminal.isTable) {
         if (isUnchecked) await noteWithoutKeys(store, terminal, 'No MAC was checked')
         const checkpoint = newest?.checkpoint ?? ''
-        const all = { path, id, events, entities, head, checkpoint, bytes, diskBytes, segments }
+        const all = {
+          path,
+          id,
+          events,
+          entities,
+          head,
+          checkpoint,
+          bytes,
+          diskBytes,
+          coldBytes,
+          segments,
+        }
         return terminal.line(stringifyJson({ ...all, damage, integrity, cluster, bucket }))
       }
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
-      const compressed = diskBytes === bytes ? '' : `, compressed to ${size(diskBytes)}`
+      const compressed =
+        diskBytes === bytes || coldBytes > 0 ? '' : `, compressed to ${size(diskBytes)}`
       const lines = {
         path,
         id,
@@ -55,6 +69,10 @@ export const info = command({
             ? 'none'
             : `${newest.entity} ${newest.fact}, ${textOf(timeOf(newest.clock))}`,
         size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}${compressed}`,
+        ...(coldBytes > 0 && {
+          cold: `${size(coldBytes)}, only in the bucket`,
+          local: `${size(bytes - coldBytes)}; with what is kept of the cold segments, ${size(diskBytes)} on disk`,
+        }),
         damage: damage.length === 0 ? 'none known' : damage.map(({ reason }) => reason).join('; '),
         ...(integrity && {
           [isUnchecked ? 'MACs' : 'protected']: isUnchecked
@@ -80,14 +98,14 @@ async function recordOf(store: Store): Promise<BucketRecord | undefined> {
 }
 
 /** Returns undefined if no writer is uploading the store. */
-async function bucketStatsOf(store: Store): Promise<BucketStats | undefined> {
+async function bucketStatsOf(store: Store): Promise<UploadStats | undefined> {
   const { path } = contextOf(store, 'stats')
   if (path === undefined) return (await store.stats()).bucket
   if ((await recordOf(store)) === undefined) return undefined
   return (await askWriter(store, (writer) => writer.call(WRITER_STATS, undefined)))?.bucket
 }
 
-const bucketLines = ({ url, position, lagMs, problem }: BucketStats) => [
+const bucketLines = ({ url, position, lagMs, problem }: UploadStats) => [
   ['bucket', url] as const,
   ['uploaded', `up to position ${position}; ${(lagMs / 1000).toFixed(1)} s behind`] as const,
   ...(problem === undefined ? [] : [['', `${problem.reason}: ${problem.message}`] as const]),

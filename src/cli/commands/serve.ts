@@ -8,7 +8,7 @@ import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { isUnfinishedClone } from '../../open/staging.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
-import { bucketOf, inBucketFlags, UPLOADS } from '../buckets.js'
+import { bucketOf, inBucketFlags, UPLOADS, uploadsOf } from '../buckets.js'
 import {
   byteCount,
   type Call,
@@ -168,7 +168,7 @@ const FOR_WRITERS = [
   'schemas',
   'max-payload-bytes',
   'compress-after',
-  ...Object.keys(UPLOADS),
+  ...Object.keys(UPLOADS).filter((name) => name !== 'bucket'),
   ...Object.keys(NODE),
 ]
 
@@ -199,10 +199,11 @@ async function openingOf(
   if (values.vault !== undefined && !isStore(values.vault))
     throw new Error(`there is no vault in ${values.vault}`)
   const node = readOnly ? {} : await nodeOptionsOf(values, tls)
-  const bucket = readOnly ? undefined : bucketOf(values)
-  const mayClone = bucket !== undefined || (create && node.link !== undefined)
+  const bucket = readOnly ? bucketOf(values) : uploadsOf(values)
+  const mayRestore = !readOnly && bucket !== undefined
+  const mayClone = mayRestore || (create && node.link !== undefined)
   if (!mayClone && isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
-  if (!create && bucket === undefined && !isStore(directory)) {
+  if (!create && !mayRestore && !isStore(directory)) {
     const orClone = node.journal === undefined ? '' : ', or joins the other nodes'
     const advice = readOnly ? '' : `: --create makes one${orClone}`
     throw new Error(`there is no store in ${directory}${advice}`)

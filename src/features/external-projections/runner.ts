@@ -1,7 +1,7 @@
 // The loop of a projection into another database. It applies events while this process has the lease, and otherwise watches the
 // checkpoint. It is the only code that uses the database, so its calls never overlap.
 import { messageOf } from '../../base/describe.js'
-import { hasCode, isWriterUnavailable } from '../../base/errors.js'
+import { hasCode, isBucketUnavailable, isWriterUnavailable } from '../../base/errors.js'
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../../base/platform.js'
 import { SYNC } from '../../log/calls.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
@@ -237,7 +237,12 @@ export class Runner implements LeaseHolder {
     if (!(error instanceof TargetFailure)) {
       if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && tables.state.revision >= 0)
         throw diverged(this.#definition.name, tables.state, this.#context.info.id)
-      if (!isWriterUnavailable(error) && !hasCode(error, 'ERR_JOURNAL')) throw error
+      if (
+        !isWriterUnavailable(error) &&
+        !isBucketUnavailable(error) &&
+        !hasCode(error, 'ERR_JOURNAL')
+      )
+        throw error
       return this.#sleep(POLL_MS)
     }
     // At the start, a wrong password or a mistake in `reset` is the caller's to handle.

@@ -1,6 +1,11 @@
 // Projections: states that follow the log in this process.
 import { inspect } from 'node:util'
-import { closed, isWriterUnavailable, projectionClosed } from '../../base/errors.js'
+import {
+  closed,
+  isBucketUnavailable,
+  isWriterUnavailable,
+  projectionClosed,
+} from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { wait } from '../../base/platform.js'
 import { rejectTraced, withCallerStack } from '../../base/rejection.js'
@@ -216,7 +221,8 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
           if (!hasErased(keys)) break
         } catch (error) {
           // Its follower would outlast an outage too.
-          if (!isWriterUnavailable(error) || this.#isClosed) throw error
+          if (!(isWriterUnavailable(error) || isBucketUnavailable(error)) || this.#isClosed)
+            throw error
           await wait(RETRY_MS)
         }
       }

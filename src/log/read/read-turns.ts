@@ -2,8 +2,8 @@
 // engine ends each step of a search after a few milliseconds, and this keeps one caller from filling that queue.
 import { env } from '../../base/platform.js'
 
-/** Resolves with false if the read needs another step for its result. */
-export type ReadStep<T> = () => Promise<T | false>
+/** Resolves with a boolean if the read needs another step for its result. It says whether that has to be a cold one. */
+export type ReadStep<T> = (isCold: boolean) => Promise<T | boolean>
 
 const POOL_THREADS = Number(env.UV_THREADPOOL_SIZE) || 4
 const ALL_BUT_ONE = Math.max(POOL_THREADS - 1, 1)
@@ -49,12 +49,13 @@ export class ReadTurns {
       for (;;) {
         const turn = this.#steps.take()
         if (turn !== undefined) await turn
-        let result: T | false
+        let result: T | boolean
         try {
-          result = await step()
+          result = await step(false)
         } finally {
           this.#steps.release()
         }
+        if (result === true) break
         if (result !== false) return result
         if (isSearch) continue
         isSearch = true
@@ -62,6 +63,11 @@ export class ReadTurns {
       }
     } finally {
       if (isSearch) this.#searches.release()
+    }
+    // Cold steps have threads of their own, and must not keep local reads from their turns.
+    for (;;) {
+      const result = await step(true)
+      if (typeof result !== 'boolean') return result
     }
   }
 }

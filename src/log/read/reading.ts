@@ -239,7 +239,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #next(native: NativeRead): Promise<Uint8Array | null> {
-    const step = () => this.#inTurn(() => native.next())
+    const step = () => this.#inTurn((isCold) => native.next(isCold))
     return this.#shared?.during?.(step) ?? step()
   }
 
@@ -271,7 +271,8 @@ export class Cursor<T> implements WaitingRead {
     if (answering.isSpent()) return answering.nextTurn().then(() => this.count())
     try {
       const count = this.#countNow()
-      if (Number.isNaN(count)) return this.#askOnce((native) => this.#inTurn(() => native.count()))
+      if (Number.isNaN(count))
+        return this.#askOnce((native) => this.#inTurn((isCold) => native.count(isCold)))
       this.cancel()
       return Promise.resolve(count)
     } catch (error) {

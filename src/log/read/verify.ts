@@ -13,9 +13,9 @@ type Step = OpenProgress & ({ readonly done: false } | { done: true; report: Ver
 
 export async function verify(
   session: Session,
-  { entity, signal, onProgress }: CheckedVerifyOptions,
+  { entity, signal, onProgress, skipsCold }: CheckedVerifyOptions & { readonly skipsCold?: true },
 ): Promise<VerifyReport> {
-  const native = begin(session, entity)
+  const native = begin(session, entity, skipsCold)
   try {
     for (;;) {
       if (signal?.aborted) throw signal.reason
@@ -38,9 +38,9 @@ export async function verify(
   }
 }
 
-function begin(session: Session, entity: string | undefined): NativeVerify {
+function begin(session: Session, entity: string | undefined, skipsCold?: true): NativeVerify {
   try {
-    return session.native.verify(entity ?? null)
+    return session.native.verify(entity ?? null, skipsCold)
   } catch (error) {
     throw fromNative(error)
   }

@@ -1,7 +1,7 @@
 // Follows the log: reads what is after its position, then waits for news. Catching up and live are one path, so there is
 // neither a gap nor a duplicate between them.
 
-import { fromNative, isWriterUnavailable } from '../../base/errors.js'
+import { fromNative, isBucketUnavailable, isWriterUnavailable } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { wait } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
@@ -20,7 +20,7 @@ import { allSpec, querySpec } from '../read/spec.js'
 import type { Waiter } from '../read/wake-ups.js'
 import { GivenBatches } from './given-batches.js'
 
-const VAULT_RETRY_MS = 500
+const RETRY_MS = 500
 
 /** The first event that may come, by its position. */
 export interface First {
@@ -281,11 +281,12 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       events = (await cursor.pull()) ?? []
       if (this.#select !== undefined) events = await this.#select(events, cursor.head)
     } catch (error) {
-      if (!(isVaultError(error) && isWriterUnavailable(error))) throw error
-      // A follower outlasts an outage of the vault, as it does one of its own server.
+      if (!isBucketUnavailable(error) && !(isVaultError(error) && isWriterUnavailable(error)))
+        throw error
+      // A follower outlasts an outage of the bucket or the vault, as it does one of its own server.
       this.#endCursor()
       this.#isLive = false
-      await wait(VAULT_RETRY_MS)
+      await wait(RETRY_MS)
       return undefined
     } finally {
       this.#isReading = false

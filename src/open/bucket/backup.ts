@@ -20,8 +20,8 @@ import {
   writeBucketRecord,
 } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
-import type { BucketBackup } from '../../log/upload.js'
-import type { BucketReason, BucketStats } from '../../types/index.js'
+import type { BucketBackup, UploadStats } from '../../log/upload.js'
+import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
 import { WRITER_FILE } from '../staging.js'
 import type { BucketSettings } from './options.js'
@@ -78,7 +78,9 @@ class ThreadBackup implements BucketBackup {
     const [found, holder] = [await readBucketRecord(directory), await holderOf(directory)]
     const url = location.label
     // The same prefix may be reached through another endpoint, so a pending purge is kept.
-    const record = found?.url === url ? found : { url, purge: found?.purge === true }
+    const known: BucketRecord = found?.url === url ? found : { url, purge: found?.purge === true }
+    const { localBytes } = settings
+    const record = known.localBytes === localBytes ? known : { ...known, localBytes }
     const backup = new ThreadBackup(open, location, record)
     const { link, end } = backup.#worker
     try {
@@ -86,7 +88,7 @@ class ThreadBackup implements BucketBackup {
       const { vaultChannel, intervalMs, historyMs } = settings
       const start = { key: open.addon.key(), store, isNode, holder, origin: record.origin }
       await unlessAborted(
-        link.call('start', { ...start, vaultChannel, intervalMs, historyMs }),
+        link.call('start', { ...start, vaultChannel, intervalMs, historyMs, localBytes }),
         signal,
       )
     } catch (error) {
@@ -96,7 +98,7 @@ class ThreadBackup implements BucketBackup {
     }
     // A store on a full disk must still open. A compaction writes the file again.
     if (record !== found) await writeBucketRecord(directory, record).catch(() => {})
-    if (found !== undefined && record !== found && found.purge) warnOfOtherPrefix(found.url)
+    if (found !== undefined && known !== found && found.purge) warnOfOtherPrefix(found.url)
     if (record.purge) void backup.#purge()
     backup.#isStarted = true
     backup.#report(backup.#status)
@@ -128,7 +130,7 @@ class ThreadBackup implements BucketBackup {
     )
   }
 
-  stats(): BucketStats {
+  stats(): UploadStats {
     const { position, completeAt, isBehind, problem } = this.#status
     const lags = isBehind || this.#open.addon.newest() > position
     return {

@@ -11,6 +11,7 @@ export interface BucketSettings {
   readonly location: BucketLocation
   readonly intervalMs: number
   readonly historyMs: number
+  readonly localBytes: number | undefined
   /** The name of the channel on which the store's vault is asked to upload first. */
   readonly vaultChannel?: string
 }
@@ -24,10 +25,15 @@ export function bucketSettings(given: unknown, argument: string): BucketSettings
     credentials,
     intervalMs = 1000,
     historyMs = 7 * DAY_MS,
-  } = readFields(given, argument, ['url', 'credentials', 'intervalMs', 'historyMs'])
+    localBytes,
+  } = readFields(given, argument, ['url', 'credentials', 'intervalMs', 'historyMs', 'localBytes'])
   return {
     location: checkLocation(url, credentials, argument),
     intervalMs: integer(intervalMs, `${argument}.intervalMs`, 1, DAY_MS),
     historyMs: integer(historyMs, `${argument}.historyMs`, 0, Number.MAX_SAFE_INTEGER),
+    localBytes:
+      localBytes === undefined
+        ? undefined
+        : integer(localBytes, `${argument}.localBytes`, 0, Number.MAX_SAFE_INTEGER),
   }
 }

@@ -1,10 +1,11 @@
 // A repair that fetches damaged segments from the store's bucket, instead of giving up their events.
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
 import type { Selection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
+import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
 import type { SegmentCopies } from '../../native/binding.js'
 import type { ProgressOptions } from '../../native/progress.js'
 import type { RepairReport, RepairStep } from '../../types/index.js'
@@ -21,6 +22,21 @@ const LOSING: readonly RepairStep['action'][] = ['clear', 'copy', 'salvage', 'cu
 /** Whether a repair gives up events, deletions or values. */
 export const losesData = ({ steps, lost }: RepairReport): boolean =>
   lost.events > 0 || steps.some(({ action }) => LOSING.includes(action))
+
+/** In a mistyped prefix, the objects of all cold segments would be missing, and the repair would give up their events. */
+export async function refuseOtherPrefix(
+  directory: string,
+  { label }: BucketLocation,
+): Promise<void> {
+  const names = await readdir(join(directory, 'segments')).catch(() => [])
+  if (!names.some((name) => name.endsWith('.cold'))) return
+  const record = await readBucketRecord(directory)
+  if (record?.url === label) return
+  throw bucketError(
+    'diverged',
+    `The store has cold segments, so a repair needs the bucket with which it was last opened, which ${record?.url ? `is ${record.url}` : 'is not known'}. If its objects are in ${label} now, write {"url":"${label}"} to its file ${BUCKET_FILE}.`,
+  )
+}
 
 /** `run` plans or applies a repair of the local files. The bucket is asked only if that would lose something. */
 export async function repairFromBucket(

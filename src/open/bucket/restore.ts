@@ -65,7 +65,7 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
   }
   const fill = async (work: Restore): Promise<Point> => {
     const stage = await newStage(directory)
-    const { point } = await work.download(stage, asOf, integrity, check)
+    const { point } = await work.download(stage, { asOf, keepsCold: false }, integrity, check)
     await install(stage, directory)
     return point
   }
@@ -119,7 +119,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
     }
     const stage = await newStage(directory)
     const lease = await work.worker.link.call('takeLease', await holderOf(directory))
-    const { span } = await work.download(stage, undefined, integrity)
+    const { span } = await work.download(stage, { asOf: undefined, keepsCold: true }, integrity)
     const record = { url: bucket.location.label, purge: false, origin: { ...span, lease } }
     await writeBucketRecord(directory, record)
     await install(stage, directory)
@@ -195,11 +195,11 @@ class Restore {
 
   async download(
     folder: string,
-    asOf: AsOf,
+    what: { readonly asOf: AsOf; readonly keepsCold: boolean },
     integrity: Integrity | undefined,
     check?: (copy: StoreContext) => Promise<void>,
   ): Promise<Reached> {
-    const reached = await this.worker.link.call('download', { folder, asOf })
+    const reached = await this.worker.link.call('download', { folder, ...what })
     const { signal } = this
     const reading = { ...settings({ readOnly: true }), integrity, signal, onProgress: undefined }
     const copy = await openDirectory(folder, reading)
@@ -207,6 +207,7 @@ class Restore {
       const { ok, damage } = await verify(copy.session, {
         entity: undefined,
         since: undefined,
+        skipsCold: true,
         signal,
         onProgress: ({ events, share }) =>
           this.#report({ events, share: DOWNLOAD_SHARE + share * (1 - DOWNLOAD_SHARE) }),

@@ -1,8 +1,9 @@
-// The thread that talks to a bucket. It either uploads an open store, or restores one.
+// The thread that talks to a bucket. It uploads an open store, reads its cold segments, or restores one.
 import { workerData } from 'node:worker_threads'
 import { bucketError, closed } from '../../base/errors.js'
 import { now } from '../../base/platform.js'
 import { openBucket } from '../../bucket/backends/open.js'
+import { serveColdReads } from '../../bucket/cold-reads.js'
 import { copyTo } from '../../bucket/copy.js'
 import { Download, type Selection } from '../../bucket/download.js'
 import { History } from '../../bucket/history.js'
@@ -90,6 +91,7 @@ const thread = {
       sleep(OPENING_MS, undefined).then(() => (isWaiting ? started : undefined)),
     ])
   },
+  serveColdReads: (id: number) => serveColdReads(id, opening),
   upload: async (_: undefined) => uploader?.upload(),
   purge: async (number: number) => uploader?.purge(number),
 
@@ -129,12 +131,20 @@ const thread = {
     void lease.keep(TIMES, signal, () => {})
     return lease.id
   },
-  download({ folder, asOf }: { readonly folder: string; readonly asOf: AsOf }): Promise<Reached> {
-    const download = new Download(folder)
+  download({
+    folder,
+    asOf,
+    keepsCold,
+  }: {
+    readonly folder: string
+    readonly asOf: AsOf
+    readonly keepsCold: boolean
+  }): Promise<Reached> {
+    const download = new Download(folder, { keepsCold })
     return transferTo(asOf, (plan) => download.restore(plan))
   },
   async fetch({ folder, selection }: { readonly folder: string; readonly selection: Selection }) {
-    const download = new Download(folder, selection)
+    const download = new Download(folder, { selection })
     await transferTo(undefined, (plan) => download.fetch(plan))
     return download.names
   },

@@ -11,7 +11,7 @@ import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
 import { type Established, localHandshake } from '../../rpc/handshake.js'
 import type { OpenProgress } from '../../types/index.js'
-import type { BucketSettings } from '../bucket/options.js'
+import type { DirectoryOptions } from '../bucket/cold.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
 import type { Candidacy, WriterNews } from './writer-thread.js'
@@ -24,9 +24,8 @@ const MOST_DENIALS = 100
 const HOLD_BACK_MS = 500
 
 /** The options with which a process writes the directory, if it gets the lock. */
-export interface WritingOptions extends NativeOptions {
+export interface WritingOptions extends DirectoryOptions {
   readonly node?: NodeSettings | undefined
-  readonly bucket?: BucketSettings | undefined
 }
 
 /** The thread by which this process tries for the lock, and writes if it gets it. */

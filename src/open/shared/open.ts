@@ -1,4 +1,5 @@
 // Opens a directory that several processes write. Each reads the files itself, and sends the writer what it wants to change.
+
 import { resolve } from 'node:path'
 import { parseJson } from '../../base/platform.js'
 import { withoutJournal } from '../../cluster/errors.js'
@@ -8,7 +9,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { Info } from '../../log/info.js'
 import { Session } from '../../log/read/session.js'
 import type { Writer } from '../../log/writer.js'
-import { openNative } from '../../native/binding.js'
+import { openFiles } from '../bucket/cold.js'
 import { openEngine } from '../embedded.js'
 import type { EngineOptions, OpenOptions } from '../options.js'
 import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from '../remote.js'
@@ -52,7 +53,7 @@ export async function openShared(
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
     const reader = await openEngine({ signal, onProgress }, (opening) =>
-      openNative(directory, reading, opening, queue.onOutcomes),
+      openFiles(directory, reading, opening, queue.onOutcomes),
     )
     const blocking = new BlockingAppends(rpc, {
       directory,

@@ -1,13 +1,15 @@
 // The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
 // start one at the same time, so it loads little until it has the lock.
+
 import { workerData } from 'node:worker_threads'
 import { type ErrorData, toData } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
 import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
-import { type NativeStore, openNative } from '../../native/binding.js'
+import type { NativeStore } from '../../native/binding.js'
 import { watched } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
+import { openFiles } from '../bucket/cold.js'
 import { end, parent, toldToEnd } from '../parent-thread.js'
 import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
@@ -54,7 +56,7 @@ function open(): Promise<NativeStore> {
   return watched(
     { signal: needless.signal, onProgress },
     async (opening) => {
-      if (node === undefined) return openNative(directory, options, opening, () => {})
+      if (node === undefined) return openFiles(directory, options, opening, () => {})
       const { openNodeEngine } = await import('../node.js')
       return openNodeEngine(directory, options, node, needless.signal, opening, () => {})
     },

@@ -127,10 +127,10 @@ function withoutNamesInErrors<T extends object>(methods: T): T {
 
 const restrictedRead = (read: AddonRead): AddonRead =>
   withoutNamesInErrors({
-    next: () => read.next(),
-    nextNative: () => read.nextNative(),
+    next: (isCold) => read.next(isCold),
+    nextNative: (isCold) => read.nextNative(isCold),
     wantPreviousLinks: () => read.wantPreviousLinks(),
-    count: () => read.count(),
+    count: (isCold) => read.count(isCold),
     // A plan has the sizes of whole indexes.
     explain: reject('explain()'),
     cancel: () => read.cancel(),

@@ -89,6 +89,11 @@ export class Metrics {
       gauge('synced_position', 'Newest position that is on the device.', stats.syncedPosition),
       gauge('size_bytes', 'Size of the store.', stats.bytes),
       gauge('disk_bytes', 'Size of the log on disk, after compression.', stats.diskBytes),
+      gauge(
+        'cold_bytes',
+        'Size of the segments that are only in the bucket, before compression.',
+        stats.coldBytes,
+      ),
       gauge('segments', 'Segments of the log.', stats.segments),
       gauge('pending_appends', 'Appends that wait for the writer.', stats.pendingAppends),
       gauge('pending_bytes', 'Size of the appends that wait.', stats.pendingBytes),

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 
 use super::Part;
 use crate::error::{AtPath, Error, Result};
-use crate::fs::{File, Fs, OpenMode, read_exact_at};
+use crate::fs::{File, Fs, OpenMode, SegmentForm, read_exact_at};
 use crate::progress::WorkCounter;
 use crate::segment::HEADER_PAGE;
 
@@ -31,7 +31,7 @@ pub(super) fn is_copy(fs: &dyn Fs, path: &Path, part: &Part) -> bool {
         Some(is_whole && last(&*copy)? == last(&*own)?)
     };
     // A backup is plain, so that earlier releases can open it.
-    !fs.is_compressed(path) && is_same().unwrap_or(false)
+    fs.form_of(path) == SegmentForm::Plain && is_same().unwrap_or(false)
 }
 
 /// Whether every checksum holds in the copy of a segment.

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::manifest::{COMPRESSED, Manifest, NEXT_STATE};
+use crate::format::manifest::{COLD, COMPRESSED, Manifest, NEXT_STATE};
 use crate::fs::Fs;
 use crate::log::{Reached, back_up_deletions};
 use crate::progress::WorkCounter;
@@ -126,7 +126,7 @@ impl<'a> Copy<'a> {
         let manifest = Manifest {
             generation: target.next_generation(),
             segments: parts.iter().map(header).collect(),
-            incompatible: log.manifest.incompatible & !(NEXT_STATE | COMPRESSED),
+            incompatible: log.manifest.incompatible & !(NEXT_STATE | COMPRESSED | COLD),
             ..log.manifest.clone()
         };
         Ok(Self { target, manifest, parts, next_position: log.end.next_position, copied: 0 })

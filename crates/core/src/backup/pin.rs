@@ -1,15 +1,18 @@
 //! The files of a store at one moment, for a backup that is kept elsewhere. The caller decides which bytes it needs,
 //! and gets them verified and compressed.
 
+use std::collections::{HashMap, HashSet};
 use std::io::ErrorKind;
 use std::sync::{Arc, Weak};
 
 use super::end_before_seal;
 use super::moment::{Moment, SyncedLog};
+use crate::compact::{cold_file, due_for_offloading, offload};
 use crate::error::{Argument, AtPath, Error, Result};
-use crate::format::manifest::{COMPRESSED, Manifest, NEXT_STATE};
+use crate::format::manifest::{COLD, COMPRESSED, Manifest, NEXT_STATE};
 use crate::format::state::DIRECTORY;
-use crate::fs::{Encoder, File, OpenMode, read_exact_at};
+use crate::fs::{Encoder, File, OpenMode, SegmentForm, decompressed_blocks, read_exact_at};
+use crate::index::{VALUE_FILE_ENDING, value_files_of};
 use crate::progress::{Unobserved, WorkCounter};
 use crate::query::Checkpoint;
 use crate::raw::RawStore;
@@ -157,9 +160,66 @@ impl Pin {
         }
     }
 
-    /// Whether a file is compressed on the disk.
-    pub fn is_compressed(&self, file: &PinnedFile) -> bool {
-        self.store.fs().is_compressed(&file.segment.path)
+    /// How a file is stored.
+    pub fn form_of(&self, file: &PinnedFile) -> SegmentForm {
+        match file.segment.known_form() {
+            // A compaction may have removed its file since.
+            SegmentForm::Cold => SegmentForm::Cold,
+            _ => self.store.fs().form_of(&file.segment.path),
+        }
+    }
+
+    /// The key of the object that has a cold segment; `None` for any other file.
+    pub fn cold_key(&self, name: &str) -> Result<Option<String>> {
+        Ok(self.file(name)?.segment.cold()?.map(|cold| cold.key().to_owned()))
+    }
+
+    /// The names of the sealed segments that have to become cold to leave `local_bytes` of the others, oldest first.
+    pub fn due_for_offloading(&self, local_bytes: u64) -> Result<Vec<String>> {
+        let due = due_for_offloading(&self.store.shared().layout(), local_bytes)?;
+        let serials: HashSet<u32> = due.iter().map(|segment| segment.serial).collect();
+        let is_due =
+            |file: &&PinnedFile| file.end.is_none() && serials.contains(&file.segment.serial);
+        Ok(self.files.iter().filter(is_due).map(|file| file.name.clone()).collect())
+    }
+
+    /// Makes the cold file of a sealed segment, and compresses it. `object` is what the bucket has returned for `key`,
+    /// and has to be what [`Pin::read`] returns for the whole segment.
+    pub fn cold_file(&self, name: &str, key: &str, object: Vec<u8>) -> Result<CompressedRange> {
+        let segment = self.sealed_segment(name)?;
+        let file = cold_file(&self.store, segment, key, object)?;
+        let compress = || {
+            let mut encoder = Encoder::new()?;
+            let bytes = [encoder.push(&file)?, encoder.finish()?].concat();
+            Ok(CompressedRange { bytes, end: file.len() as u64, is_last: true })
+        };
+        compress().at(&segment.path)
+    }
+
+    /// Replaces a segment by what [`Pin::cold_file`] has returned. The bucket must keep its object from now on.
+    pub fn offload(&self, name: &str, cold_file: &[u8]) -> Result<()> {
+        let blocks: Option<Vec<_>> = decompressed_blocks(cold_file).collect();
+        let blocks = blocks.ok_or_else(|| Error::invalid(Argument::Target, "is damaged"))?;
+        offload(&self.store, self.sealed_segment(name)?, &blocks.concat())
+    }
+
+    /// The files of declared indexes, each after the name of its segment.
+    pub fn value_files(&self) -> Vec<(String, String)> {
+        let of_log = self.files.iter().filter(|file| file.held.is_none());
+        let by_prefix: HashMap<_, _> =
+            of_log.map(|file| (value_files_of(&file.segment), &file.name)).collect();
+        let names = self.store.fs().list(&self.store.shared().runs_directory()).unwrap_or_default();
+        let with_segment = |name: &String| {
+            let segment = by_prefix.get(&name.split_inclusive('-').take(2).collect::<String>())?;
+            name.ends_with(VALUE_FILE_ENDING).then(|| ((*segment).clone(), format!("runs/{name}")))
+        };
+        names.iter().filter_map(with_segment).collect()
+    }
+
+    fn sealed_segment(&self, name: &str) -> Result<&Arc<Segment>> {
+        let file = Some(self.file(name)?).filter(|file| file.end.is_none() && file.held.is_none());
+        let refusal = || Error::invalid(Argument::Target, "is not a sealed segment of the log");
+        file.map(|file| &file.segment).ok_or_else(refusal)
     }
 
     fn file(&self, name: &str) -> Result<&PinnedFile> {
@@ -191,9 +251,10 @@ impl Pin {
         })
     }
 
-    /// Compresses the index of a sealed segment. Returns `None` if it has none yet.
-    pub fn read_index(&self, name: &str) -> Result<Option<CompressedRange>> {
-        let path = self.file(name)?.segment.path.with_extension("idx");
+    /// Compresses a file that belongs to a sealed segment: its index, its cold file or a value file. `name` is its path
+    /// in the store's directory. Returns `None` if there is no such file.
+    pub fn read_companion(&self, name: &str) -> Result<Option<CompressedRange>> {
+        let path = self.store.directory().join(name);
         let index = match self.store.fs().open(&path, OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             index => index.at(&path)?,
@@ -281,7 +342,7 @@ fn end_of(SyncedLog { end, manifest, .. }: &SyncedLog, has_state_log: bool) -> L
     let manifest = Manifest {
         generation: 1,
         segments: vec![(end.segment.header.number, end.segment.header.generation)],
-        incompatible: manifest.incompatible & !(NEXT_STATE | COMPRESSED),
+        incompatible: manifest.incompatible & !(NEXT_STATE | COMPRESSED | COLD),
         has_state_log,
         ..manifest.clone()
     };

@@ -5,9 +5,9 @@ use std::path::Path;
 use super::pin::{LogEnd, RestorePoint};
 use super::target::publish;
 use crate::error::{AtPath, Error, Result};
-use crate::format::manifest::{COMPRESSED, Manifest};
+use crate::format::manifest::{Manifest, feature_of};
 use crate::format::state::DIRECTORY;
-use crate::fs::{CompressedFs, DiskFs, Fs, OpenMode, decompressed_blocks};
+use crate::fs::{DiskFs, Fs, OpenMode, SegmentFs, decompressed_blocks};
 use crate::recovery::make_directory;
 use crate::segment::{Segment, file_name, parse_file_name};
 use crate::state::{Current, directory_of};
@@ -40,7 +40,7 @@ pub fn restore_range(path: &Path, offset: u64, length: u64, compressed: &[u8]) -
 
 /// Syncs the segments in a directory, and writes the files that make them a store.
 pub fn finish_restore(directory: &Path, RestorePoint { log, state }: &RestorePoint) -> Result<()> {
-    let fs = &*CompressedFs::over(std::sync::Arc::new(DiskFs), 0);
+    let fs = &*SegmentFs::over(std::sync::Arc::new(DiskFs), 0, None);
     let manifest = manifest_of(log, directory)?;
     if let Some((end, current)) = state {
         let current = Current::parse(current).ok_or_else(|| mismatch(directory))?;
@@ -68,9 +68,15 @@ fn finish_log(
     let folder = directory.join("segments");
     let names = fs.list(&folder).at(&folder)?;
     for name in &names {
-        let path = folder.join(name);
+        let form = fs.form_of(&folder.join(name));
+        let path = form.path_of(&folder.join(name));
         fs.open(&path, OpenMode::Write).and_then(|file| file.sync()).at(&path)?;
-        manifest.incompatible |= if fs.is_compressed(&path) { COMPRESSED } else { 0 };
+        manifest.incompatible |= feature_of(form);
+    }
+    let runs = directory.join("runs");
+    for name in fs.list(&runs).unwrap_or_default() {
+        let path = runs.join(name);
+        fs.open(&path, OpenMode::Write).and_then(|file| file.sync()).at(&path)?;
     }
     let mut segments: Vec<_> = names.iter().filter_map(|name| parse_file_name(name)).collect();
     segments.sort_unstable();

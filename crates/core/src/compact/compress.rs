@@ -6,10 +6,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::exchange::compacting_writer;
+use super::exchange::replace_form;
 use crate::error::{AtPath, Result};
-use crate::format::manifest::COMPRESSED;
-use crate::fs::{Encoder, File, OpenMode, compressed_path};
+use crate::fs::{Encoder, File, OpenMode, SegmentForm};
 use crate::index::Part;
 use crate::log::Layout;
 use crate::progress::WorkCounter;
@@ -44,22 +43,12 @@ pub(crate) fn compress(
     segment: &Arc<Segment>,
     watch: &WorkCounter<'_>,
 ) -> Result<()> {
-    let (fs, writer) = (store.fs(), compacting_writer(store)?);
     // The segment's index may be rebuilt meanwhile, which uses the name without the zero.
-    let (temporary, path) = (segment.path.with_extension("0.tmp"), compressed_path(&segment.path));
-    let write = || {
-        let file = fs.open(&temporary, OpenMode::Create).at(&temporary)?;
-        write_compressed(segment, &*file, &temporary, watch)?;
-        writer.note_features(COMPRESSED)?;
-        fs.rename(&temporary, &path).at(&path)
-    };
-    write().inspect_err(|_| drop(fs.remove(&temporary)))?;
-    let directory = store.shared().segments_directory();
-    fs.sync_dir(&directory).at(&directory)?;
-    fs.remove_plain(&segment.path).at(&segment.path)?;
-    segment.recheck_form();
-    fs.finish_removals();
-    writer.announce_compressed()
+    let temporary = segment.path.with_extension("0.tmp");
+    replace_form(store, segment, SegmentForm::Compressed, &temporary, || {
+        let file = store.fs().open(&temporary, OpenMode::Create).at(&temporary)?;
+        write_compressed(segment, &*file, &temporary, watch)
+    })
 }
 
 /// Verifies every checksum of the segment on the way, because damage is easier to repair in a plain file.

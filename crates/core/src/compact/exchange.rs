@@ -1,12 +1,15 @@
 //! Segments that compaction has written again, and the work that the writer and the maintenance thread do for it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::compress::compress;
+use super::offload::await_offloading;
 use super::rewrite::RemovalPlan;
 use crate::error::{AtPath, Error, Result};
-use crate::fs::OpenMode;
+use crate::format::manifest::feature_of;
+use crate::fs::{OpenMode, SegmentForm};
 use crate::index::{IndexFile, Part};
 use crate::log::View;
 use crate::maintenance;
@@ -53,9 +56,10 @@ pub(super) fn use_rewritten(
     new: &Arc<Segment>,
     watch: &WorkCounter<'_>,
 ) -> Result<bool> {
-    let mut was_compressed = true;
+    let (mut was_compressed, mut was_cold) = (true, false);
     for source in sources {
         was_compressed &= source.index.segment().compressed_length()?.is_some();
+        was_cold |= source.index.segment().is_cold()?;
     }
     let index = maintenance::index_rewritten(store.shared(), new, watch);
     let index = index.inspect_err(|_| remove_files(store, new))?;
@@ -75,7 +79,42 @@ pub(super) fn use_rewritten(
             compressed => compressed?,
         }
     }
+    if was_cold && matches!(exchanged, Ok(true)) {
+        await_offloading(store, watch)?;
+    }
     exchanged
+}
+
+/// Gives a segment a later form, whose file `write` makes and syncs at `temporary`. Does nothing if the segment was
+/// replaced meanwhile, or has gone further.
+pub(super) fn replace_form(
+    store: &RawStore,
+    segment: &Arc<Segment>,
+    form: SegmentForm,
+    temporary: &Path,
+    write: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let (shared, fs, writer) = (store.shared(), store.fs(), compacting_writer(store)?);
+    let (path, directory) = (form.path_of(&segment.path), shared.segments_directory());
+    let replace = || {
+        write()?;
+        // Compression, offloading and compaction run at the same time, and must not leave files of each other.
+        let _one_at_a_time = shared.exchanging.lock();
+        shared.check_open()?;
+        let is_in_use = shared.layout().segments.iter().any(|own| Arc::ptr_eq(own, segment));
+        if !is_in_use || fs.form_of(&segment.path) >= form {
+            return fs.remove(temporary).at(temporary);
+        }
+        writer.note_features(feature_of(form))?;
+        shared.has_cold.fetch_or(form == SegmentForm::Cold, Ordering::Relaxed);
+        fs.rename(temporary, &path).at(&path)?;
+        fs.sync_dir(&directory).at(&directory)?;
+        fs.remove_forms_before(&segment.path, form).at(&segment.path)
+    };
+    replace().inspect_err(|_| drop(fs.remove(temporary)))?;
+    segment.recheck_form(form);
+    fs.finish_removals();
+    writer.announce_form()
 }
 
 fn exchange(

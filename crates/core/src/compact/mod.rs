@@ -4,6 +4,7 @@ mod compress;
 mod exchange;
 mod join;
 mod names;
+mod offload;
 mod output;
 mod places;
 mod rewrite;
@@ -11,6 +12,7 @@ mod segments;
 
 pub(crate) use compress::{compress, due_for_compression};
 pub(crate) use exchange::has_old_key_index;
+pub(crate) use offload::{cold_file, due_for_offloading, offload};
 pub(crate) use output::check_room_for_macs;
 
 use crate::error::{Error, Result};

@@ -71,9 +71,7 @@ fn find(view: &View) -> Result<Positions> {
         let mut names = Vec::with_capacity(positions.len());
         let mut of_names = Vec::with_capacity(positions.len());
         for position in &positions {
-            let name = view.with_record_left(*position, |segment, record| {
-                Ok(segment.string(record.entity)?.into_owned())
-            })?;
+            let name = view.entity_at(*position)?;
             // The newest event of an entity always has a record.
             let Some(name) = name else { continue };
             of_names.push(*position);

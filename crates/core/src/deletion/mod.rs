@@ -22,7 +22,7 @@ use crate::format::record::Kept;
 use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
-use crate::log::{RecordPrefix, TombstoneSet, View};
+use crate::log::{RecordPrefix, TombstoneSet, View, outline_of};
 use crate::positions::Positions;
 use crate::query::{Subject, has_content, has_fields, purged_from_files};
 
@@ -332,6 +332,14 @@ fn each_name(
             pace()?;
         }
         borrowing(|| {
+            if part.segment().may_be_cold() {
+                let entity = outline_of(part, local)?.entity;
+                return if definitions.insert(entity) {
+                    each(&part.segment().string(entity)?)
+                } else {
+                    Ok(())
+                };
+            }
             let prefix = RecordPrefix::of(part, local, part.offset(local)?)?.reliable()?;
             if !definitions.insert(prefix.preview().entity) {
                 return Ok(());

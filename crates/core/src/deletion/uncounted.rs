@@ -5,7 +5,7 @@
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};
 use crate::index::{EntityEntry, Part};
-use crate::log::{View, record_of};
+use crate::log::{View, outline_of};
 
 /// Number of entities whose oldest record follows an event without a record. Only a repair changes it.
 pub(crate) fn count_uncounted(view: &View) -> Result<u64> {
@@ -40,7 +40,7 @@ fn is_uncounted(view: &View, part: &Part, entity: &str) -> Result<bool> {
     let follows_no_record = match (entry.previous, part.posting(&entry, 0)?) {
         (Some(position), _) => view.purge_stub(position)?.is_some(),
         // A stub that follows nothing is counted as a first event.
-        (None, Some(first)) => record_of(part, first)?.parse()?.back > 0,
+        (None, Some(first)) => outline_of(part, first)?.back > 0,
         (None, None) => false,
     };
     Ok(follows_no_record && view.cut(part.base()).head_of(entity)?.is_none())

@@ -79,13 +79,21 @@ pub enum KeyFault {
     Erased,
 }
 
-/// The reason why a store with a bucket must not be written to.
+/// The reason why a call that needs the bucket fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BucketFault {
     /// Another writer has the bucket's lease.
     Locked,
     /// The bucket has writes that the store lacks.
     Diverged,
+    /// It does not answer.
+    Unreachable,
+    /// It denies the request.
+    Refused,
+    /// An object is missing or damaged.
+    Missing,
+    /// The store was opened without it.
+    Unconfigured,
 }
 
 impl KeyFault {
@@ -310,10 +318,10 @@ pub enum Error {
         /// What was found.
         reason: String,
     },
-    /// The bucket belongs to another writer or history, so a write would make two histories grow.
+    /// A cold segment cannot be read, or the bucket belongs to another writer or history.
     #[error("{message}")]
     Bucket {
-        /// Which of the two.
+        /// Why.
         fault: BucketFault,
         /// What has happened, and what to do.
         message: String,
@@ -341,6 +349,9 @@ pub enum Error {
     /// which repeats the step on another thread.
     #[error("the data is not at hand")]
     WouldWait,
+    /// A step would have to wait for the bucket, within [`without_fetching`](crate::fs::without_fetching).
+    #[error("the data is in the bucket")]
+    WouldFetch,
     /// A step of a read has used up its time, at a point from which the next step can go on. The error
     /// never leaves the engine.
     #[error("the read has paused")]
@@ -366,7 +377,11 @@ impl Error {
             Self::Locked { .. } => "ERR_LOCKED",
             Self::Format { .. } => "ERR_FORMAT",
             Self::Overloaded { .. } => "ERR_OVERLOADED",
-            Self::Io { .. } | Self::StaleIndex { .. } | Self::WouldWait | Self::Paused => "ERR_IO",
+            Self::Io { .. }
+            | Self::StaleIndex { .. }
+            | Self::WouldWait
+            | Self::WouldFetch
+            | Self::Paused => "ERR_IO",
             Self::DiskFull { .. } => "ERR_DISK_FULL",
             Self::Poisoned { .. } => "ERR_POISONED",
             Self::ReadOnly { .. } => "ERR_READ_ONLY",
@@ -396,7 +411,7 @@ impl Error {
             Self::Locked { .. }
             | Self::Overloaded { .. }
             | Self::DiskFull { .. }
-            | Self::Bucket { fault: BucketFault::Locked, .. }
+            | Self::Bucket { fault: BucketFault::Locked | BucketFault::Unreachable, .. }
             | Self::Journal { fault: JournalFault::Away, .. } => true,
             // The log may grow up to the position that a read asks for. A condition that was made
             // for another log stays wrong.
@@ -410,8 +425,12 @@ impl Error {
 
     /// Converts an I/O error. A full disk becomes [`Error::DiskFull`].
     pub fn io(path: &Path, error: &io::Error) -> Self {
-        // The device is full, or a quota or a limit on file sizes is reached.
         use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        // A cold segment passes on the errors of its bucket.
+        if let Some(own) = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>()) {
+            return own.clone();
+        }
+        // The device is full, or a quota or a limit on file sizes is reached.
         if matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge) {
             return Self::DiskFull { path: path.to_owned(), needed: None };
         }
@@ -423,6 +442,11 @@ impl Error {
     pub(crate) fn is_shortage(&self) -> bool {
         let shortages = ["EMFILE", "ENFILE", "ENOMEM"];
         matches!(self, Self::Io { errno, .. } if shortages.contains(&errno.as_str()))
+    }
+
+    /// An error of the bucket.
+    pub fn bucket(fault: BucketFault, message: impl Into<String>) -> Self {
+        Self::Bucket { fault, message: message.into() }
     }
 
     pub(crate) fn invalid(argument: Argument, reason: impl Into<String>) -> Self {

@@ -395,6 +395,15 @@ fn check_body(
 }
 
 impl<'a> Frame<'a> {
+    pub(crate) fn bytes(&self) -> &'a [u8] {
+        self.bytes
+    }
+
+    /// Offset within the frame after its definitions.
+    pub(crate) fn records_start(&self) -> usize {
+        self.records_start
+    }
+
     /// The CRC at the frame's end.
     pub(crate) fn crc(&self) -> u32 {
         u32_at(self.bytes, self.bytes.len() - TRAILER_LEN)

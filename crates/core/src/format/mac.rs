@@ -27,6 +27,8 @@ pub(crate) enum Of {
     Frame = 5,
     /// A part of a file that is derived from the log.
     Derived = 6,
+    /// The outlines of the records in a block of a cold segment.
+    Outlines = 7,
 }
 
 /// Computes the MACs of one file.

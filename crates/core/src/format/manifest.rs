@@ -6,7 +6,7 @@ use super::FORMAT;
 use crate::codec::{Reader, put_u32, put_u64};
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
 use crate::format::{checksum, correction};
-use crate::fs::{self, Fs, OpenMode};
+use crate::fs::{self, Fs, OpenMode, SegmentForm};
 
 /// The manifest's name in the store's directory.
 pub(crate) const NAME: &str = "MANIFEST";
@@ -35,6 +35,8 @@ pub(crate) const REDACTED_TAGS: u64 = 64;
 pub(crate) const NEXT_STATE: u64 = 128;
 /// Feature: segments may be compressed. A version that does not know it would take them for missing.
 pub(crate) const COMPRESSED: u64 = 256;
+/// Feature: segments may be cold.
+pub(crate) const COLD: u64 = 512;
 /// Features that a version must know to read the store.
 const KNOWN: u64 = TOMBSTONE
     | EXPIRY
@@ -44,7 +46,8 @@ const KNOWN: u64 = TOMBSTONE
     | PROTECTED
     | REDACTED_TAGS
     | NEXT_STATE
-    | COMPRESSED;
+    | COMPRESSED
+    | COLD;
 /// The most segments in a manifest, more than any store can fill.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
@@ -98,7 +101,22 @@ fn holds_segments(file_system: &dyn Fs, directory: &Path) -> bool {
     names.iter().any(|name| Path::new(name).extension().is_some_and(|ending| ending == "seg"))
 }
 
+/// The feature that a store with a segment in this form has.
+pub(crate) fn feature_of(form: SegmentForm) -> u64 {
+    match form {
+        SegmentForm::Plain => 0,
+        SegmentForm::Compressed => COMPRESSED,
+        SegmentForm::Cold => COLD,
+    }
+}
+
 impl Manifest {
+    /// The latest form that a segment may have.
+    pub(crate) fn latest_form(&self) -> SegmentForm {
+        let is_allowed = |form: &SegmentForm| self.incompatible & feature_of(*form) != 0;
+        SegmentForm::ALL.into_iter().rfind(is_allowed).unwrap_or(SegmentForm::Plain)
+    }
+
     /// Whether a segment is listed, in any generation.
     pub(crate) fn lists(&self, number: u64) -> bool {
         self.segments.iter().any(|(listed, _)| *listed == number)

@@ -4,9 +4,12 @@
 //! Invariant: nothing below a store's directory is changed through a symbolic link. Otherwise a user who can write
 //! that directory could destroy any file of the user who runs a command on it.
 
+mod block_cache;
+mod cold;
 mod compressed;
 mod disk;
 mod first_touch;
+mod forms;
 mod held;
 mod map;
 mod memory;
@@ -34,12 +37,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use cold::{ColdFileBuilder, as_one_step, block_start};
+pub use cold::{ColdSegment, ObjectStore, Reply, without_fetching};
 pub use compressed::CompressedMap;
-pub(crate) use compressed::{
-    CompressedFs, Encoder, compressed_path, decompressed_blocks, segment_of,
-};
+pub(crate) use compressed::{Encoder, decompressed_blocks};
 pub use disk::DiskFs;
 pub(crate) use first_touch::FirstTouch;
+pub use forms::SegmentForm;
+pub(crate) use forms::SegmentFs;
 pub use map::Map;
 pub use memory::MemoryFs;
 pub(crate) use on_demand::{OnDemand, Resource, borrowing};
@@ -133,9 +138,9 @@ pub trait Fs: Send + Sync + Debug {
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     /// Returns what a path leads to; `None` if there is nothing.
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>>;
-    /// Whether a segment is stored in its compressed form only.
-    fn is_compressed(&self, _path: &Path) -> bool {
-        false
+    /// How a segment is stored. Any other file is plain.
+    fn form_of(&self, _path: &Path) -> SegmentForm {
+        SegmentForm::Plain
     }
     /// Whether the last name of a path is a symbolic link.
     fn is_symbolic_link(&self, _path: &Path) -> bool {
@@ -154,11 +159,11 @@ pub trait Fs: Send + Sync + Debug {
     fn remove(&self, _path: &Path) -> io::Result<()> {
         refused()
     }
-    /// Removes the plain form of a segment, so that its compressed one counts.
-    fn remove_plain(&self, path: &Path) -> io::Result<()> {
-        self.remove(path)
+    /// Removes the earlier forms of a segment, so that this one counts.
+    fn remove_forms_before(&self, _path: &Path, _form: SegmentForm) -> io::Result<()> {
+        refused()
     }
-    /// Forgets the decompressed blocks, so that reads see what the files have now.
+    /// Forgets the cached blocks, so that reads see what the files and the bucket have now.
     fn clear_cache(&self) {}
     /// Closes the handles that are kept of directories which were removed, by whichever process.
     fn release_removed(&self) {}
@@ -227,8 +232,12 @@ pub trait File: Send + Sync + Debug {
     fn start_writeback(&self, _range: Range<u64>) {}
     /// The current length.
     fn length(&self) -> io::Result<u64>;
-    /// The length on disk of a compressed segment; `None` for any other file.
+    /// The length on disk of a compressed or cold segment; `None` for any other file.
     fn compressed_length(&self) -> Option<u64> {
+        None
+    }
+    /// The bytes of a cold segment; `None` for any other file.
+    fn cold(&self) -> Option<&Arc<ColdSegment>> {
         None
     }
     /// Extends the file to `length` and reserves its space. The new bytes read as zeros.
@@ -256,6 +265,10 @@ pub trait File: Send + Sync + Debug {
     /// Maps a compressed segment, of which `map` returns `None`.
     fn map_compressed(&self) -> io::Result<Option<CompressedMap>> {
         Ok(None)
+    }
+    /// Like `cold`, but from a mapping of the local file where there can be one.
+    fn map_cold(&self) -> io::Result<Option<Arc<ColdSegment>>> {
+        Ok(self.cold().cloned())
     }
     /// Waits until somebody calls `wake_at`, in this or another process, for at most `most`. Returns
     /// false at once if the four bytes at the offset, which is a multiple of four, are not `seen`,

@@ -78,7 +78,7 @@ impl View {
     pub(crate) fn version_with_id(&self, position: u64) -> Result<u64> {
         match self.purge_stub(position)? {
             Some(purge_stub) => Ok(purge_stub.id.map_or(0, |id| id.version)),
-            None => self.with_record(position, |_, record| Ok(record.version)),
+            None => Ok(self.with_outline(position, |_, own| Ok(own.version))?.unwrap_or(0)),
         }
     }
 
@@ -133,9 +133,7 @@ impl View {
             last += 1;
         }
         let event = |position| {
-            let entity = self.with_record_left(position, |segment, record| {
-                Ok(segment.string(record.entity)?.into_owned())
-            })?;
+            let entity = self.entity_at(position)?;
             Ok((entity.unwrap_or_default(), self.version_with_id(position)?))
         };
         let events = (first..=last).map(event).collect::<Result<_>>()?;

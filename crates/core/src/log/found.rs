@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::error::{Argument, Error, Result};
 use crate::format::record::{self, Record, RecordPreview};
 use crate::index::Part;
-use crate::segment::Segment;
+use crate::segment::{Outline, Segment};
 
 /// A record in its segment, its CRC checked.
 #[derive(Debug)]
@@ -37,6 +37,17 @@ impl FoundRecord<'_> {
 /// Reads the record with a local number in a part.
 pub(crate) fn record_of(part: &Part, local: u32) -> Result<FoundRecord<'_>> {
     RecordPrefix::of(part, local, part.offset(local)?)?.whole()
+}
+
+/// Reads the outline of the record with a local number in a part. That never needs the bucket.
+#[inline]
+pub(crate) fn outline_of(part: &Part, local: u32) -> Result<Outline> {
+    let offset = part.offset(local)?;
+    let cold = offset.map_or(Ok(None), |offset| part.segment().cold_outline(offset.into()));
+    match cold.map_err(|error| with_lost_position(error, part.base() + u64::from(local)))? {
+        Some(outline) => Ok(outline),
+        None => Ok(Outline::of(&RecordPrefix::of(part, local, offset)?.whole()?.parse()?)),
+    }
 }
 
 /// The first bytes of a record, unchecked. A short record is there as a whole.

@@ -32,9 +32,7 @@ impl View {
     pub(crate) fn losses(&self, lost: &Positions, entity: Option<&str>) -> Result<Losses> {
         let mut losses = Losses::default();
         for position in lost.iter().take_while(|position| *position < self.end()) {
-            let name = self.with_record_left(position, |segment, record| {
-                Ok(segment.string(record.entity)?.into_owned())
-            })?;
+            let name = self.entity_at(position)?;
             let name = name.filter(|name| !is_stand_in(name.as_bytes()));
             if entity.is_some() && name.as_deref() != entity {
                 continue;

@@ -30,7 +30,7 @@ pub(crate) use deletion_copy::{
 };
 pub(crate) use durable::Durable;
 pub(crate) use end::{End, Reached};
-pub(crate) use found::{FoundRecord, RecordPrefix, record_of, with_lost_position};
+pub(crate) use found::{FoundRecord, RecordPrefix, outline_of, record_of, with_lost_position};
 pub(crate) use identity::made_at_ms;
 pub use identity::{Identity, Known};
 pub(crate) use layout::Layout;
@@ -38,6 +38,7 @@ pub(crate) use listeners::Listener;
 pub use losses::Losses;
 pub(crate) use purged::{hide_removed, perhaps_emptied};
 pub(crate) use replaced::Replaced;
+pub use shared::Offloading;
 pub(crate) use shared::{Refresh, Shared, run_name};
 pub(crate) use tombstones::{FrameAddress, TombstoneSet};
 pub(crate) use view::View;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use roaring::RoaringBitmap;
 
-use super::found::{FoundRecord, record_of};
+use super::found::{FoundRecord, outline_of, record_of};
 use super::layout::Layout;
 use super::tombstones::TombstoneSet;
 use super::view::View;
@@ -16,7 +16,7 @@ use crate::format::record::{LOST_LINK, Record};
 use crate::fs::borrowing;
 use crate::index::Part;
 use crate::positions::Positions;
-use crate::segment::Segment;
+use crate::segment::{Outline, Segment};
 
 /// Most events of [`perhaps_emptied`]. Each is looked up when entities are counted.
 const EMPTIED_MAX: u64 = 1 << 16;
@@ -51,7 +51,7 @@ pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
 pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
     match purge_stub_of(part, local)? {
         Some(purge_stub) => Ok(purge_stub.link),
-        None => Ok(*record_of(part, local)?.parse()?.link),
+        None => Ok(outline_of(part, local)?.link),
     }
 }
 
@@ -157,6 +157,26 @@ impl View {
         })
     }
 
+    /// Like [`View::with_record_left`], for the record's outline. That never needs the bucket.
+    pub(crate) fn with_outline<T: 'static>(
+        &self,
+        position: u64,
+        read: impl FnOnce(&Segment, Outline) -> Result<T>,
+    ) -> Result<Option<T>> {
+        borrowing(|| {
+            let (part, local) = self.part_at(position)?;
+            match part.block_of(local)? {
+                Some(_) => Ok(None),
+                None => read(part.segment(), outline_of(part, local)?).map(Some),
+            }
+        })
+    }
+
+    /// The entity of the event at a position. `None` if a compaction has left no record of the event.
+    pub(crate) fn entity_at(&self, position: u64) -> Result<Option<String>> {
+        self.with_outline(position, |segment, own| Ok(segment.string(own.entity)?.into_owned()))
+    }
+
     /// The frame with the event at a position: its segment, its offset there, and its header.
     pub(crate) fn frame_at(&self, position: u64) -> Result<(&Segment, u64, FrameHeader)> {
         let (part, local) = self.part_at(position)?;
@@ -193,7 +213,7 @@ impl View {
             }
             let (part, local) = self.part_at(position)?;
             let Some((first, offset)) = part.block_of(local)? else {
-                return Ok(*record_of(part, local)?.parse()?.link);
+                return Ok(outline_of(part, local)?.link);
             };
             let base = part.base() + u64::from(first);
             part.segment().with_purge_stubs(offset, |purge_stubs| {

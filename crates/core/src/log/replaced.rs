@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 
-use super::found::record_of;
+use super::found::outline_of;
 use super::purged::link_of;
 use crate::chain::Hash;
 use crate::error::{Error, Result};
@@ -77,7 +77,7 @@ impl Replaced {
     /// The distance in positions from the event at a position to the entity's event before it, as the oldest
     /// of these segments has it.
     pub(crate) fn back_at(&self, position: u64) -> Result<Option<u64>> {
-        self.read_at(position, |part, local| Ok(record_of(part, local)?.parse()?.back))
+        self.read_at(position, |part, local| Ok(outline_of(part, local)?.back))
     }
 }
 

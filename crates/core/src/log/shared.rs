@@ -19,7 +19,7 @@ use super::replaced::Replaced;
 use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
-use crate::fs::{Fs, OpenMode};
+use crate::fs::{Fs, OpenMode, SegmentForm};
 use crate::host::Host;
 use crate::index::IndexFile;
 use crate::options::StoreOptions;
@@ -30,6 +30,15 @@ use crate::segment::{HEADER_PAGE, HeaderPage, Segment, file_name};
 pub(crate) trait Refresh: Send + Sync + std::fmt::Debug {
     /// Reads the frames that the writer has published since the last call.
     fn refresh(&self, shared: &Shared) -> Result<()>;
+}
+
+/// What the caller who offloads segments has last reported.
+#[derive(Debug, Clone)]
+pub struct Offloading {
+    /// The limit for the segments that are not cold.
+    pub local_bytes: u64,
+    /// Why it cannot offload at the moment.
+    pub problem: Option<Error>,
 }
 
 /// The state of an open store that its threads share.
@@ -61,6 +70,9 @@ pub(crate) struct Shared {
     pub(crate) rebuild: VisibleProgress,
     /// Held while a compaction indexes a rewritten segment and takes it into use.
     pub(crate) exchanging: Mutex<()>,
+    pub(crate) offloading: Mutex<Option<Offloading>>,
+    /// Whether segments may be cold.
+    pub(crate) has_cold: AtomicBool,
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,
     /// Follows the writer, if that is another process.
@@ -96,6 +108,8 @@ impl Shared {
             rebuilding: Mutex::default(),
             rebuild: VisibleProgress::default(),
             exchanging: Mutex::default(),
+            offloading: Mutex::default(),
+            has_cold: AtomicBool::new(false),
             catalog: Mutex::default(),
             tailer: OnceLock::new(),
         }
@@ -184,6 +198,14 @@ impl Shared {
                 holder.add(&old);
             }
         });
+    }
+
+    /// Notes that segments may have taken later forms, up to `latest`.
+    pub(crate) fn recheck_forms(&self, latest: SegmentForm) {
+        self.has_cold.fetch_or(latest == SegmentForm::Cold, Ordering::Relaxed);
+        if latest != SegmentForm::Plain {
+            self.layout().segments.iter().for_each(|segment| segment.recheck_form(latest));
+        }
     }
 
     /// Begins to keep the segments that are replaced from now on.

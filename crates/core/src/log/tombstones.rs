@@ -297,7 +297,7 @@ pub(super) fn read_tombstone(
     offset: u32,
 ) -> Result<(FrameHeader, Tombstone)> {
     let offset = u64::from(offset);
-    let mut scanner = Scanner::new(segment, offset, segment.end());
+    let mut scanner = Scanner::new(segment, offset, segment.end()).without_read_ahead();
     let reason = match scanner.next()? {
         Found::Frame(frame) if frame.header.base > segment.position_limit => {
             "a legacy segment has a tombstone for protected events"

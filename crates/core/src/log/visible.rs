@@ -136,7 +136,18 @@ impl View {
 
     /// Number of events that were recorded before a time in microseconds. Recorded times never go back.
     pub(crate) fn recorded_before(&self, time_us: u64) -> Result<u64> {
-        let (mut low, mut high) = (0, self.end());
+        // The indexes know when their last frames were recorded, so older segments are not read.
+        let end_of_earlier = |part: &Part| match part {
+            Part::File(file) if file.totals().recorded_us < time_us => {
+                Some(file.summary().next_position())
+            }
+            _ => None,
+        };
+        let low = self.parts().iter().map_while(end_of_earlier).last().unwrap_or(0).min(self.end());
+        let is_later = |part: &&Part| matches!(part, Part::File(file) if file.base() >= low && file.count() > 0 && file.totals().recorded_us >= time_us);
+        let high =
+            self.parts().iter().find(is_later).map(|part| part.base() + u64::from(part.count()));
+        let (mut low, mut high) = (low, high.unwrap_or(u64::MAX).min(self.end()));
         while low < high {
             let middle = low.midpoint(high);
             if self.recorded_at(middle)? < time_us {

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::fs::{borrowing, segment_of};
+use crate::fs::{SegmentForm, borrowing, without_fetching};
 use crate::index::keys::{self, Coverage, Family, KeyFile, Pace};
 use crate::index::{Extent, IndexFile, Part, RUN_MAX_EVENTS, Tail, first_to_merge, merge_parts};
 use crate::log::{Catalog, DELETION_COPY, Layout, Shared, View};
@@ -393,7 +393,8 @@ fn is_of_this_log(shared: &Shared, coverage: &Coverage) -> bool {
         return false;
     };
     (4..=segment.end()).contains(&coverage.end)
-        && segment.has_frame_end(coverage.end, coverage.last_frame_crc).unwrap_or(false)
+        // Making the file again needs no bucket, so opening does not wait for one.
+        && without_fetching(|| segment.has_frame_end(coverage.end, coverage.last_frame_crc)).unwrap_or(false)
 }
 
 /// Removes unused files: unfinished ones, runs of segments that have an index, and replaced files
@@ -473,11 +474,11 @@ fn replacement_of<'a>(name: &str, layout: &'a Layout) -> Option<&'a Arc<Segment>
     own.filter(|own| own.path.file_name() != path.file_name())
 }
 
-/// Whether a name is that of a compressed file beside the whole plain one, as a crash or `zstd -d` leaves it.
+/// Whether a name is that of a compressed or cold file beside a whole earlier form, as a crash or `zstd -d` leaves it.
 fn is_second_form(name: &str, layout: &Layout) -> bool {
-    let Some(plain) = segment_of(name) else { return false };
+    let Some((plain, form)) = SegmentForm::of_name(name) else { return false };
     let own = layout.segments.iter().find(|segment| segment.path.ends_with(plain));
-    own.is_some_and(|own| own.end_of_seal().is_ok() && !own.is_known_compressed())
+    own.is_some_and(|own| own.end_of_seal().is_ok() && own.known_form() < form)
 }
 
 /// Whether a file beside the log is an unfinished one of ours. Copying tools leave files with

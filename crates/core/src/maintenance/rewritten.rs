@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::error::{Argument, Error, Result};
-use crate::format::manifest::{COMPRESSED, Manifest};
+use crate::error::{Argument, BucketFault, Error, Result};
+use crate::format::manifest::Manifest;
 use crate::fs::{OpenMode, wait_policy};
 use crate::index::{IndexFile, Part};
 use crate::log::{Layout, Shared, View};
@@ -20,9 +20,7 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
         if generation.replace(manifest.generation) == Some(manifest.generation) {
             break;
         }
-        if manifest.incompatible & COMPRESSED != 0 {
-            shared.layout().segments.iter().for_each(|segment| segment.recheck_form());
-        }
+        shared.recheck_forms(manifest.latest_form());
         let mut is_whole = true;
         for listed in &manifest.segments {
             let layout = shared.layout();
@@ -122,6 +120,11 @@ fn open_rewritten(
 /// Whether a read of a view failed only because a file was replaced meanwhile, so that it can be done
 /// again with a new view.
 pub(crate) fn was_replaced(shared: &Shared, view: &View, error: &Error) -> Result<bool> {
+    // The object of a cold segment is deleted after its compaction, while a read may still use it.
+    let lacks_object = matches!(error, Error::Bucket { fault: BucketFault::Missing, .. });
+    if lacks_object && !shared.options.read_only {
+        return Ok(!view.has_segments_of(&shared.layout()));
+    }
     let is_missing = match error {
         Error::Corrupt { .. } => true,
         Error::Io { errno, .. } => errno == "ENOENT",
@@ -130,7 +133,7 @@ pub(crate) fn was_replaced(shared: &Shared, view: &View, error: &Error) -> Resul
     // A reader learns of compacted files and of deletions in separate steps, so for a moment it may meet a purged
     // event that it does not hide yet.
     let is_purged = matches!(error, Error::InvalidArgument { argument: Argument::Position, .. });
-    let may_be = shared.options.read_only && (is_missing || is_purged);
+    let may_be = shared.options.read_only && (is_missing || is_purged || lacks_object);
     if may_be && wait_policy::must_not_wait() {
         return Err(Error::WouldWait);
     }

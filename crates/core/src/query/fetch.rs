@@ -82,6 +82,8 @@ impl<'a> Located<'a> {
             self.prefix().ok().and_then(|prefix| prefix.position.checked_sub(prefix.back()?));
         if let Some((nth, local)) = previous.and_then(|position| view.locate(position))
             && let Some(part) = view.parts().get(nth)
+            // The links of a cold segment are on the disk.
+            && !part.segment().may_be_cold()
             && let Ok(offset) = part.offset(local)
         {
             let hit = Hit { part: nth, local, check: false };

@@ -15,7 +15,7 @@ use super::scan::Scan;
 use super::spec::{Order, ReadSpec, Subject};
 use crate::error::{Error, Result};
 use crate::filter::Filter;
-use crate::fs::{borrowing, wait_policy};
+use crate::fs::{as_one_step, borrowing, wait_policy};
 use crate::log::{Shared, View};
 use crate::maintenance;
 use crate::positions::Positions;
@@ -61,6 +61,7 @@ pub struct Read {
     batch_bytes: AtomicUsize,
     /// Whether batches have previous links, from the next one on.
     previous_links: AtomicBool,
+    has_needed_bucket: AtomicBool,
     interrupt: Interrupt,
     /// Set if declared indexes may serve the read.
     definitions: Option<Box<dyn DefinitionSource>>,
@@ -87,6 +88,7 @@ impl Read {
             place: AtomicU64::new(NOT_BEGUN),
             scan: Mutex::default(),
             batch_bytes: AtomicUsize::new(FIRST_BATCH),
+            has_needed_bucket: AtomicBool::new(false),
             interrupt: Interrupt::default(),
             definitions: None,
         }
@@ -233,6 +235,11 @@ impl Read {
             self.place.store(step.next, Ordering::Relaxed);
             *self.scan.lock() = step.scan.next_step();
         }
+    }
+
+    /// Whether a step has failed with [`Error::WouldFetch`].
+    pub fn has_needed_bucket(&self) -> bool {
+        self.has_needed_bucket.load(Ordering::Relaxed)
     }
 
     /// Whether the last batch was returned.
@@ -421,7 +428,7 @@ impl Read {
         let mut guard = self.running.lock();
         self.interrupt.check()?;
         loop {
-            let result = borrowing(|| match &mut *guard {
+            let run = || match &mut *guard {
                 Some(running) => {
                     running.adopt_tombstones(&self.shared.layout().tombstones);
                     running.start_over(&self.spec).and_then(|()| step(self, running))
@@ -430,8 +437,10 @@ impl Read {
                     Ok(running) => step(self, empty.insert(running)),
                     Err(error) => Err(error),
                 },
-            });
-            match result {
+            };
+            let mut would_fetch = false;
+            match as_one_step(None, || borrowing(run)) {
+                Err(Error::WouldFetch) => would_fetch = true,
                 Err(Error::StaleIndex { .. }) if wait_policy::must_not_wait() => {
                     return Err(Error::WouldWait);
                 }
@@ -456,6 +465,11 @@ impl Read {
                 // The log only grows, so the same events keep their positions.
                 running.view = self.shared.view().cut(running.view.end());
                 running.stale = true;
+            }
+            if would_fetch {
+                // The next call repeats the step.
+                self.has_needed_bucket.store(true, Ordering::Relaxed);
+                return Err(Error::WouldFetch);
             }
         }
     }

@@ -2,7 +2,6 @@
 
 use crate::error::Result;
 use crate::filter::Restriction;
-use crate::format::record::Kept;
 use crate::index::EntityHead;
 use crate::log::View;
 
@@ -11,8 +10,8 @@ pub(super) fn is_in_scope(view: &View, position: u64, within: &Restriction) -> R
     if within.scope.is_none() {
         return Ok(true);
     }
-    let has_scope = view.with_record_left(position, |segment, record| {
-        Ok(record.kept != Kept::Place && within.has_scope(&segment.string(record.scope)?))
+    let has_scope = view.with_outline(position, |segment, outline| {
+        outline.scope.map_or(Ok(false), |scope| Ok(within.has_scope(&segment.string(scope)?)))
     })?;
     Ok(has_scope == Some(true))
 }

@@ -107,7 +107,7 @@ impl Source {
         let mut links = Vec::with_capacity(positions.len() * size_of::<Hash>());
         for position in positions {
             // The event may have been removed since it was read.
-            let back = match view.with_record_left(*position, |_, record| Ok(record.back))? {
+            let back = match view.with_outline(*position, |_, outline| Ok(outline.back))? {
                 Some(back) => back,
                 None => self.replaced.back_at(*position)?.ok_or(Error::Closed)?,
             };

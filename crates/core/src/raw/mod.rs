@@ -43,8 +43,10 @@ pub struct StoreStats {
     pub synced_position: Option<u64>,
     /// Bytes of log in use.
     pub bytes: u64,
-    /// Bytes that the log takes on disk: fewer than `bytes` if segments are compressed.
+    /// Bytes that the log takes on disk: fewer than `bytes` if segments are compressed or cold.
     pub disk_bytes: u64,
+    /// The part of `bytes` that is in cold segments.
+    pub cold_bytes: u64,
     /// Segments, the active one included.
     pub segments: u64,
     /// Appends waiting for their outcome.
@@ -333,15 +335,19 @@ impl RawStore {
             self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
         // All events of a node are in its journal.
         let synced = if self.is_node() { view.end() } else { self.shared.synced() };
-        let on_disk =
-            |segment: &Arc<Segment>| Ok(segment.compressed_length()?.unwrap_or(segment.end()));
+        let cold = |segment: &Arc<Segment>| Ok(if segment.is_cold()? { segment.end() } else { 0 });
         Ok(StoreStats {
             events: view.end() - view.tombstones().hidden.len(),
             entities: view.parts().iter().map(Part::new_entities).sum(),
             head: view.end().checked_sub(1),
             synced_position: synced.min(view.end()).checked_sub(1),
             bytes: view.segments().iter().map(|segment| segment.end()).sum(),
-            disk_bytes: view.segments().iter().map(on_disk).sum::<Result<u64>>()?,
+            disk_bytes: view
+                .segments()
+                .iter()
+                .map(|segment| segment.disk_bytes())
+                .sum::<Result<u64>>()?,
+            cold_bytes: view.segments().iter().map(cold).sum::<Result<u64>>()?,
             segments: view.segments().len() as u64,
             pending_appends,
             pending_bytes,

@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
-use crate::format::manifest::{COMPRESSED, Manifest};
+use crate::format::manifest::Manifest;
 use crate::format::published::{Published, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
 use crate::log::{End, FrameAddress, Shared, TombstoneSet, hide_removed, restore_deletions};
@@ -128,9 +128,7 @@ pub(crate) fn recover(
         shared.change_layout(|layout| (layout.segments, layout.parts) = lazy.into_iter().unzip());
         *shared.catalog.lock() = Some(catalog);
     }
-    if manifest.incompatible & COMPRESSED != 0 {
-        shared.layout().segments.iter().for_each(|segment| segment.recheck_form());
-    }
+    shared.recheck_forms(manifest.latest_form());
     declare_work(shared, &found.segments, &active, published, watch)?;
     for (nth, segment) in found.segments.iter().enumerate() {
         let next = found.segments.get(nth + 1).unwrap_or(&active);

@@ -11,7 +11,7 @@ use super::names::SegmentNames;
 use crate::error::{AtPath, Error, Result};
 use crate::format::published::Notice;
 use crate::format::{manifest, state};
-use crate::fs::{Fs, Kind, OpenMode, compressed_path};
+use crate::fs::{Fs, Kind, OpenMode, SegmentForm};
 use crate::recovery::{DAMAGED, new_directory};
 
 const COPY_BYTES: usize = 1 << 20;
@@ -149,13 +149,15 @@ impl Repair<'_> {
         aside.join(path.strip_prefix(self.directory).unwrap_or(path))
     }
 
-    /// Copies a file aside, if there is one. A compressed segment is copied as it is stored, because a damaged block
+    /// Copies a file aside, if there is one. A compressed or cold segment is copied as it is stored, because a damaged block
     /// would become zeros.
     fn copy(&mut self, path: &Path, aside: &Path) -> Result<()> {
         let (fs, to) = (&**self.fs, self.path_aside(aside, path));
         let Some(from) = self.names.file(path) else { return Ok(()) };
-        for (from, to) in [(compressed_path(from), compressed_path(&to)), (from.to_owned(), to)] {
-            if fs.kind(&from).at(&from)? == Some(Kind::File) && !fs.is_compressed(&from) {
+        for (from, to) in SegmentForm::ALL.map(|form| (form.path_of(from), form.path_of(&to))) {
+            if fs.kind(&from).at(&from)? == Some(Kind::File)
+                && fs.form_of(&from) == SegmentForm::Plain
+            {
                 self.copy_from(fs, &from, &to, &Edit::default())?;
             }
         }

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::format::manifest;
-use crate::fs::{File, Fs, Kind, Map, OpenMode, UNREADABLE_ERROR, read_around, refused};
+use crate::fs::{
+    ColdSegment, File, Fs, Kind, Map, OpenMode, SegmentForm, UNREADABLE_ERROR, read_around, refused,
+};
 
 /// A change to a file.
 #[derive(Debug, Clone)]
@@ -162,8 +164,8 @@ impl Fs for ChangedFs {
     }
 
     /// A file that the repair changes becomes plain.
-    fn is_compressed(&self, path: &Path) -> bool {
-        !self.changes.contains_key(path) && self.base.is_compressed(path)
+    fn form_of(&self, path: &Path) -> SegmentForm {
+        if self.changes.contains_key(path) { SegmentForm::Plain } else { self.base.form_of(path) }
     }
 
     /// A repair holds the store's lock. A state log that is corrected in memory has no lock, but is
@@ -208,6 +210,11 @@ impl File for Changed {
 
     fn compressed_length(&self) -> Option<u64> {
         self.file.as_ref()?.compressed_length()
+    }
+
+    fn cold(&self) -> Option<&Arc<ColdSegment>> {
+        let is_unchanged = self.edit.pieces.is_empty() && self.edit.zeros_from.is_none();
+        self.file.as_ref().filter(|_| is_unchanged)?.cold()
     }
 
     fn map(&self) -> io::Result<Option<Map>> {

@@ -13,7 +13,7 @@ use super::report::{Action, RepairStep};
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{ALIGNMENT, CheckedFrame, FrameHeader};
 use crate::format::manifest::Manifest;
-use crate::fs::{Fs, Kind, OpenMode, read_around};
+use crate::fs::{Fs, Kind, OpenMode, SegmentForm, read_around};
 use crate::integrity::Integrity;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, parse_file_name};
 
@@ -63,7 +63,9 @@ impl Restored {
             let copy = copy.filter(|one| one.header.store_id == log.manifest.store_id);
             let (copy, local) = (copy.ok_or_else(foreign)?, read_if_there(fs, &path)?);
             let bytes = merge(&copy, read_if_there(outside, &from)?, &local).ok_or_else(foreign)?;
-            if let Some((offset, length)) = difference(&bytes, &local) {
+            // The damage of a cold segment may be in its outlines, which are not among its bytes.
+            let whole = (fs.form_of(&path) == SegmentForm::Cold).then_some((0, bytes.len() as u64));
+            if let Some((offset, length)) = whole.or_else(|| difference(&bytes, &local)) {
                 let (action, segment, file) = (Action::Fetch, copy.header.number, name.clone());
                 steps.push(RepairStep { action, segment, offset, length, file });
                 changes.insert(path, Change::Replace(bytes.into()));

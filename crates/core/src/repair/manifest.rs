@@ -7,7 +7,7 @@ use std::path::Path;
 use super::names::header_of;
 use crate::error::{AtPath, Error, Result};
 use crate::format::correction;
-use crate::format::manifest::{COMPRESSED, Manifest, NAME, PROTECTED, SEGMENTS_MAX};
+use crate::format::manifest::{Manifest, NAME, PROTECTED, SEGMENTS_MAX, feature_of};
 use crate::format::published::PublishedPage;
 use crate::fs::{Fs, OpenMode, read_all};
 use crate::integrity::Integrity;
@@ -78,8 +78,8 @@ pub(super) fn from_segments(
     segments.reverse();
     let is_protected =
         found.values().flat_map(|(_, header)| header).any(|header| header.protected.is_some());
-    let is_compressed = segments.iter().any(|(number, generation)| {
-        fs.is_compressed(&folder.join(file_name(*number, *generation)))
+    let forms = segments.iter().fold(0, |features, (number, generation)| {
+        features | feature_of(fs.form_of(&folder.join(file_name(*number, *generation))))
     });
     let published = PublishedPage::open(fs, directory).and_then(|page| page.read());
     Ok(Some(Manifest {
@@ -87,8 +87,7 @@ pub(super) fn from_segments(
         generation: published.map_or(last, |published| published.manifest_generation) + 1,
         created_us: first.created_us,
         // The next writer sets what else the log needs.
-        incompatible: if is_protected { PROTECTED } else { 0 }
-            | if is_compressed { COMPRESSED } else { 0 },
+        incompatible: if is_protected { PROTECTED } else { 0 } | forms,
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
         is_node: fs.kind(&directory.join(NODE)).at(directory)?.is_some(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::report::{Action, RepairStep};
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{Manifest, SEGMENTS_MAX};
-use crate::fs::{File, Fs, Kind, OpenMode, refused};
+use crate::fs::{File, Fs, Kind, OpenMode, SegmentForm, refused};
 use crate::integrity::{Integrity, Legacy};
 use crate::segment::{
     ELSEWHERE, Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader, file_name,
@@ -226,8 +226,8 @@ impl Fs for NamedFs {
         self.names.file(path).map_or(Ok(None), |file| self.base.kind(file))
     }
 
-    fn is_compressed(&self, path: &Path) -> bool {
-        self.names.file(path).is_some_and(|file| self.base.is_compressed(file))
+    fn form_of(&self, path: &Path) -> SegmentForm {
+        self.names.file(path).map_or(SegmentForm::Plain, |file| self.base.form_of(file))
     }
 
     fn keeps_allocations(&self, path: &Path) -> bool {

@@ -32,6 +32,9 @@ impl Segment {
         self: &Arc<Self>,
         allowance: &mut u64,
     ) -> Result<Option<bool>> {
+        if let Some(cold) = self.cold()? {
+            return Ok(Some(cold.has_envelopes()));
+        }
         let (start, end) = (self.plain_end.load(Ordering::Relaxed), self.end());
         let mut scanner = Scanner::new(self, start, end);
         loop {

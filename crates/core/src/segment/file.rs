@@ -14,8 +14,8 @@ use crate::integrity::{Integrity, format_key_id};
 
 use crate::format::frame::{HEADER_LEN, RunningHash};
 use crate::fs::{
-    CompressedMap, File, Fs, Map, OnDemand, OpenMode, Resource, UNREADABLE, borrowing,
-    is_unreadable, read_exact_at,
+    ColdSegment, CompressedMap, File, Fs, Map, OnDemand, OpenMode, Resource, SegmentForm,
+    UNREADABLE, borrowing, is_unreadable, read_exact_at,
 };
 
 /// Reasons why a header page that matches its CRC is not accepted.
@@ -66,7 +66,17 @@ pub(super) struct Opened {
     pub(super) map: Option<Map>,
     /// Replaces `map` if the file is compressed.
     pub(super) compressed: Option<CompressedMap>,
-    pub(super) is_compressed: bool,
+    /// Replaces `map` if the segment is cold.
+    pub(super) cold: Option<Arc<ColdSegment>>,
+    pub(super) form: SegmentForm,
+}
+
+fn form_of(file: &dyn File) -> SegmentForm {
+    match (file.cold(), file.compressed_length()) {
+        (Some(_), _) => SegmentForm::Cold,
+        (None, Some(_)) => SegmentForm::Compressed,
+        (None, None) => SegmentForm::Plain,
+    }
 }
 
 impl Resource for Opened {
@@ -78,22 +88,30 @@ impl Resource for Opened {
 impl Opened {
     fn new(page: &[u8], path: &Path, file: Arc<dyn File>) -> Result<Self> {
         let (map, compressed) = (file.map().at(path)?, file.map_compressed().at(path)?);
-        Ok(Self { map, compressed, ..Self::unmapped(page, file) })
+        let cold = file.map_cold().at(path)?;
+        Ok(Self { map, compressed, cold, ..Self::unmapped(page, file) })
     }
 
     fn unmapped(page: &[u8], file: Arc<dyn File>) -> Self {
         Self {
             first_hash: RunningHash::start(page),
-            is_compressed: file.compressed_length().is_some(),
+            form: form_of(&*file),
+            cold: file.cold().cloned(),
             file: Mutex::new(Some(file)),
             map: None,
             compressed: None,
         }
     }
 
+    /// The length of the compressed or cold file when it was mapped.
+    fn mapped_length(&self) -> Option<u64> {
+        let cold = self.cold.as_ref().map(|cold| cold.local_length());
+        self.compressed.as_ref().map(CompressedMap::mapped_length).or(cold)
+    }
+
     /// Closes the descriptor if the file is mapped.
     fn keep_map_alone(&self) {
-        if self.map.is_some() || self.compressed.is_some() {
+        if self.map.is_some() || self.mapped_length().is_some() {
             self.file.lock().take();
         }
     }
@@ -302,19 +320,17 @@ impl Segment {
     /// Checks whether somebody has cut the file, if it is mapped. If so, read calls replace the
     /// map. A file that was removed stays intact as long as it is mapped.
     pub(crate) fn look_for_cut(&self) -> Result<()> {
-        let (has_map, compressed) = borrowing(|| {
-            let compressed = self.opened.if_open().and_then(|opened| opened.compressed.as_ref());
-            (self.map().is_some(), compressed.map(CompressedMap::mapped_length))
+        let mapped = borrowing(|| {
+            let opened = self.opened.if_open()?;
+            let length = opened.map.as_ref().map(|_| self.end()).or(opened.mapped_length())?;
+            Some((opened.form, length))
         });
-        if !has_map && compressed.is_none() {
-            return Ok(());
-        }
+        let Some((form, length)) = mapped else { return Ok(()) };
         let file = self.held_file().map_or_else(|| self.file_by_name(), |file| Ok(Some(file)))?;
         let Some(file) = file else { return Ok(()) };
-        let is_cut = match file.compressed_length() {
-            Some(length) => compressed.is_some_and(|mapped| length < mapped),
-            None => has_map && file.length().at(&self.path)? < self.end(),
-        };
+        let stored = file.compressed_length().map_or_else(|| file.length(), Ok).at(&self.path)?;
+        // A cold file whose head was cut looks like a compressed one.
+        let is_cut = form_of(&*file) <= form && stored < length;
         if is_cut {
             self.avoid_map();
         }

@@ -1,20 +1,21 @@
-//! Whether a segment's file is plain or compressed. While a store is open, a file only goes from plain to compressed.
+//! Whether a segment is plain, compressed or cold. While a store is open, a segment only moves in that order.
 //!
-//! The answer is remembered, and a store that has never compressed a segment does not look at any file for it.
+//! The answer is remembered, and a store whose segments were always plain does not look at any file for it.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Segment;
 use crate::error::{Error, Result};
-use crate::fs::{File, borrowing, wait_policy};
+use crate::fs::{File, SegmentForm, borrowing, wait_policy};
 
 /// What is known of the form of a segment's file.
 #[derive(Debug, Default)]
 pub(super) struct Form {
-    /// The length of the compressed file, once it was seen.
+    /// The lengths of the compressed file and of the cold one, once they were seen.
     compressed: OnceLock<u64>,
-    /// The number of notices that the file may have been compressed, and how many of them were followed by a check.
+    cold: OnceLock<u64>,
+    /// The number of notices that the form may have changed, and how many of them were followed by a check.
     notices: AtomicU64,
     checked: AtomicU64,
 }
@@ -23,37 +24,77 @@ impl Form {
     /// Notes the form of the segment's file, which was just opened.
     pub(super) fn note(&self, file: &dyn File) {
         if let Some(length) = file.compressed_length() {
-            self.compressed.get_or_init(|| length);
+            let own = if file.cold().is_some() { &self.cold } else { &self.compressed };
+            own.get_or_init(|| length);
         }
+    }
+
+    fn known(&self) -> SegmentForm {
+        match (self.cold.get(), self.compressed.get()) {
+            (Some(_), _) => SegmentForm::Cold,
+            (None, Some(_)) => SegmentForm::Compressed,
+            (None, None) => SegmentForm::Plain,
+        }
+    }
+
+    fn is_unchecked(&self) -> bool {
+        self.checked.load(Ordering::Acquire) < self.notices.load(Ordering::Acquire)
     }
 }
 
 impl Segment {
-    /// Whether the file is known to be compressed. Makes no system call.
-    pub(crate) fn is_known_compressed(&self) -> bool {
-        self.form.compressed.get().is_some()
+    /// The form that was last seen. Makes no system call.
+    pub(crate) fn known_form(&self) -> SegmentForm {
+        self.form.known()
     }
 
-    /// The length of the compressed file; `None` if the file is plain.
+    /// Whether the file is known not to be plain. Makes no system call.
+    pub(crate) fn is_known_compressed(&self) -> bool {
+        self.known_form() != SegmentForm::Plain
+    }
+
+    /// Whether the segment is cold, or its form has yet to be checked. Makes no system call.
+    pub(crate) fn may_be_cold(&self) -> bool {
+        self.form.cold.get().is_some() || self.form.is_unchecked()
+    }
+
+    pub(crate) fn is_cold(&self) -> Result<bool> {
+        self.check_form().map(|form| form == SegmentForm::Cold)
+    }
+
+    /// The length on disk of a compressed or cold segment; `None` if it is plain.
     pub(crate) fn compressed_length(&self) -> Result<Option<u64>> {
-        let notices = self.form.notices.load(Ordering::Acquire);
-        if self.form.checked.load(Ordering::Acquire) < notices && !self.is_known_compressed() {
+        self.check_form()?;
+        Ok(self.form.cold.get().or(self.form.compressed.get()).copied())
+    }
+
+    /// The bytes that the segment takes on disk, without unused space.
+    pub(crate) fn disk_bytes(&self) -> Result<u64> {
+        Ok(self.compressed_length()?.unwrap_or(self.end()))
+    }
+
+    fn check_form(&self) -> Result<SegmentForm> {
+        if self.form.is_unchecked() {
             if wait_policy::must_not_wait() {
                 return Err(Error::WouldWait);
             }
-            // A file that cannot be opened counts as plain. Reads report what is wrong with it.
+            let notices = self.form.notices.load(Ordering::Acquire);
+            // A file that cannot be opened keeps its form. Reads report what is wrong with it.
             let _ = self.file_by_name();
             self.form.checked.fetch_max(notices, Ordering::Release);
         }
-        Ok(self.form.compressed.get().copied())
+        Ok(self.known_form())
     }
 
-    /// Notes that the file may have been compressed. If so, the plain one is closed, which frees its disk space.
-    pub(crate) fn recheck_form(&self) {
-        self.form.notices.fetch_add(1, Ordering::Release);
-        let has_plain =
-            borrowing(|| self.opened.if_open().is_some_and(|opened| !opened.is_compressed));
-        if has_plain && matches!(self.compressed_length(), Ok(Some(_))) {
+    /// Notes that the segment may have taken a later form, up to `latest`. If so, the earlier file is closed, which
+    /// frees its disk space.
+    pub(crate) fn recheck_form(&self, latest: SegmentForm) {
+        if self.known_form() < latest {
+            self.form.notices.fetch_add(1, Ordering::Release);
+        }
+        let open = borrowing(|| self.opened.if_open().map(|opened| opened.form));
+        if open.is_some_and(|open| open < latest && self.check_form().is_ok_and(|form| open < form))
+        {
             self.opened.close();
         }
     }

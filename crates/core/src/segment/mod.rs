@@ -1,6 +1,7 @@
 //! One segment of the log, which is a file of frames. Reads by offset check every CRC, or its MAC.
 
 mod blank;
+mod cold;
 mod envelopes;
 mod file;
 mod form;
@@ -26,6 +27,7 @@ use crate::json::is_json;
 use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
+pub(crate) use cold::{DAMAGED_COLD_FILE, Outline};
 use file::Opened;
 use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};
@@ -111,8 +113,12 @@ impl Segment {
     pub(crate) fn crc_before(&self, end: u64) -> Result<Option<u32>> {
         let file = self.file()?;
         let mut stored = [0; 4];
-        let is_there = end >= 4 && read_exact_at(&*file, &mut stored, end - 4).is_ok();
-        Ok(is_there.then(|| u32::from_le_bytes(stored)))
+        match end.checked_sub(4).map(|at| read_exact_at(&*file, &mut stored, at).at(&self.path)) {
+            Some(Ok(())) => Ok(Some(u32::from_le_bytes(stored))),
+            None | Some(Err(Error::Io { .. })) => Ok(None),
+            // An unavailable bucket says nothing about the segment.
+            Some(Err(error)) => Err(error),
+        }
     }
 
     /// Whether a frame with this CRC ends at an offset.
@@ -172,6 +178,12 @@ impl Segment {
         if let Some(compressed) = &opened.compressed
             && !self.avoids_map.load(Ordering::Relaxed)
             && let Some(bytes) = compressed.get(offset..end)?
+        {
+            return Ok(Some(Cow::Owned(bytes)));
+        }
+        if let Some(cold) = &opened.cold
+            && !self.avoids_map.load(Ordering::Relaxed)
+            && let Some(bytes) = cold.get(offset..end, true)?
         {
             return Ok(Some(Cow::Owned(bytes)));
         }
@@ -237,14 +249,17 @@ impl Segment {
         map.get(range)
     }
 
-    /// Starts reading a range from the disk, if it is not in memory, without waiting for it.
+    /// Starts reading a range from the disk or the bucket, if it is not in memory, without waiting for it.
     /// Returns whether it was not.
     pub(crate) fn ask_ahead(&self, range: Range<u64>, now: Moment) -> bool {
-        match self.opened.if_open() {
+        // Without it, the records of a query would be fetched one segment after the other.
+        let open_if_cold = || self.may_be_cold().then(|| self.opened().ok()).flatten();
+        match self.opened.if_open().or_else(open_if_cold) {
             Some(Opened { map: Some(map), .. }) => {
                 map.ask_ahead(range.start as usize..range.end as usize, now)
             }
             Some(Opened { compressed: Some(map), .. }) => map.ask_ahead(range, now),
+            Some(Opened { cold: Some(cold), .. }) => cold.ask_ahead(range),
             _ => false,
         }
     }

@@ -62,6 +62,11 @@ impl Scanner {
         }
     }
 
+    /// Makes it read nothing ahead. The frames around a tombstone may be in the bucket.
+    pub(crate) fn without_read_ahead(self) -> Self {
+        Self { chunk: 0, ..self }
+    }
+
     /// Offset of the next frame.
     pub(crate) fn offset(&self) -> u64 {
         self.offset

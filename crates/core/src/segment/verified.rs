@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 use crate::codec::u32_at;
 use crate::error::{AtPath, Result};
-use crate::format::frame::{CheckedFrame, FrameKind, HEADER_LEN};
+use crate::format::frame::{CheckedFrame, Frame, FrameKind, HEADER_LEN};
 use crate::fs::{File, UNREADABLE, is_unreadable, read_exact_at};
 use crate::limits::FRAME_MAX_BYTES;
 
@@ -51,8 +51,19 @@ impl Segment {
     pub(crate) fn read_verified_frames(
         &self,
         from: &dyn File,
+        range: Range<u64>,
+        buffer: &mut Vec<u8>,
+    ) -> Result<usize> {
+        self.visit_verified_frames(from, range, buffer, |_| {})
+    }
+
+    /// Like [`Segment::read_verified_frames`], and calls `visit` with each frame.
+    pub(super) fn visit_verified_frames(
+        &self,
+        from: &dyn File,
         Range { start, end }: Range<u64>,
         buffer: &mut Vec<u8>,
+        mut visit: impl FnMut(&Frame<'_>),
     ) -> Result<usize> {
         let left = (end - start) as usize;
         let read = |buffer: &mut Vec<u8>, range: Range<usize>| {
@@ -83,7 +94,9 @@ impl Segment {
             let bytes = buffer.get(verified..end).unwrap_or_default();
             let checked = CheckedFrame::check(bytes, &self.checksum, offset)
                 .map_err(|reason| self.damaged(offset, (end - verified) as u64, reason))?;
-            self.note_envelopes(&checked.over(bytes));
+            let frame = checked.over(bytes);
+            self.note_envelopes(&frame);
+            visit(&frame);
             verified = end;
         }
         Ok(verified)

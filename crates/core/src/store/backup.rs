@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::Store;
 use crate::backup::{Backup, Pin, run};
+use crate::compact::due_for_offloading;
 use crate::error::{AtPath, Error, Result};
-use crate::fs::{CompressedFs, DiskFs, Fs};
+use crate::fs::{DiskFs, Fs, SegmentFs};
+use crate::log::Offloading;
 use crate::maintenance;
 use crate::progress::{Progress, WorkCounter};
 
@@ -20,6 +23,21 @@ impl Store {
     /// Makes appends, deletions and changes of values fail with an error, until it is called without one.
     pub fn fence(&self, error: Option<Error>) {
         self.raw.shared.fence(error);
+    }
+
+    /// Whether segments may be cold, so that a call may have to wait for the bucket.
+    pub fn has_cold(&self) -> bool {
+        self.raw.shared.has_cold.load(Ordering::Relaxed)
+    }
+
+    /// Says how offloading goes, so that a compaction of cold segments can wait for it.
+    pub fn note_offloading(&self, offloading: Offloading) {
+        *self.raw.shared.offloading.lock() = Some(offloading);
+    }
+
+    /// Whether [`Pin::due_for_offloading`] would name a segment.
+    pub fn has_offloading_due(&self, local_bytes: u64) -> Result<bool> {
+        Ok(!due_for_offloading(&self.raw.shared.layout(), local_bytes)?.is_empty())
     }
 
     /// Copies the store to a directory, as it is at the call. Later calls copy only what is new.
@@ -39,7 +57,7 @@ impl Store {
     ) -> Result<Backup> {
         self.raw.check_open()?;
         // Somebody may have opened the earlier backup for writing, and compressed it.
-        let fs = &CompressedFs::over(Arc::clone(fs), 0);
+        let fs = &SegmentFs::over(Arc::clone(fs), 0, None);
         loop {
             let view = self.raw.shared.view();
             match run(&self.raw, self.state(), fs, directory, &WorkCounter::new(progress)) {

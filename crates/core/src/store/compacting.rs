@@ -12,6 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Store;
 use crate::compact::{Compacted, Compaction, Renewed, Task, compress, due_for_compression, run};
 use crate::error::{Error, KeyFault, Result};
+use crate::fs::SegmentForm;
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
 use crate::segment::Segment;
@@ -159,7 +160,7 @@ impl Store {
         let compressed = self.considerately(progress, |watch| {
             while let Some(segment) = self.next_to_compress(after_bytes) {
                 watch.report()?;
-                segment.recheck_form();
+                segment.recheck_form(SegmentForm::Compressed);
                 if segment.compressed_length()?.is_some() {
                     continue;
                 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::Store;
 use super::compacting::Compacting;
 use crate::error::{AtPath, Result};
-use crate::fs::{CompressedFs, DiskFs, Fs, MemoryFs};
+use crate::fs::{DiskFs, Fs, MemoryFs, SegmentFs};
 use crate::host::{Host, SystemHost};
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved};
@@ -64,7 +64,7 @@ impl Store {
         options: StoreOptions,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let fs = CompressedFs::over(fs, options.cache_bytes);
+        let fs = SegmentFs::over(fs, options.cache_bytes, options.objects.clone());
         let raw = RawStore::open(fs, host, directory, options, progress, state::note_if_there)?;
         let store = Self {
             raw: Arc::new(raw),

@@ -7,7 +7,7 @@ use super::Store;
 use crate::compact::{check_room_for_macs, protect_history};
 use crate::error::{Argument, AtPath, Error, NO_STORE, Result};
 use crate::format::manifest::PROTECTED;
-use crate::fs::{CompressedFs, DiskFs, Fs, wait_policy};
+use crate::fs::{DiskFs, Fs, SegmentForm, SegmentFs, wait_policy};
 use crate::host::{Host, SystemHost};
 use crate::integrity::{Integrity, KeyId, KeyRing, Legacy};
 use crate::limits::CACHE_DEFAULT_BYTES;
@@ -74,11 +74,21 @@ pub fn protect_with(
     fs.kind(directory).at(directory)?.ok_or_else(|| Error::no_directory(directory))?;
     // New files get the permissions of those that are there.
     let fs = fs.hold(directory, &[]).at(directory)?.unwrap_or_else(|| Arc::clone(fs));
-    let fs = CompressedFs::over(fs, CACHE_DEFAULT_BYTES);
+    let fs = SegmentFs::over(fs, CACHE_DEFAULT_BYTES, None);
     let options = |integrity| StoreOptions { create: false, integrity, ..StoreOptions::default() };
     let adopting = options(Some(Integrity::adopting(keys.clone())));
     let manifest =
         recovery::survey(&*fs, directory)?.ok_or_else(|| Error::format(directory, NO_STORE))?;
+    let folder = directory.join("segments");
+    if fs
+        .list(&folder)
+        .at(&folder)?
+        .iter()
+        .any(|name| fs.form_of(&folder.join(name)) == SegmentForm::Cold)
+    {
+        let reason = "has cold segments, which cannot be protected: restore it from its bucket into a new directory, and protect that";
+        return Err(Error::invalid(Argument::Store, reason));
+    }
     let legacy =
         recovery::admit(&*fs, directory, &manifest, &adopting)?.integrity.map(|own| own.legacy);
     let is_plain = legacy == Some(Legacy::EVERYTHING);

@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
 use crate::format::state::DIRECTORY;
-use crate::fs::{CompressedFs, DiskFs, Fs};
+use crate::fs::{DiskFs, Fs, ObjectStore, SegmentFs};
 use crate::host::{Host, SystemHost};
 use crate::integrity::Integrity;
-use crate::limits::CACHE_DEFAULT_BYTES;
 use crate::options::StoreOptions;
 use crate::progress::Progress;
 use crate::raw::RawStore;
@@ -28,6 +27,8 @@ pub struct RepairOptions {
     pub integrity: Option<Integrity>,
     /// Copies of damaged segments, which restore them before anything else is planned.
     pub copies: Option<Copies>,
+    /// The bucket that has the cold segments. Events whose objects it lacks are given up.
+    pub objects: Option<Arc<dyn ObjectStore>>,
 }
 
 /// Repairs the store in a directory.
@@ -44,10 +45,11 @@ pub fn repair(
 pub fn empty_log(
     directory: impl Into<PathBuf>,
     integrity: Option<Integrity>,
+    objects: Option<Arc<dyn ObjectStore>>,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    let options = RepairOptions { integrity, ..RepairOptions::default() };
+    let options = RepairOptions { integrity, objects, ..RepairOptions::default() };
     run(&fs, &host, &directory, Goal::Empty, options, progress)
 }
 
@@ -76,16 +78,16 @@ fn run(
     host: &Arc<dyn Host>,
     directory: &Path,
     goal: Goal,
-    RepairOptions { dry_run, integrity, copies, .. }: RepairOptions,
+    RepairOptions { dry_run, integrity, copies, objects, .. }: RepairOptions,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     if fs.kind(directory).at(directory)?.is_none() {
         return Err(Error::no_directory(directory));
     }
-    let outside = CompressedFs::over(Arc::clone(fs), 0);
+    let outside = SegmentFs::over(Arc::clone(fs), 0, None);
     // New files get the permissions of those that are there.
     let held = fs.hold(directory, &[]).at(directory)?;
-    let fs = &CompressedFs::over(held.unwrap_or_else(|| Arc::clone(fs)), CACHE_DEFAULT_BYTES);
+    let fs = &SegmentFs::for_repair(held.unwrap_or_else(|| Arc::clone(fs)), objects);
     check_keys(&**fs, directory, integrity.clone())?;
     let lock = Lock::take_for_repair(&**fs, directory)?;
     let state_directory = |id| {

@@ -286,8 +286,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Notifies readers in other processes that a segment was compressed.
-    pub(crate) fn announce_compressed(&self) -> Result<()> {
+    /// Notifies readers in other processes that a segment has another form.
+    pub(crate) fn announce_form(&self) -> Result<()> {
         self.maintenance.next_generation()?;
         self.release.lock().store_published(false);
         Ok(())

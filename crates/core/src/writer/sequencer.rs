@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::appender::Appender;
 use super::deduplication::RecentTokens;
@@ -16,6 +17,7 @@ use super::times::Times;
 use crate::chain::Lanes;
 use crate::error::{Argument, Error, Result};
 use crate::format::tombstone::Tombstone;
+use crate::fs::as_one_step;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Reached, Shared, TombstoneSet, View};
 use crate::maintenance;
@@ -23,6 +25,9 @@ use crate::options::Durability;
 use crate::outcome::{Outcome, Receipt};
 use crate::progress::Unobserved;
 use crate::submission::Append;
+
+/// How long an append that has to be checked against cold events may hold up the others.
+const BUCKET_WAIT: Duration = Duration::from_secs(2);
 
 /// The result of validating an append.
 pub(super) enum Verdict {
@@ -214,7 +219,7 @@ impl Sequencer {
                 return Err(error.clone());
             }
             self.prepare_log(release)?;
-            match step(self) {
+            match as_one_step(Some(BUCKET_WAIT), || step(self)) {
                 Err(Error::StaleIndex { path }) => {
                     let view = View::new(self.shared.layout(), u64::MAX, false);
                     maintenance::rebuild(&self.shared, &view, &path, &Unobserved)?;

@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test uses some of them")]
 
 pub(crate) mod images;
+pub(crate) mod objects;
 pub(crate) mod seeded;
 pub(crate) mod stopping;
 pub(crate) mod watched;
@@ -16,9 +17,9 @@ use tetralog_core::{
 };
 
 pub(crate) const REPAIR: RepairOptions =
-    RepairOptions { dry_run: false, cut: false, integrity: None, copies: None };
+    RepairOptions { dry_run: false, cut: false, integrity: None, copies: None, objects: None };
 pub(crate) const DRY_RUN: RepairOptions =
-    RepairOptions { dry_run: true, cut: false, integrity: None, copies: None };
+    RepairOptions { dry_run: true, cut: false, integrity: None, copies: None, objects: None };
 
 /// Whether the report of a repair names a position as lost.
 pub(crate) fn is_lost(report: &RepairReport, position: u64) -> bool {

@@ -91,13 +91,16 @@ fn delete_secret(store: &Store) {
 
 /// The removed files below a directory that this process still has mapped or open.
 #[cfg(target_os = "linux")]
-fn removed_but_held(directory: &Path) -> Vec<String> {
+pub(crate) fn removed_but_held(directory: &Path) -> Vec<String> {
     let maps = fs::read_to_string("/proc/self/maps").unwrap();
     let open = fs::read_dir("/proc/self/fd").unwrap();
     let open = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
     let all = maps.lines().map(str::to_owned).chain(open.map(|path| path.display().to_string()));
-    all.filter(|one| one.contains(directory.to_str().unwrap()) && one.ends_with(".seg (deleted)"))
-        .collect()
+    all.filter(|one| {
+        one.contains(directory.to_str().unwrap())
+            && [".seg (deleted)", ".zst (deleted)"].iter().any(|end| one.ends_with(end))
+    })
+    .collect()
 }
 
 #[test]

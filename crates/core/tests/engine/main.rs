@@ -7,6 +7,7 @@ mod common;
 mod backup;
 mod backup_races;
 mod changed_files;
+mod cold;
 mod compacting;
 mod compressing;
 mod damage;

@@ -1,7 +1,13 @@
 // The consumer that programs see: it runs while this process owns its name, and is on standby while another one does.
 
 import { inspect } from 'node:util'
-import { closed, consumerClosed, hasCode, isWriterUnavailable } from '../../../base/errors.js'
+import {
+  closed,
+  consumerClosed,
+  hasCode,
+  isBucketUnavailable,
+  isWriterUnavailable,
+} from '../../../base/errors.js'
 import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { inPresentContext } from '../../../base/loop/context.js'
@@ -29,6 +35,7 @@ const NOTING_MS = 500
 /** Whether an error ends a run, and not the consumer. Events after the saved checkpoint come again, here or elsewhere. */
 const isInterruption = (error: unknown): boolean =>
   isWriterUnavailable(error) ||
+  isBucketUnavailable(error) ||
   hasCode(error, 'ERR_JOURNAL') ||
   hasCode(error, 'ERR_CONSUMER_RUNNING')
 
@@ -128,8 +135,7 @@ export class OwnedConsumer implements Consumer {
     // The writer says what to do when the name has gone to another process.
     if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
     // A node may be recovered while its program runs.
-    const mayPass = isWriterUnavailable(error) || hasCode(error, 'ERR_JOURNAL')
-    if (this.#begun === undefined && mayPass) this.#startAgain()
+    if (this.#begun === undefined && isInterruption(error)) this.#startAgain()
     else this.#fail(error)
   }
 

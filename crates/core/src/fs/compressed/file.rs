@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::cache::{Block, BlockCache};
 use super::format::{BLOCK, SeekTable, blocks_of, first_block, read_frame};
 use crate::error::{Error, Result};
+use crate::fs::block_cache::{Block, BlockCache};
 use crate::fs::{File, Map, Moment, UNREADABLE_ERROR, wait_policy};
 
 /// A compressed file, which reads like the segment. Its reads bypass the cache, so that they notice damage.
 #[derive(Debug)]
-pub(super) struct CompressedFile {
+pub(crate) struct CompressedFile {
     stored: Arc<dyn File>,
     stored_length: u64,
     /// Read at its first use, because it is large, and many callers need only the header page.
@@ -22,7 +22,7 @@ pub(super) struct CompressedFile {
 }
 
 impl CompressedFile {
-    pub(super) fn new(stored: Arc<dyn File>, cache: Arc<BlockCache>) -> io::Result<Self> {
+    pub(crate) fn new(stored: Arc<dyn File>, cache: Arc<BlockCache>) -> io::Result<Self> {
         Ok(Self { stored_length: stored.length()?, stored, table: OnceLock::new(), cache })
     }
 

@@ -13,7 +13,7 @@ use crate::fs::{File, is_unreadable, read_around, read_exact_at};
 use crate::limits::SEGMENT_MAX_BYTES;
 
 /// Bytes of the segment in each frame but the last one. A read of one event decompresses a whole block.
-pub(super) const BLOCK: usize = 16 << 10;
+pub(crate) const BLOCK: usize = 16 << 10;
 /// The size of a frame whose block does not compress, with room to spare.
 const FRAME_MAX: usize = BLOCK + 1024;
 const BLOCKS_MAX: u64 = SEGMENT_MAX_BYTES.div_ceil(BLOCK as u64);
@@ -32,7 +32,7 @@ thread_local! {
 }
 
 /// Decompresses a frame. Returns `None` if it is damaged, or has more than a block.
-pub(super) fn decompress(frame: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decompress(frame: &[u8]) -> Option<Vec<u8>> {
     let mut block = Vec::with_capacity(BLOCK);
     DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(frame, &mut block)).ok()?;
     (block.len() <= BLOCK).then_some(block)
@@ -60,7 +60,7 @@ pub(crate) fn decompressed_blocks(mut bytes: &[u8]) -> impl Iterator<Item = Opti
 
 /// Where the frames of a compressed file are.
 #[derive(Debug)]
-pub(super) struct SeekTable {
+pub(crate) struct SeekTable {
     /// The offset of each frame, and then the end of the last one.
     offsets: Vec<u64>,
     /// The length of the segment.
@@ -69,7 +69,7 @@ pub(super) struct SeekTable {
 
 impl SeekTable {
     /// Reads the table of a file. If it is damaged or missing, the frames are walked instead.
-    pub(super) fn read(file: &dyn File) -> io::Result<Self> {
+    pub(crate) fn read(file: &dyn File) -> io::Result<Self> {
         match Self::stored(file) {
             Ok(Some(table)) => Ok(table),
             Err(error) if !is_unreadable(&error) => Err(error),
@@ -130,16 +130,16 @@ impl SeekTable {
         Ok(table)
     }
 
-    pub(super) fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
-    fn blocks(&self) -> usize {
+    pub(crate) fn blocks(&self) -> usize {
         self.offsets.len() - 1
     }
 
     /// The bytes of the file that have the frame of a block.
-    pub(super) fn frame(&self, block: usize) -> Range<u64> {
+    pub(crate) fn frame(&self, block: usize) -> Range<u64> {
         match self.offsets.get(block..) {
             Some([start, end, ..]) => *start..*end,
             _ => 0..0,
@@ -169,7 +169,7 @@ pub(super) fn read_frame(file: &dyn File, range: Range<u64>) -> io::Result<Vec<u
 }
 
 /// Divides a range of a segment into the numbers of its blocks, and the bytes that it covers in each.
-pub(super) fn blocks_of(range: Range<u64>) -> impl Iterator<Item = (usize, Range<usize>)> {
+pub(crate) fn blocks_of(range: Range<u64>) -> impl Iterator<Item = (usize, Range<usize>)> {
     let size = BLOCK as u64;
     let end = if range.is_empty() { 0 } else { range.end.div_ceil(size) };
     (range.start / size..end).map(move |block| {

@@ -127,6 +127,9 @@ fn put_linked(
 ///
 /// Zeros if the record is damaged. Lookups then read the record themselves and report the damage.
 fn link_words(segment: &Segment, offset: u64) -> [u64; 4] {
+    if let Ok(Some(outline)) = segment.cold_outline(offset) {
+        return words_of(&outline.link);
+    }
     let record = segment.record(offset);
     words_of(record.as_deref().ok().and_then(Record::parse).map_or(&GENESIS, |record| record.link))
 }

@@ -100,10 +100,11 @@ fn previous_of(shared: &Shared, position: u64, back: u64, entity: &str) -> Resul
         if let Some(purge_stub) = view.purge_stub(previous)? {
             return Ok(Previous::Removed(purge_stub.link));
         }
-        view.with_record(previous, |segment, record| {
-            let same = is_same_entity(store_id, &segment.string(record.entity)?, entity);
-            Ok(if same { Previous::Event(record.version, *record.link) } else { Previous::Foreign })
-        })
+        let found = view.with_outline(previous, |segment, outline| {
+            let same = is_same_entity(store_id, &segment.string(outline.entity)?, entity);
+            Ok(same.then_some(Previous::Event(outline.version, outline.link)))
+        })?;
+        Ok(found.flatten().unwrap_or(Previous::Foreign))
     });
     match found {
         Err(Error::Corrupt { .. }) => Ok(Previous::Lost(previous)),

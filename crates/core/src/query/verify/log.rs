@@ -47,7 +47,12 @@ impl Verification {
             };
             let nth = *segment as u64;
             let Some(mut at) = cursor.take() else {
-                match FrameCursor::new(current) {
+                let skips = self.skips_cold && current.is_cold()?;
+                match current.verify_cold_file().and_then(|()| FrameCursor::new(current)) {
+                    Ok(_) if skips => {
+                        *segment += 1;
+                        self.bytes += current.end() - HEADER_PAGE;
+                    }
                     Ok(begun) => {
                         *cursor = Some(begun);
                         self.mark(nth);

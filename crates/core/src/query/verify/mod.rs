@@ -43,6 +43,7 @@ pub struct Verification {
     mark: Mark,
     bytes: u64,
     total: u64,
+    skips_cold: bool,
 }
 
 /// The part of the log that is verified.
@@ -93,7 +94,13 @@ impl Verification {
             mark,
             bytes: 0,
             total,
+            skips_cold: false,
         })
+    }
+
+    /// Makes a verification of the whole log check only the local files of cold segments.
+    pub fn skip_cold_records(&mut self) {
+        self.skips_cold = true;
     }
 
     /// Does a step of the work. Returns the report when all is done.

@@ -33,20 +33,28 @@ enum Protected {
 struct Keys {
     ring: Vec<u8>,
     legacy: bool,
+    objects: Arc<common::objects::Objects>,
 }
 
 impl Keys {
     fn options(&self) -> StoreOptions {
         let integrity =
             (!self.ring.is_empty()).then(|| Integrity::new(common::ring(&self.ring), self.legacy));
-        StoreOptions { durability: tetralog_core::Durability::None, integrity, ..common::small() }
+        self.objects.with(StoreOptions {
+            durability: tetralog_core::Durability::None,
+            integrity,
+            ..common::small()
+        })
     }
 
     fn for_reading(&self) -> StoreOptions {
         // A reader outlives the writer's key.
         let all: Vec<u8> = (1..=KEYS).collect();
         let ring = if self.ring.is_empty() { Vec::new() } else { all };
-        StoreOptions { read_only: true, ..Self { ring, legacy: self.legacy }.options() }
+        StoreOptions {
+            read_only: true,
+            ..Self { ring, legacy: self.legacy, objects: Arc::clone(&self.objects) }.options()
+        }
     }
 
     fn rotate(&mut self) {
@@ -104,6 +112,8 @@ enum Stored {
     OnDisk,
     /// On disk, with each sealed segment compressed before the next step.
     Compressed,
+    /// The same, with each sealed segment cold.
+    Cold,
 }
 
 fn run(ops: &[Op], stored: Stored, protected: Protected) {
@@ -126,6 +136,9 @@ fn run(ops: &[Op], stored: Stored, protected: Protected) {
     for (nth, op) in ops.iter().enumerate() {
         if stored == Stored::Compressed {
             common::compress_all(&store);
+        }
+        if stored == Stored::Cold {
+            keys.objects.offload_all(&store).unwrap();
         }
         match op {
             Op::Append { events, ids, expected, unless } => {
@@ -163,7 +176,7 @@ fn run(ops: &[Op], stored: Stored, protected: Protected) {
                     delete_derived(&directory);
                 }
                 if protected == Protected::Later && keys.ring.is_empty() {
-                    (keys, follower) = (Keys { ring: vec![1], legacy: *delete }, None);
+                    (keys, follower) = (Keys { ring: vec![1], legacy: *delete, ..keys }, None);
                     protect(&directory, common::ring(&keys.ring), !keys.legacy, &Unobserved)
                         .unwrap();
                 }
@@ -637,5 +650,15 @@ proptest! {
         // Few programs fill a segment by chance.
         let sealing = vec![plan::filling(), plan::filling(), Op::Reopen { delete: false }];
         run(&[before, sealing, after].concat(), Stored::Compressed, protected);
+    }
+
+    #[test]
+    fn a_cold_store_answers_like_the_model(
+        before in proptest::collection::vec(op(), 5..25),
+        after in proptest::collection::vec(op(), 1..40),
+        protected in proptest::sample::select(&[Protected::Never, Protected::FromTheStart][..]),
+    ) {
+        let sealing = vec![plan::filling(), plan::filling(), Op::Reopen { delete: false }];
+        run(&[before, sealing, after].concat(), Stored::Cold, protected);
     }
 }

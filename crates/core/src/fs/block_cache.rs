@@ -1,20 +1,20 @@
-//! The cache of decompressed blocks, which all segments of a store share.
+//! A cache of the blocks of compressed and cold segments, which all segments of a store share.
 
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::format::BLOCK;
+use super::compressed::BLOCK;
 
-/// The serial number of a mapping, and the number of a block in it.
+/// A number that identifies a segment, and the number of a block in it.
 type Key = (u64, usize);
 pub(super) type Block = Arc<Vec<u8>>;
 
 /// Keeps the blocks that were used last. They are in two generations: when the young one is full, it replaces the old
 /// one, so a hit needs no list of ages.
-#[derive(Debug)]
-pub(super) struct BlockCache {
+#[derive(Debug, Default)]
+pub(crate) struct BlockCache {
     blocks_per_generation: usize,
     generations: Mutex<Generations>,
 }
@@ -40,6 +40,12 @@ impl BlockCache {
         drop(generations);
         self.insert(key, Arc::clone(&block));
         Some(block)
+    }
+
+    /// Checks for a block without using it.
+    pub(super) fn has(&self, key: Key) -> bool {
+        let generations = self.generations.lock();
+        generations.young.contains_key(&key) || generations.old.contains_key(&key)
     }
 
     pub(super) fn insert(&self, key: Key, block: Block) {

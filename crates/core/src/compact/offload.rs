@@ -1,0 +1,83 @@
+//! Makes old segments cold, so that the log's files stay within a limit.
+//!
+//! Invariant: a segment's local form is removed only when its cold file is durable, and the manifest keeps out the
+//! releases that cannot read it. The caller guarantees that the bucket keeps the object.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::exchange::{compacting_writer, replace_form};
+use crate::error::{AtPath, Result};
+use crate::fs::{OpenMode, SegmentForm};
+use crate::index::Part;
+use crate::index::keys::Family;
+use crate::log::Layout;
+use crate::progress::WorkCounter;
+use crate::raw::RawStore;
+use crate::segment::Segment;
+
+/// The time between two checks of a compaction that waits for offloading.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The oldest segments, as many as have to become cold to leave `local_bytes` of the others.
+///
+/// A segment waits for its index. One with lost events stays, because opening a store reads their stubs.
+pub(crate) fn due_for_offloading(layout: &Layout, local_bytes: u64) -> Result<Vec<Arc<Segment>>> {
+    let mut local = 0;
+    for segment in &layout.segments {
+        local += if segment.is_cold()? { 0 } else { segment.disk_bytes()? };
+    }
+    let mut due = Vec::new();
+    for part in &layout.parts {
+        let segment = part.segment();
+        let is_indexed = matches!(part, Part::File(index) if index.is_of_whole_segment());
+        if local > local_bytes && is_indexed && !segment.header.is_salvaged && !segment.is_cold()? {
+            local = local.saturating_sub(segment.disk_bytes()?);
+            due.push(Arc::clone(segment));
+        }
+    }
+    Ok(due)
+}
+
+/// Makes the cold file of a segment. `object` is its compressed form, as the bucket has returned it for `key`.
+pub(crate) fn cold_file(
+    store: &RawStore,
+    segment: &Arc<Segment>,
+    key: &str,
+    object: Vec<u8>,
+) -> Result<Vec<u8>> {
+    let layout = store.shared().layout();
+    let key_files = Family::ALL.into_iter().flat_map(|family| layout.key_index(family).files());
+    let frame_ends: Vec<u64> = key_files
+        .filter(|file| file.coverage().segment == segment.header.number)
+        .map(|file| file.coverage().end)
+        .collect();
+    drop(layout);
+    segment.cold_file(key, object, &frame_ends)
+}
+
+/// Replaces a segment by its cold file.
+pub(crate) fn offload(store: &RawStore, segment: &Arc<Segment>, cold_file: &[u8]) -> Result<()> {
+    store.check_writable()?;
+    compacting_writer(store)?.begin()?;
+    // Compression and the rebuilding of an index have temporary files of their own.
+    let temporary = segment.path.with_extension("00.tmp");
+    replace_form(store, segment, SegmentForm::Cold, &temporary, || {
+        let file = store.fs().open(&temporary, OpenMode::Create).at(&temporary)?;
+        file.write_at(cold_file, 0).and_then(|()| file.sync()).at(&temporary)
+    })
+}
+
+/// Lets a compaction wait while the local segments exceed their limit by more than two. Fails if offloading does.
+pub(super) fn await_offloading(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
+    loop {
+        let Some(offloading) = store.shared().offloading.lock().clone() else { return Ok(()) };
+        let limit = offloading.local_bytes.saturating_add(2 * store.options().segment_max_bytes);
+        if due_for_offloading(&store.shared().layout(), limit)?.is_empty() {
+            return Ok(());
+        }
+        offloading.problem.map_or(Ok(()), Err)?;
+        std::thread::sleep(CHECK_INTERVAL);
+        watch.report()?;
+    }
+}

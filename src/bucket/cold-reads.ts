@@ -1,0 +1,55 @@
+// Answers the engine's requests for ranges of cold segments.
+import { messageOf } from '../base/describe.js'
+import { bucketError, bucketReason } from '../base/errors.js'
+import { answerRequest, failRequest, serveObjects } from '../native/binding.js'
+import type { Bucket, ByteRange } from './backends/bucket.js'
+
+/** One query may ask for over a hundred ranges at once, and each takes a connection. */
+const REQUESTS_AT_ONCE = 128
+
+interface Request extends ByteRange {
+  readonly number: number
+  readonly key: string
+}
+
+/** `id` is that of the engine's `NativeObjects`. */
+export function serveColdReads(id: number, opening: Promise<Bucket>): void {
+  const waiting = new Set<Request>()
+  let running = 0
+
+  async function answer({ number, key, offset, length }: Request): Promise<void> {
+    try {
+      const bucket = await opening
+      const bytes = await bucket.get(key, { offset, length })
+      if (bytes === undefined) throw lostObject(bucket, key)
+      answerRequest(id, number, bytes)
+    } catch (error) {
+      const problem = { reason: bucketReason(error) ?? 'unreachable', message: messageOf(error) }
+      failRequest(id, number, problem)
+      if (problem.reason !== 'unreachable') return
+      // They would otherwise wait for one timeout after another.
+      for (const other of waiting) failRequest(id, other.number, problem)
+      waiting.clear()
+    }
+  }
+
+  async function work(): Promise<void> {
+    running++
+    for (const request of waiting) {
+      waiting.delete(request)
+      await answer(request)
+    }
+    running--
+  }
+
+  serveObjects(id, (number, key, offset, length) => {
+    waiting.add({ number, key, offset, length })
+    if (running < REQUESTS_AT_ONCE) void work()
+  })
+}
+
+export const lostObject = ({ label }: Bucket, key: string): Error =>
+  bucketError(
+    'missing',
+    `The object ${key} in ${label} is missing, and is the only copy of a cold segment. Check the prefix, and put the object back if the bucket keeps old versions. Otherwise a repair gives up its events. Make sure that no lifecycle rule deletes or archives objects there.`,
+  )

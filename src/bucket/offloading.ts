@@ -1,0 +1,87 @@
+// Moves old segments to the bucket. A segment leaves the disk only after its object was read back, and a confirmed manifest lists
+// it with its cold file. See docs/internals/cold-segments.md.
+import { bucketError, bucketReason, fromNative } from '../base/errors.js'
+import { now } from '../base/platform.js'
+import type { Bucket } from './backends/bucket.js'
+import type { StoredFiles } from './files.js'
+import type { StoredRange } from './format.js'
+import type { Moment } from './source.js'
+import { inParallel, sha256 } from './work.js'
+
+/** Each is in memory. While one is checked, the next is downloaded. */
+const SEGMENTS_AT_ONCE = 2
+/** The cold files of a batch wait in memory for their manifest. */
+const BATCH_BYTES = 64 << 20
+
+/** The segments that become cold with one manifest. */
+export class OffloadBatch {
+  readonly #moment: Moment
+  readonly #coldFiles = new Map<string, Uint8Array>()
+  #failure: { readonly error: unknown } | undefined
+
+  constructor(moment: Moment) {
+    this.#moment = moment
+  }
+
+  /**
+   * Uploads the cold files of the segments that are due, for about `ms`. It leaves a failure to `commit()`, because the backup
+   * needs its manifest anyway.
+   */
+  async prepare(
+    bucket: Bucket,
+    files: StoredFiles,
+    localBytes: number,
+    ms: number,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { pin } = this.#moment
+    const endsAt = now() + ms
+    let bytes = 0
+    const prepare = async (name: string): Promise<void> => {
+      const stored = files.get(name)
+      if (stored?.index === undefined || bytes >= BATCH_BYTES || now() >= endsAt) return
+      const [object] = stored.objects as [StoredRange]
+      try {
+        const coldFile = await pin.coldFile(
+          name,
+          object.key,
+          await readBack(bucket, object, signal),
+        )
+        await files.addColdFile(this.#moment, name, coldFile, signal)
+        this.#coldFiles.set(name, coldFile.bytes)
+        bytes += coldFile.bytes.length
+      } catch (error) {
+        if (bucketReason(fromNative(error)) === 'missing') files.forget(new Set([object.key]))
+        throw error
+      }
+    }
+    try {
+      await inParallel(await pin.dueForOffloading(localBytes), SEGMENTS_AT_ONCE, prepare)
+    } catch (error) {
+      signal.throwIfAborted()
+      this.#failure = { error }
+    }
+  }
+
+  /** Removes the segments from the disk. The caller has put their manifest, and has confirmed its lease after that. */
+  async commit(signal: AbortSignal): Promise<void> {
+    for (const [name, coldFile] of this.#coldFiles) {
+      signal.throwIfAborted()
+      await this.#moment.pin.offload(name, coldFile)
+    }
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+}
+
+async function readBack(
+  bucket: Bucket,
+  { key, sha256: hash }: StoredRange,
+  signal: AbortSignal,
+): Promise<Buffer> {
+  const bytes = await bucket.get(key, undefined, signal)
+  if (bytes !== undefined && (await sha256(bytes)) === hash) return bytes
+  throw bucketError(
+    'missing',
+    `The object ${key} in ${bucket.label} is missing or damaged, so its segment stays on the disk, and is uploaded again.`,
+  )
+}

@@ -1,0 +1,74 @@
+// Gives an engine access to its cold segments. The thread that reads them starts when it is first needed.
+import type { BucketLocation } from '../../bucket/location.js'
+import {
+  NativeObjects,
+  type NativeOpening,
+  type NativeOptions,
+  type NativeOrigin,
+  type NativeStore,
+  type OnOutcomes,
+  openNative,
+} from '../../native/binding.js'
+import type { BucketSettings } from './options.js'
+import { type BucketWorker, startBucketThread } from './worker.js'
+
+export interface DirectoryOptions extends NativeOptions {
+  readonly bucket?: BucketSettings | undefined
+}
+
+function objectsIn(location: BucketLocation): { objects: NativeObjects; start(): void } {
+  let worker: BucketWorker | undefined
+  const start = (): void => {
+    const { id } = objects
+    if (worker !== undefined || id === null) return
+    try {
+      worker = startBucketThread(location, {}, forget)
+      worker.link.notify('serveColdReads', id)
+    } catch {
+      forget()
+    }
+  }
+  const forget = (): void => {
+    worker = undefined
+    objects.reset()
+  }
+  const objects = new NativeObjects((isNeeded) => (isNeeded ? start() : void worker?.end()))
+  return { objects, start }
+}
+
+/** Opens the engine of a directory. With a bucket it can read cold segments, until it closes. */
+export async function openFiles(
+  path: string,
+  options: DirectoryOptions,
+  opening: NativeOpening,
+  onOutcomes: OnOutcomes,
+  node?: { readonly origin?: NativeOrigin | undefined },
+): Promise<NativeStore> {
+  const { bucket } = options
+  if (bucket === undefined) return openNative(path, options, opening, onOutcomes, node)
+  const { objects, start } = objectsIn(bucket.location)
+  try {
+    const engine = await openNative(path, options, opening, onOutcomes, node, objects)
+    // The first cold read need not wait for the thread, which appendSync() would even keep from starting.
+    if (engine.hasCold || bucket.localBytes !== undefined) start()
+    return engine
+  } catch (error) {
+    objects.close()
+    throw error
+  } finally {
+    objects.release()
+  }
+}
+
+/** Runs work on the files of a closed store, with access to its cold segments. */
+export async function withObjects<T>(
+  location: BucketLocation | undefined,
+  work: (objects: NativeObjects | undefined) => Promise<T>,
+): Promise<T> {
+  const objects = location && objectsIn(location).objects
+  try {
+    return await work(objects)
+  } finally {
+    objects?.close()
+  }
+}
