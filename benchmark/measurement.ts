@@ -18,6 +18,7 @@ export type Unit =
   | 'µs'
   | 'KiB'
   | 'bytes/event'
+  | 'requests'
 export type Kind = 'raw' | 'tetralog' | 'peer' | 'control'
 
 export interface Contender {

@@ -17,6 +17,7 @@ const SUITES = {
   follow: suite('subscriptions', 'follow'),
   keep: suite('deletions, compaction and backups', 'keep'),
   storage: suite('compression, and the backup to a bucket', 'storage'),
+  cold: suite('reads of segments that only the bucket has', 'cold'),
   indexes: suite('a declared index beside a tag and better-sqlite3', 'indexes'),
   trust: suite('protected stores and encrypted payloads', 'trust'),
   link: suite('shared directories, and clients of a server', 'link'),

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Reads a store as docs/format.md describes it, and checks every CRC, digest, link and seal.
 
-    python3 scripts/check-format.py [--events] [--keys=FILE] STORE
+    python3 scripts/check-format.py [--events] [--keys=FILE] [--bucket=FOLDER] STORE
 
 Written from docs/format.md alone, so that the document is proved by it: it shares no code with the
 engine. Prints counts; with --events, the events as JSON instead. Ends with exit code 1 if anything is
@@ -9,6 +9,7 @@ damaged, 2 if this is no store of a format that it knows. Needs Python 3.9 and `
 
 With --keys, a file with keys in base64, it checks every MAC of a protected store and of its state log too.
 That needs `pip install "cryptography>=45"`. Compressed segments need `pip install zstandard`.
+Cold segments need that too, and --bucket with a folder that has the objects of the store's prefix.
 """
 
 import base64
@@ -33,6 +34,7 @@ CONTEXT = "tetralog 2026-11-21 event digest, algorithm 1"
 METADATA_KINDS = ["none", "bytes", "json"]
 PROTECTED = 8
 OF_PAGE, OF_HEADER, OF_DEFINITION, OF_RECORD, OF_STUBS, OF_FRAME = range(6)
+OF_OUTLINES = 7
 
 
 class Unknown(Exception):
@@ -102,7 +104,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~511:
+    if format_ != 1 or incompatible & ~1023:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -152,13 +154,60 @@ def decompress(name, data):
     return b"".join(blocks)
 
 
+class ColdFile:
+    """The local file of a cold segment. `data` is the segment, from its object."""
+
+    def __init__(self, name, file, bucket):
+        head = Cursor(file)
+        magic, version, _flags, length, body_crc, key_length = struct.unpack("<8sIIQII", head.take(32))
+        key = head.take(key_length)
+        check((magic, version) == (b"TETRACLD", 1), f"{name}: no magic")
+        check(zlib.crc32(file[: head.at]).to_bytes(4, "little") == head.take(4), f"{name}: CRC of the head")
+        body = file[head.at :]
+        check(zlib.crc32(body) == body_crc, f"{name}: CRC of the body")
+        if bucket is None:
+            raise Unknown(f"{name}: the segment is cold, so --bucket is needed")
+        with open(os.path.join(bucket, key.decode()), "rb") as source:
+            stored = source.read()
+        self.data = decompress(name, stored)
+        check(len(self.data) == length, f"{name}: the length of the segment")
+        # By the offset of their block.
+        self.outlines = {}
+        rows = Cursor(body)
+        for block in range(0, length, BLOCK):
+            row = rows.take(30)
+            frame, size, frame_crc, at, copied, outlined, crc = struct.unpack("<QHIQHHI", row)
+            check(crc == zlib.crc32(row[:-4]), f"{name}: CRC of a row")
+            check(frame_crc == zlib.crc32(stored[frame : frame + size]), f"{name}: CRC of a frame in the object")
+            copies = Cursor(body[at : at + copied])
+            while copies.at < copied:
+                start, count = struct.unpack("<HH", copies.take(4))
+                check(copies.take(count) == self.data[block + start : block + start + count], f"{name}: a copy differs")
+            if outlined:
+                self.outlines[block] = body[at + copied : at + copied + outlined]
+
+    def check_outlines(self, segment):
+        for block, piece in self.outlines.items():
+            end = len(piece) - segment.mac_length
+            check(piece[:4] == segment.crc(block, piece[4:]).to_bytes(4, "little"), f"{segment.name}: CRC of outlines")
+            segment.check_mac(OF_OUTLINES, block, piece[4:end], piece[end:])
+            outlines = Cursor(piece[4:end])
+            while outlines.at < end - 4:
+                start, length = struct.unpack("<HB", outlines.take(3))
+                link = self.data[block + start + 8 : block + start + 40]
+                check(outlines.take(length)[:32] == link, f"{segment.name}: the link in an outline differs")
+
+
 class Segment:
-    def __init__(self, path, store_id, number, generation, keys):
+    def __init__(self, path, store_id, number, generation, keys, bucket):
         self.name = os.path.basename(path)
         with open(path, "rb") as file:
             self.data = file.read()
         if path.endswith(".zst"):
             self.data = decompress(self.name, self.data)
+        cold = ColdFile(self.name, self.data, bucket) if path.endswith(".cold") else None
+        if cold:
+            self.data = cold.data
         page = self.data[:PAGE]
         check(len(page) == PAGE, f"{self.name}: shorter than its header page")
         self.spare = not any(page)
@@ -188,6 +237,8 @@ class Segment:
                 raise Unknown(f"{self.name}: the key with the id {key_id.hex()} is missing")
             self.cipher = keys.by_id[key_id]
         self.check_mac(OF_PAGE, 0, page[:72] + bytes(8) + page[80:136] + bytes(16) + page[152:-4], page[136:152])
+        if cold:
+            cold.check_outlines(self)
 
     def check_mac(self, kind, offset, covered, mac):
         data = struct.pack("<QQ", offset, kind) + covered
@@ -371,8 +422,8 @@ def digest(event):
 
 
 class Store:
-    def __init__(self, directory, on_event, keys, outer_id=None):
-        self.on_event = on_event
+    def __init__(self, directory, on_event, keys, outer_id=None, bucket=None):
+        self.on_event, self.bucket = on_event, bucket
         self.store_id, self.generation, self.rows, self.state_file = read_manifest(directory)
         self.directory = directory
         self.keys = keys and Keys(keys, outer_id or self.store_id, 1 if outer_id else 0)
@@ -397,13 +448,12 @@ class Store:
         for nth, (number, generation) in enumerate(self.rows):
             name = f"{number:010}.seg" if generation == 1 else f"{number:010}.{generation}.seg"
             path = os.path.join(self.directory, "segments", name)
-            if not os.path.exists(path) and os.path.exists(path + ".zst"):
-                path += ".zst"
+            path = next((path + ending for ending in ("", ".zst", ".cold") if os.path.exists(path + ending)), path)
             last = nth == len(self.rows) - 1
             if last and nth > 0 and not os.path.exists(path):
                 self.counts["spares"] += 1
                 continue
-            segment = Segment(path, self.store_id, number, generation, self.keys)
+            segment = Segment(path, self.store_id, number, generation, self.keys, self.bucket)
             if segment.spare:
                 check(last and nth > 0, f"{name}: the header page is empty")
                 self.counts["spares"] += 1
@@ -627,7 +677,8 @@ def main(arguments):
     try:
         keys = [key for argument in arguments if argument.startswith("--keys=") for key in read_keys(argument[7:])]
         on_event = (lambda *event: events.append(plain(*event))) if as_json else (lambda *event: None)
-        store = Store(paths[0], on_event, keys)
+        bucket = next((argument[9:] for argument in arguments if argument.startswith("--bucket=")), None)
+        store = Store(paths[0], on_event, keys, bucket=bucket)
         store.run()
         if keys:
             store.check_state_log(keys)

@@ -1,14 +1,28 @@
 // Stores with a folder as their bucket.
-import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { type RestoreOptions, Store, type StoreOptions } from '../../index.js'
-import { SMALL } from '../helpers/compression.js'
+import { SMALL, zstd } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+
+/** The objects of a bucket in `fixtures/`. */
+export function objectsOfFixture(name: string): Record<string, Buffer> {
+  const texts = JSON.parse(readFileSync(`fixtures/${name}/objects.json`, 'utf8'))
+  const entries = Object.entries<string>(texts)
+  return Object.fromEntries(entries.map(([key, text]) => [key, Buffer.from(text, 'base64')]))
+}
 
 export class FolderBucket {
   readonly path = join(temporaryFolder(), 'bucket')
   readonly url = pathToFileURL(this.path).href
+
+  constructor(objects: Record<string, Buffer> = {}) {
+    for (const [key, bytes] of Object.entries(objects)) {
+      mkdirSync(dirname(join(this.path, key)), { recursive: true })
+      writeFileSync(join(this.path, key), bytes)
+    }
+  }
 
   /** The option for a store that uploads only when it is asked to, so that each restore point is known. */
   get quiet() {
@@ -31,6 +45,15 @@ export class FolderBucket {
     return all
       .filter((key) => key.startsWith(prefix) && statSync(join(this.path, key)).isFile())
       .sort()
+  }
+
+  /** Returns the objects that have some bytes once they are decompressed. */
+  objectsWith(wanted: string | Uint8Array): string[] {
+    return this.keys().filter((key) => {
+      const bytes = readFileSync(join(this.path, key))
+      const content = /^(files|increments)\//.test(key) ? zstd(['-d'], bytes) : bytes
+      return content.includes(Buffer.from(wanted))
+    })
   }
 
   /** Lets the lease expire, as if its holder had been silent for a long time. */

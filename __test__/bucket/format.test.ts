@@ -1,33 +1,23 @@
 // The objects of a bucket: those of an earlier release, and damaged ones.
 import { createHash } from 'node:crypto'
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Store, TetralogError } from '../../index.js'
 import { decodeIncrement, decodeManifest } from '../../src/bucket/format.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { FolderBucket } from './backups.js'
+import { FolderBucket, objectsOfFixture } from './backups.js'
 
-const fixture = (name: string) => JSON.parse(readFileSync(`fixtures/bucket-1/${name}.json`, 'utf8'))
-const OBJECTS: Record<string, Buffer> = Object.fromEntries(
-  Object.entries<string>(fixture('objects')).map(([key, text]) => [
-    key,
-    Buffer.from(text, 'base64'),
-  ]),
+const OBJECTS = objectsOfFixture('bucket-1')
+const POINTS: { value: number; checkpoints: string[] }[] = JSON.parse(
+  readFileSync('fixtures/bucket-1/points.json', 'utf8'),
 )
-const POINTS: { value: number; checkpoints: string[] }[] = fixture('points')
 const DESCRIBING = Object.keys(OBJECTS).filter((key) => !key.startsWith('files/'))
 
-function bucketWith(changed: Record<string, Buffer> = {}): FolderBucket {
-  const bucket = new FolderBucket()
-  for (const [key, bytes] of Object.entries({ ...OBJECTS, ...changed })) {
-    mkdirSync(dirname(join(bucket.path, key)), { recursive: true })
-    writeFileSync(join(bucket.path, key), bytes)
-  }
-  return bucket
-}
+const bucketWith = (changed: Record<string, Buffer> = {}) =>
+  new FolderBucket({ ...OBJECTS, ...changed })
 
 const pointOf = async (store: Store) => ({
   value: await store.meta.get('value'),

@@ -1,11 +1,11 @@
 // What is compacted or erased leaves the bucket too.
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { generateKey, type Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
-import { hasZstd, zstd } from '../helpers/compression.js'
+import { hasZstd } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
@@ -14,16 +14,6 @@ import { failsAs } from './buckets.js'
 
 const SECRET = 'ada@example.org'
 const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000, interval: 200 })
-
-/** Returns the objects that have some bytes once they are decompressed. */
-function objectsWith(bucket: FolderBucket, wanted: string | Uint8Array): string[] {
-  return bucket.keys().filter((key) => {
-    const bytes = readFileSync(join(bucket.path, key))
-    return (/^(files|increments)\//.test(key) ? zstd(['-d'], bytes) : bytes).includes(
-      Buffer.from(wanted),
-    )
-  })
-}
 
 /** Uploads the secret in an increment, and deletes it. */
 async function uploadAndDelete(store: Store): Promise<void> {
@@ -40,9 +30,9 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     const store = await bucket.open()
     await uploadAndDelete(store)
     writeFileSync(join(bucket.path, 'manifests', 'README'), 'Not ours.')
-    expect(objectsWith(bucket, SECRET)).not.toEqual([])
+    expect(bucket.objectsWith(SECRET)).not.toEqual([])
     await store.compact()
-    expect(objectsWith(bucket, SECRET)).toEqual([])
+    expect(bucket.objectsWith(SECRET)).toEqual([])
     expect(bucket.keys()).toContain('manifests/README')
     await rejected(() => bucket.restored({ asOf: 0 }), 'ERR_INVALID_ARGUMENT')
     await appendOrders(store, 1)
@@ -63,7 +53,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
       if (restarts) await store.close()
       bringBack()
       if (restarts) await bucket.open({}, folder)
-      await eventually(() => expect(objectsWith(bucket, SECRET)).toEqual([]))
+      await eventually(() => expect(bucket.objectsWith(SECRET)).toEqual([]))
     }
   }, 60_000)
 
@@ -79,7 +69,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     })
     expect(warnings).toContainEqual(expect.stringContaining('compaction does not reach'))
     await (await bucket.open({}, folder)).close()
-    expect(objectsWith(bucket, SECRET)).toEqual([])
+    expect(bucket.objectsWith(SECRET)).toEqual([])
     const keys = bucket.keys('manifests/')
     await (await bucket.open({}, folder)).close()
     expect(bucket.keys('manifests/')).toEqual(expect.arrayContaining(keys))
@@ -90,7 +80,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     const [a, b] = [await nodeOf(journal, { bucket: bucket.quiet }), await nodeOf(journal)]
     await uploadAndDelete(a.store)
     await b.store.compact()
-    await eventually(() => expect(objectsWith(bucket, SECRET)).toEqual([]))
+    await eventually(() => expect(bucket.objectsWith(SECRET)).toEqual([]))
   })
 })
 
@@ -138,9 +128,9 @@ describe('an encrypted store', () => {
       await store.append([secretOf('a'), secretOf('b')])
       await store.upload()
       const wrapped = Buffer.from((await vault.latest('a'))?.bytes() as Uint8Array)
-      expect(objectsWith(ofVault, wrapped)).not.toEqual([])
+      expect(ofVault.objectsWith(wrapped)).not.toEqual([])
       await store.erase('a')
-      expect(objectsWith(ofVault, wrapped)).toEqual([])
+      expect(ofVault.objectsWith(wrapped)).toEqual([])
       const events = await (await restored()).all().toArray()
       expect(events.map(({ erased }) => erased)).toEqual([true, false])
     },

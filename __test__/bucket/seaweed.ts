@@ -62,7 +62,7 @@ export async function startSeaweed(): Promise<Seaweed> {
   const port = ports[LISTENERS.indexOf('s3.port')] ?? 0
   const command = (folder: string) => [
     ...[program, 'server', `-dir=${folder}`, '-ip=127.0.0.1', '-ip.bind=127.0.0.1'],
-    ...['-master.telemetry=false', '-master.peers=none', '-master.volumeSizeLimitMB=64'],
+    ...['-master.telemetry=false', '-master.peers=none', '-master.volumeSizeLimitMB=512'],
     ...['-volume.max=100', '-s3', '-s3.port.iceberg=0', '-s3.config=identities.json'],
     ...LISTENERS.map((name, index) => `-${name}=${ports[index]}`),
   ]

@@ -65,7 +65,7 @@ function uploaderOf(store: Store, bucket: Bucket, directory: string, times: Time
   const uploader = new Uploader(
     bucket,
     embeddedContextOf(store).addon,
-    { ...settings, intervalMs: 5, historyMs: 100, times },
+    { ...settings, intervalMs: 5, historyMs: 100, localBytes: undefined, times },
     {
       report() {},
       onWait() {},

@@ -1,6 +1,6 @@
-// Stores with compressed segments, and files in the format of zstd.
+// Stores with compressed or cold segments, and files in the format of zstd.
 import { spawnSync } from 'node:child_process'
-import { readdirSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, vi } from 'vitest'
 import type { Store } from '../../index.js'
@@ -30,10 +30,15 @@ export async function fillSegments(store: Store): Promise<void> {
   }
 }
 
-export const compressedFiles = (folder: string): string[] =>
-  readdirSync(join(folder, 'segments'))
-    .filter((name) => name.endsWith('.seg.zst'))
-    .map((name) => join(folder, 'segments', name))
+function segmentFiles(folder: string, ending: string): string[] {
+  const segments = join(folder, 'segments')
+  const names = existsSync(segments) ? readdirSync(segments) : []
+  return names.filter((name) => name.endsWith(ending)).map((name) => join(segments, name))
+}
+
+export const compressedFiles = (folder: string): string[] => segmentFiles(folder, '.seg.zst')
+
+export const coldFiles = (folder: string): string[] => segmentFiles(folder, '.seg.cold')
 
 /** Waits until the store has this many compressed segments, without their plain files. */
 export function compression(folder: string, segments = 3): Promise<void> {
@@ -42,5 +47,14 @@ export function compression(folder: string, segments = 3): Promise<void> {
     const isDone = (name: string) => name.endsWith('.zst') && !names.includes(name.slice(0, -4))
     expect(names.filter(isDone).length).toBeGreaterThanOrEqual(segments)
   }
+  return vi.waitFor(check, { timeout: 25_000, interval: 20 })
+}
+
+/** Waits until the store has this many cold segments, without their other files. */
+export function offloading(folder: string, segments = 3): Promise<void> {
+  const isDone = (path: string) =>
+    ['', '.zst'].every((other) => !existsSync(path.replace(/\.cold$/, other)))
+  const check = () =>
+    expect(coldFiles(folder).filter(isDone).length).toBeGreaterThanOrEqual(segments)
   return vi.waitFor(check, { timeout: 25_000, interval: 20 })
 }

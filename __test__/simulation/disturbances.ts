@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
 import { copyOf } from '../cluster/nodes.js'
+import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { bareClient, proposed } from '../server/kurrent/bare.js'
 import { bearer } from '../server/servers.js'
@@ -48,7 +49,9 @@ const DISTURBANCES = {
 
   freeze: (run, slot) =>
     run.freeze(slot, () => {
-      if (run.way === 'nodes') frozenCopies.set(run, copyOf(slot.folder as string))
+      // The objects of its cold segments would not outlast the next compaction.
+      if (run.way === 'nodes' && coldFiles(slot.folder as string).length === 0)
+        frozenCopies.set(run, copyOf(slot.folder as string))
     }),
 
   async 'broken connections'(run) {

@@ -7,6 +7,7 @@ import { Store, type StoreOptions } from '../../index.js'
 import { verifyConsistency, verifyHead } from '../../src/proof/index.js'
 import { copyOf, logOf } from '../cluster/nodes.js'
 import { folders } from '../helpers/cleanup.js'
+import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { secretsIn } from './domain.mjs'
@@ -95,6 +96,7 @@ export class Judge {
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
     for (const folder of hasZstd ? run.folders : [])
       await this.#checkFinal(await run.buckets.restore(folder), run.buckets.of(folder).path)
+    for (const folder of run.folders) run.count('cold segments', coldFiles(folder).length)
     if (run.way === 'nodes') await this.#checkNodesAgree()
     for (const backup of this.#notes.filter(({ is }) => is === 'backup'))
       await this.#checkBackup(backup)
@@ -117,6 +119,7 @@ export class Judge {
     const store = await Store.open(folder, {
       integrity: { keys: keys.join(' ') },
       encryption,
+      bucket: this.#run.bucketFor(folder),
       ...options,
     })
     return work(store).finally(() => store.close())

@@ -25,7 +25,7 @@ export function operatorOf(store, given, { random, note, onWriting }) {
     const moment = { begunAt: now(), compactedAt }
     await store.sync()
     const isBeside = random(3) === 0
-    const options = { readOnly: true, integrity: { keys: ring } }
+    const options = { readOnly: true, integrity: { keys: ring }, bucket: given.options.bucket }
     const source = isBeside ? await Store.open(given.folder, options) : store
     try {
       onWriting()

@@ -8,6 +8,7 @@ import { Child, clockAhead } from '../cluster/children.js'
 import { faultyWay, type Random } from '../cluster/faulty-way.js'
 import { type Way as JournalAccess, MemoryJournal } from '../cluster/memory-journal.js'
 import { copyOf } from '../cluster/nodes.js'
+import { coldFiles } from '../helpers/compression.js'
 import { secretFile } from '../helpers/keys.js'
 import { Relay } from '../helpers/relay.js'
 import { temporaryFolder } from '../helpers/stores.js'
@@ -67,6 +68,8 @@ export class Run {
   readonly way: Way
   readonly seed: number
   readonly random: Random
+  /** Whether sealed segments leave the disk. */
+  readonly isCold: boolean
   readonly slots: Slot[]
   readonly notes = temporaryFolder()
   readonly vault = temporaryFolder()
@@ -95,6 +98,7 @@ export class Run {
     this.seed = seed
     this.counts = counts
     this.random = randomOf(seed)
+    this.isCold = hasZstd && seed % 2 === 1
     this.#failure = new Promise((_, reject) => {
       this.#fail = reject
     })
@@ -221,12 +225,16 @@ export class Run {
     const shared = way === 'shared' || (way !== 'embedded' && random(3) === 0)
     const bucketOf = (directory: string | undefined) =>
       hasZstd && directory !== undefined
-        ? { url: this.buckets.of(directory).url, intervalMs: this.pick([300, 1000]) }
+        ? {
+            url: this.buckets.of(directory).url,
+            intervalMs: this.pick([300, 1000]),
+            localBytes: this.isCold ? 0 : undefined,
+          }
         : undefined
     const options = {
       bucket: bucketOf(folder),
       durability: this.pick(['sync', 'interval', 'none']),
-      segmentMaxBytes: this.pick([1 << 20, 1 << 20, 3 << 20, 64 << 20]),
+      segmentMaxBytes: this.isCold ? 1 << 20 : this.pick([1 << 20, 1 << 20, 3 << 20, 64 << 20]),
       compressAfterBytes: hasZstd ? this.pick([0, 0, 1 << 20, undefined]) : undefined,
       cacheBytes: this.pick([1 << 20, undefined]),
       maxPayloadBytes: this.pick([100_000, 400_000]),
@@ -312,17 +320,22 @@ export class Run {
     this.masterKeys.unshift(generateKey())
   }
 
-  #segmentWithSecrets(folder: string): string {
+  /** The option that a directory needs if it has cold segments. */
+  bucketFor(folder: string) {
+    return coldFiles(folder).length > 0 ? this.buckets.of(folder).quiet : undefined
+  }
+
+  #segmentsWithSecrets(folder: string): string[] {
     const names = readdirSync(join(folder, 'segments')).filter((one) => /\.seg(\.zst)?$/.test(one))
     const paths = names.map((one) => join(folder, 'segments', one))
-    return this.pick(paths.filter((one) => secrets(one).length > 0))
+    return paths.filter((one) => secrets(one).length > 0)
   }
 
   /** Overwrites more bytes than checksums can correct. */
   async #damageAndFetch(folder: string): Promise<void> {
-    const path = this.#segmentWithSecrets(folder)
+    const path = this.pick([...this.#segmentsWithSecrets(folder), ...coldFiles(folder)])
     const bytes = readFileSync(path)
-    const at = path.endsWith('.zst') ? bytes.length >> 1 : bytes.indexOf(this.pick(secrets(path)))
+    const at = path.endsWith('.seg') ? bytes.indexOf(this.pick(secrets(path))) : bytes.length >> 1
     writeFileSync(path, bytes.fill(0x55, at, at + 16))
     const options = { keys: this.keys.join(' '), bucket: this.buckets.of(folder).quiet }
     const { steps, lost } = await Store.repair(folder, options)
@@ -331,7 +344,10 @@ export class Run {
   }
 
   async #damageAndRepair(folder: string): Promise<void> {
-    const path = this.#segmentWithSecrets(folder)
+    const paths = this.#segmentsWithSecrets(folder)
+    // All of them may be in cold segments.
+    if (paths.length === 0 && this.isCold) return
+    const path = this.pick(paths)
     const bytes: Buffer = contentOf(path)
     const at = bytes.indexOf(this.pick(secrets(path)))
     bytes.writeUInt8(bytes.readUInt8(at) ^ (1 << this.random(8)), at)
@@ -339,7 +355,10 @@ export class Run {
     rmSync(path)
     writeFileSync(path.replace(/\.zst$/, ''), bytes)
     if (this.random(2) === 0) rmSync(join(folder, 'runs'), { recursive: true, force: true })
-    const { steps, lost } = await Store.repair(folder, { keys: this.keys.join(' ') })
+    const { steps, lost } = await Store.repair(folder, {
+      keys: this.keys.join(' '),
+      bucket: this.bucketFor(folder),
+    })
     expect([steps.length > 0, lost.events]).toEqual([true, 0])
     this.count('repair')
   }
@@ -348,6 +367,7 @@ export class Run {
     const restored = temporaryFolder()
     const store = await Store.open(folder, {
       readOnly: true,
+      bucket: this.bucketFor(folder),
       integrity: { keys: this.keys.join(' ') },
     })
     await store.backup(restored).finally(() => store.close())

@@ -55,6 +55,7 @@ function makeReport(): Map<string, string> {
     emmett: suite('emmett'),
     keep: suite('keep'),
     storage: suite('storage'),
+    cold: suite('cold'),
     indexes: suite('indexes'),
     trust: suite('trust'),
   }

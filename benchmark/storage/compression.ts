@@ -2,8 +2,8 @@
 import { cpSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type NewEvent, Store } from 'tetralog'
-import { appendAhead, inFreshFolder } from '../contenders/subjects.js'
+import { Store } from 'tetralog'
+import { inFreshFolder } from '../contenders/subjects.js'
 import { type Contender, rate, type Settings, type Unit } from '../measurement.js'
 import { allocatedBytes } from '../measurements/disk.js'
 import { touch } from '../measurements/sink.js'
@@ -13,9 +13,9 @@ import {
   batchesOf,
   entityOf,
   eventsOfEntity,
+  fillSealed,
   type JsonEvent,
-  largePayload,
-  smallPayload,
+  workloadsOf,
 } from './events.js'
 
 /** The smallest cache, so that scattered reads decompress a block for each event, as in a large store. */
@@ -23,11 +23,7 @@ const cacheBytes = 1 << 20
 
 export async function measureCompression(settings: Settings, measure: Measure): Promise<void> {
   const { events, folder } = settings
-  const workloads = [
-    { name: 'small', count: events, payloadOf: smallPayload },
-    { name: 'large', count: Math.ceil(events / 10), payloadOf: largePayload },
-  ]
-  for (const { name, count, payloadOf } of workloads) {
+  for (const { name, count, payloadOf } of workloadsOf(events)) {
     const [plain, compressed] = [join(folder, `${name}-plain`), join(folder, name)]
     // A copy would not do, because it fills the holes of sparse files.
     for (const path of [plain, compressed]) await fillSealed(path, batchesOf(count, payloadOf))
@@ -60,15 +56,6 @@ function bothForms<T>(
     { name: 'compressed', kind: 'tetralog', round: () => round(compressed) },
     { name: 'plain', kind: 'control', round: () => round(plain) },
   ]
-}
-
-/** Only sealed segments are compressed, and a compaction seals the newest one. */
-async function fillSealed(path: string, batches: Iterable<NewEvent[]>): Promise<void> {
-  await using store = await Store.open(path, { durability: 'none' })
-  await appendAhead(store, batches)
-  await store.append({ entity: 'last', fact: 'deleted' })
-  await store.delete('last')
-  await store.compact()
 }
 
 /** Returns the megabytes of log per second of processor time, which leaves out the rests between the steps. */

@@ -1,6 +1,6 @@
 // The workload of the suite `storage`: JSON events whose members repeat, and whose ids, amounts and texts do not.
-import type { NewEvent } from 'tetralog'
-import { batchSize } from '../contenders/subjects.js'
+import { type NewEvent, Store } from 'tetralog'
+import { appendAhead, batchSize } from '../contenders/subjects.js'
 import { randomNumbers } from '../workload.js'
 
 /** Each entity has about this many events, spread over the whole log. */
@@ -65,4 +65,22 @@ export function* batchesOf(
       payload: payloadOf(random),
     }))
   }
+}
+
+export const workloadsOf = (events: number) => [
+  { name: 'small', count: events, payloadOf: smallPayload },
+  { name: 'large', count: Math.ceil(events / 10), payloadOf: largePayload },
+]
+
+/** Only sealed segments are compressed or become cold, and a compaction seals the newest one. */
+export async function fillSealed(
+  path: string,
+  batches: Iterable<NewEvent[]>,
+  segmentMaxBytes?: number,
+): Promise<void> {
+  await using store = await Store.open(path, { durability: 'none', segmentMaxBytes })
+  await appendAhead(store, batches)
+  await store.append({ entity: 'last', fact: 'deleted' })
+  await store.delete('last')
+  await store.compact()
 }

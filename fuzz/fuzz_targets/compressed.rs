@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| tetralog_fuzz::try_compressed(bytes));
+fuzz_target!(|bytes: &[u8]| tetralog_fuzz::try_form(".zst", bytes));

@@ -6,10 +6,11 @@
 //! A panic, a hang, a large allocation, a read out of bounds or an error without a code is one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use tetralog_core::fs::{Fs, Kind, MemoryFs, OpenMode};
+use tetralog_core::fs::{Fs, Kind, MemoryFs, ObjectStore, OpenMode, Reply};
 use tetralog_core::{
     Coordinate,
     AppendOptions, Batch, Filter, NewEvent, Read, ReadSpec, Result, Store, StoreOptions, Subject,
@@ -23,7 +24,20 @@ const ROOT: &str = "/store";
 
 /// Options with small segments, so that a small store has sealed ones.
 pub fn options() -> StoreOptions {
-    StoreOptions { segment_max_bytes: 64 << 10, ..StoreOptions::default() }
+    let objects = Some(Arc::new(FirstSegment) as _);
+    StoreOptions { segment_max_bytes: 64 << 10, objects, ..StoreOptions::default() }
+}
+
+/// A bucket whose every key has the first segment of the example.
+#[derive(Debug)]
+struct FirstSegment;
+
+impl ObjectStore for FirstSegment {
+    fn get(&self, _: &str, range: Range<u64>, reply: Reply) {
+        static OBJECT: OnceLock<Vec<u8>> = OnceLock::new();
+        let object = OBJECT.get_or_init(compressed_segment);
+        reply.send(Ok(object.get(range.start as usize..range.end as usize).unwrap_or_default()));
+    }
 }
 
 /// A closed store with sealed segments, runs of the active one, and all kinds of fields.
@@ -93,11 +107,18 @@ pub fn compressed_segment() -> Vec<u8> {
     files.remove(&format!("{}.zst", path_of(".seg"))).expect("the first segment is sealed")
 }
 
-/// Like [`try_example`], with a compressed file in the place of the first segment.
-pub fn try_compressed(bytes: &[u8]) {
+/// The cold file of the example's first segment.
+pub fn cold_file() -> Vec<u8> {
+    let store = open(&holding(example())).expect("the example is whole");
+    let pin = store.pin().expect("memory does not fail");
+    pin.cold_file(path_of(".seg"), "key", compressed_segment()).expect("the object is whole").bytes
+}
+
+/// Like [`try_example`], with a compressed or a cold file in the place of the first segment.
+pub fn try_form(ending: &str, bytes: &[u8]) {
     let (mut files, plain) = (example().clone(), path_of(".seg"));
     files.remove(plain);
-    files.insert(format!("{plain}.zst"), bytes.to_vec());
+    files.insert(format!("{plain}{ending}"), bytes.to_vec());
     try_files(&files);
 }
 

@@ -11,7 +11,7 @@ use crate::work::{Job, spawn};
 
 const THREADS_MAX: usize = 64;
 /// A thread ends when it has had no job for this long.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE: Duration = Duration::from_secs(1);
 
 struct Pool {
     jobs: VecDeque<Job>,

@@ -14,7 +14,6 @@
 
 pub mod backups;
 pub mod check;
-pub mod compressing;
 pub mod deletions;
 pub mod disk;
 pub mod fate;
@@ -24,5 +23,6 @@ pub mod power_cut;
 pub mod promise;
 pub mod protecting;
 pub mod real;
+pub mod segment_forms;
 pub mod values;
 pub mod workload;

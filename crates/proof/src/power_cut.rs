@@ -7,7 +7,6 @@ use tetralog_core::Durability;
 
 use crate::backups;
 use crate::check::{check, keeps_torn_bytes, public_files};
-use crate::compressing;
 use crate::deletions;
 use crate::disk::{Cut, Disk, Effect, Image, Moment, Recording, Standing};
 use crate::fate::{Effort, States};
@@ -15,6 +14,7 @@ use crate::history::{History, Style};
 use crate::numbers::Numbers;
 use crate::promise::{Promise, Promised, Witness};
 use crate::protecting;
+use crate::segment_forms;
 use crate::values;
 use crate::workload::{Does, Machine, Scale, Session, Workload};
 
@@ -60,6 +60,11 @@ pub const WORKLOADS: [Workload; 19] = [
         does: Does::Compresses,
         scale: Scale { moments_percent: 100, states_max: 64 },
         ..workload("compression", Durability::Sync, SMALL, (1, 3))
+    },
+    Workload {
+        does: Does::Offloads,
+        scale: Scale { moments_percent: 100, states_max: 64 },
+        ..workload("offloading", Durability::Sync, SMALL, (1, 3))
     },
     // Runs of full size, which are merged during appends. This workload is too slow for a build
     // without optimisation.
@@ -156,7 +161,9 @@ pub fn prove(workload: &'static Workload, seed: u64, budget: Budget, report: &mu
     match workload.does {
         Does::Appends => {}
         Does::Protects => return protecting::prove(workload, seed, budget.effort, report),
-        Does::Compresses => return compressing::prove(workload, seed, budget.effort, report),
+        Does::Compresses | Does::Offloads => {
+            return segment_forms::prove(workload, seed, budget.effort, report);
+        }
         Does::SetsValues => return values::prove(workload, seed, budget.effort, report),
         Does::BacksUp => return backups::prove(workload, seed, budget.effort, report),
         Does::Deletes | Does::Compacts => {

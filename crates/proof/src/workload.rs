@@ -70,6 +70,8 @@ pub enum Does {
     Protects,
     /// Compresses segments, and compacts them.
     Compresses,
+    /// Makes segments cold, and compacts them.
+    Offloads,
 }
 
 /// A workload. Its options and a seed determine everything but the order in which threads run.

@@ -9,7 +9,7 @@ use tetralog_core::{
     AppendOptions, Expected, Lanes, MetadataKind, NewEvent, Outcome, OutcomeSink, Store,
     StoreOptions, SubmissionBuilder,
 };
-use tetralog_fuzz::{compressed_segment, example, last_path_of, path_of};
+use tetralog_fuzz::{cold_file, compressed_segment, example, last_path_of, path_of};
 
 /// Bytes of the longest seed. Longer ones would slow the fuzzer down.
 const LONGEST: usize = 16 << 10;
@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         write("header", name, &file(path)[..FRAMES_AT])?;
         write("segment", name, &file(path)[FRAMES_AT..])?;
     }
+    write("cold", "sealed", &cold_file())?;
     write("compressed", "sealed", &compressed_segment())?;
     write("submission", "append", &submission())?;
     write("change", "append", &change())?;

@@ -28,6 +28,12 @@ export async function sendCopy({ store, exchange, stopping }: Call): Promise<voi
       "The store is not a cluster node: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
     throw new HttpError(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
   }
+  // The copy is a backup, which would download the cold segments to this machine's disk.
+  if ((await store.stats()).coldBytes > 0) {
+    const detail =
+      "The node has cold segments, so it cannot be cloned. Copy its backup to a new prefix with 'tetralog restore --to-bucket', and start the new node with that."
+    throw new HttpError(409, 'ERR_INVALID_ARGUMENT', detail, { argument: 'store' })
+  }
   exchange.begin(200, { 'content-type': COPY_TYPE, 'x-accel-buffering': 'no' })
   if (exchange.method === 'HEAD') return exchange.end()
   const cut = (): void => exchange.cut()

@@ -112,6 +112,11 @@ fn a_power_cut_at_any_step_of_compressing_a_segment_or_of_compacting_it_loses_no
 }
 
 #[test]
+fn a_power_cut_at_any_step_of_offloading_a_segment_or_of_compacting_it_loses_nothing() {
+    holds("offloading");
+}
+
+#[test]
 fn a_power_cut_leaves_the_backup_before_or_the_new_one() {
     holds("backups");
 }

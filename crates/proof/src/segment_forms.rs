@@ -1,12 +1,16 @@
-//! Cuts the power of a store while its segments are compressed, and while a compaction replaces compressed ones. After
-//! each cut the store has the same events, and the same calls do the rest.
+//! Cuts the power of a store while its segments are compressed or become cold, and while a compaction replaces such
+//! segments. After each cut the store has the same events, and the same calls do the rest.
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+use tetralog_core::fs::{ObjectStore, Reply};
 use tetralog_core::{
-    AppendOptions, BatchEvent, Compaction, NewEvent, Removal, Result, Store, Subject, Unobserved,
+    AppendOptions, BatchEvent, Compaction, NewEvent, Removal, Result, Store, StoreOptions, Subject,
+    Unobserved,
 };
 
 use crate::check::{read, verify};
@@ -17,12 +21,38 @@ use crate::numbers::Numbers;
 use crate::power_cut::{Report, Violation};
 use crate::promise::Promised;
 use crate::values::states;
-use crate::workload::{Machine, Workload, root};
+use crate::workload::{Does, Machine, Workload, root};
 
 /// The payload of the deleted events.
 const SECRET: &[u8] = b"a secret that a compaction purges";
 
-/// Compresses and compacts a store, and cuts the power at every moment that matters.
+/// A bucket, which no power cut reaches. The key of an object is its index.
+#[derive(Debug, Default)]
+struct Objects(Mutex<Vec<Vec<u8>>>);
+
+impl ObjectStore for Objects {
+    fn get(&self, key: &str, range: Range<u64>, reply: Reply) {
+        let objects = self.0.lock();
+        let object = key.parse().ok().and_then(|index: usize| objects.get(index));
+        let bytes = object.and_then(|bytes| bytes.get(range.start as usize..range.end as usize));
+        reply.send(Ok(bytes.unwrap_or_default()));
+    }
+}
+
+impl Objects {
+    fn offload_all(&self, store: &Store) -> Result<()> {
+        let pin = store.pin()?;
+        for name in pin.due_for_offloading(0)? {
+            let object = pin.read(&name, 0, u64::MAX)?.bytes;
+            let key = self.0.lock().len().to_string();
+            self.0.lock().push(object.clone());
+            pin.offload(&name, &pin.cold_file(&name, &key, object)?.bytes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Changes the form of a store's segments and compacts it, and cuts the power at every moment that matters.
 pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     let violation = |history: String, message: String, disk: &Disk| Violation {
         workload: workload.name,
@@ -33,11 +63,11 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
     };
     report.rounds += 1;
     let effort = Effort { states: effort.states.min(workload.scale.states_max), ..effort };
-    let plain = Disk::default();
+    let (plain, objects) = (Disk::default(), Arc::default());
     let filled = fill(workload, &plain, seed);
     let disk = Disk::holding(plain.seen());
     let recorded = filled.map_err(|error| error.to_string()).and_then(|events| {
-        finish(workload, &disk, &Machine::new(seed, 1), &events).map(|()| events)
+        finish(workload, &disk, &Machine::new(seed, 1), &objects, &events).map(|()| events)
     });
     let events = match recorded {
         Ok(events) => events,
@@ -52,8 +82,9 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
         for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
             report.states += 1;
             let machine = Machine::new(seed + 1, 1 + boot);
-            let tried =
-                catch_unwind(AssertUnwindSafe(|| finish(workload, &disk, &machine, &events)));
+            let tried = catch_unwind(AssertUnwindSafe(|| {
+                finish(workload, &disk, &machine, &objects, &events)
+            }));
             if let Err(message) = tried.unwrap_or_else(|_| Err("a panic".to_owned())) {
                 let history = format!("cut at {}: {what}", cut.at);
                 report.violations.push(violation(history, message, &disk));
@@ -85,29 +116,42 @@ fn fill(workload: &Workload, disk: &Disk, seed: u64) -> Result<Vec<BatchEvent>> 
     store.close().map(|()| events)
 }
 
-/// Checks the store as a cut has left it, compresses and compacts it, and checks it again.
+/// Checks the store as a cut has left it, changes the form of its segments, compacts it, and checks it again.
 fn finish(
     workload: &Workload,
     disk: &Disk,
     machine: &Arc<Machine>,
+    objects: &Arc<Objects>,
     events: &[BatchEvent],
 ) -> std::result::Result<(), String> {
     let image = disk.seen();
-    if has_file(&image, ".zst") && !is_marked(&image) {
-        return Err("the manifest lets earlier releases open compressed segments".to_owned());
+    for (ending, feature) in [(".zst", 256), (".cold", 512)] {
+        if has_file(&image, ending) && !is_marked(&image, feature) {
+            return Err(format!("the manifest lets earlier releases open {ending} files"));
+        }
     }
+    let offloads = workload.does == Does::Offloads;
+    let open = || {
+        let options =
+            StoreOptions { objects: Some(Arc::clone(objects) as _), ..workload.options() };
+        Store::open_with(Arc::new(disk.clone()), Arc::clone(machine) as _, root(), options)
+    };
+    // The first of the segments that become cold is compressed, and the second is plain.
+    let change_forms = |store: &Store| {
+        while store.compress_next(0, &Unobserved)? && !offloads {}
+        if offloads { objects.offload_all(store) } else { Ok(()) }
+    };
     let has_events = |store: &Store| Ok(verify(store)?.ok && read(store, Subject::All)? == events);
     let run = || -> Result<bool> {
-        let store = workload.open(disk, machine)?;
+        let store = open()?;
         let was_whole = has_events(&store)?;
-        while store.compress_next(0, &Unobserved)? {}
+        change_forms(&store)?;
         store.compact(Compaction::All, false, &Unobserved)?;
         store.close()?;
-        // A cut may tear an index, and a segment is compressed only when maintenance has written that again.
-        let store = workload.open(disk, machine)?;
-        store.close()?;
-        let store = workload.open(disk, machine)?;
-        while store.compress_next(0, &Unobserved)? {}
+        // A cut may tear an index, and a segment changes its form only when maintenance has written that again.
+        open()?.close()?;
+        let store = open()?;
+        change_forms(&store)?;
         let is_whole = was_whole && has_events(&store)?;
         store.close().map(|()| is_whole)
     };
@@ -116,13 +160,20 @@ fn finish(
     }
     let (before, image) = (image.list(&root().join("segments")), disk.seen());
     let after = image.list(&root().join("segments"));
-    let old = ["0000000001.seg", "0000000001.seg.zst", "1.2.seg", "0000000002.seg", ".tmp"];
+    let (new, other) = if offloads { (".cold", ".zst") } else { (".zst", ".cold") };
+    let purged = format!("0000000001.seg{new}");
+    let old = ["0000000001.seg", &purged, "1.2.seg", "0000000002.seg", other, ".tmp"];
     match old.into_iter().find(|ending| has_file(&image, ending)) {
         Some(ending) => {
             Err(format!("a file that ends in {ending} is left: {before:?} became {after:?}"))
         }
-        None if has_file(&image, "1.2.seg.zst") && has_file(&image, "2.seg.zst") => Ok(()),
-        None => Err("a segment is not compressed".to_owned()),
+        None if ["1.2.seg", "02.seg"]
+            .iter()
+            .all(|name| has_file(&image, &format!("{name}{new}"))) =>
+        {
+            Ok(())
+        }
+        None => Err(format!("a segment has no {new} file")),
     }
 }
 
@@ -131,9 +182,9 @@ fn has_file(image: &Image, ending: &str) -> bool {
     image.files().any(|(path, _)| is_of_log(path) && path.to_string_lossy().ends_with(ending))
 }
 
-/// Whether the manifest has the feature bit 256.
-fn is_marked(image: &Image) -> bool {
+/// Whether the manifest has a feature bit of its second byte.
+fn is_marked(image: &Image, feature: u16) -> bool {
     let manifest = image.files().find(|(path, _)| *path == root().join("MANIFEST"));
     let content = manifest.and_then(|(_, inode)| image.content(inode));
-    content.is_some_and(|content| content.bytes()[17] & 1 == 1)
+    content.is_some_and(|content| u16::from(content.bytes()[17]) << 8 & feature != 0)
 }

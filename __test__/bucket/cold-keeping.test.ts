@@ -1,0 +1,230 @@
+// Offloading, purging, restoring and repairing a store whose old segments are only in its bucket.
+import { spawnSync } from 'node:child_process'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import { generateKey, Store } from '../../index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { expectEqual, filesWith, nodeOf } from '../cluster/nodes.js'
+import { tetralog } from '../helpers/command.js'
+import { coldFiles, fillSegments, hasZstd, offloading, SMALL } from '../helpers/compression.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { contentsOf, FolderBucket, objectsOfFixture } from './backups.js'
+import { failsAs, IN_MEMORY, moduleWith } from './buckets.js'
+import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
+
+allowWarnings('TETRALOG_BUCKET')
+
+const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 25_000, interval: 100 })
+
+/** The path of the object with the first cold segment. */
+function objectOf(bucket: FolderBucket, folder: string): string {
+  const coldFile = readFileSync(coldFiles(folder)[0] as string)
+  return join(bucket.path, bucket.keys('files/').find((key) => coldFile.includes(key)) as string)
+}
+
+test('a segment stays on the disk while the bucket returns other bytes than it was given', async () => {
+  const folder = temporaryFolder()
+  const url = moduleWith(`${IN_MEMORY}
+    const get = async (key) => key.startsWith('files/') ? objects.get(key).subarray(1) : backend.get(key)
+    export default { ...backend, get }`)
+  const store = await openStore(folder, coldIn({ url }))
+  await fillSegments(store)
+  await eventually(async () =>
+    expect((await store.stats()).bucket?.problem).toMatchObject({ reason: 'missing' }),
+  )
+  expect(coldFiles(folder)).toEqual([])
+  expect(await store.verify()).toMatchObject({ ok: true, events: 3500 })
+})
+
+test('a segment stays on the disk if its manifest is not stored, or its lease is not confirmed after that', async () => {
+  const refusal = `throw Object.assign(new Error('denied'), { retryable: false })`
+  const isCold = `key.startsWith('manifests/') && Buffer.from(body).includes('.cold')`
+  for (const methods of [
+    `async put(key, body) { if (${isCold}) ${refusal}; objects.set(key, body) }`,
+    `async put(key, body) { objects.set(key, body); if (${isCold}) objects.set('leases/9999999999-0000000000000000', objects.get((await backend.list('leases/'))[0])) }`,
+  ]) {
+    const folder = temporaryFolder()
+    const url = moduleWith(`${IN_MEMORY}\nexport default { ...backend, ${methods} }`)
+    const local = await openStore(folder, SMALL)
+    await fillSegments(local)
+    await local.close()
+    const store = await openStore(folder, coldIn({ url }))
+    await eventually(async () => expect((await store.stats()).bucket?.problem).toBeDefined())
+    expect(coldFiles(folder)).toEqual([])
+  }
+})
+
+describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
+  test('deletions, redactions and retention rules reach cold segments and their objects', async () => {
+    const bucket = new FolderBucket()
+    const { folder, open } = await coldStore(bucket)
+    const store = await open()
+    await store.delete('order:1')
+    await store.redact('order:2')
+    await store.retention.set('few', { match: { entity: 'order:3' }, maxCount: 1 })
+    await eventually(async () => expect(await store.stream('order:3').count()).toBe(1))
+    await store.delete('order:3')
+    const before = await contentsOf(store)
+    expect(bucket.objectsWith('note of order:1')).not.toEqual([])
+    await store.compact()
+    for (const text of ['order:1', 'order:2', 'order:3'].map((name) => `note of ${name}`))
+      expect([bucket.objectsWith(text), filesWith(folder, text)]).toEqual([[], []])
+    await offloading(folder, 2)
+    expect(await contentsOf(store)).toEqual(before)
+    expect(await contentsOf(await bucket.restored())).toEqual(before)
+    expect((await store.verify()).ok).toBe(true)
+  }, 60_000)
+})
+
+test('an erasure makes cold events unreadable, without a read of them', async () => {
+  const bucket = new WatchedBucket()
+  const encryption = { keys: generateKey(), vault: await openStore(temporaryFolder()) }
+  const secret = {
+    entity: 'user:1',
+    fact: 'registered',
+    payload: 'Ada',
+    encrypt: { subject: 'ada' },
+  }
+  const { open } = await coldStore(bucket, { encryption }, (store) => store.append(secret))
+  const store = await open()
+  expect((await store.event(0))?.payload).toBe('Ada')
+  await store.erase('ada')
+  await store.close()
+  const before = bucket.reads
+  const again = await open()
+  expect(bucket.reads).toBe(before)
+  expect(await again.event(0)).toMatchObject({ erased: true })
+})
+
+test('a new machine downloads no cold segment, not even for a declared index', async () => {
+  const bucket = new WatchedBucket()
+  const { options, open } = await coldStore(bucket, {}, (store) =>
+    store.indexes.create('number', { payload: 'number' }),
+  )
+  const old = await open()
+  const expected = await contentsOf(old)
+  await old.close()
+  const [folder, before] = [temporaryFolder(), bucket.reads]
+  const store = await openStore(folder, options)
+  await store.append({ entity: 'order:1', fact: 'paid' }, { expectedVersion: 349 })
+  expect(await store.query({ payload: { number: 3499 } }).count()).toBe(1)
+  expect([coldFiles(folder).length, bucket.reads]).toEqual([3, before])
+  expect((await contentsOf(store)).events.slice(0, -1)).toEqual(expected.events)
+})
+
+test('a restore and a backup are local stores, and a copy of the prefix serves the cold one', async () => {
+  const [bucket, other] = [new FolderBucket(), new FolderBucket()]
+  const { open } = await coldStore(bucket)
+  const [store, backup] = [await open(), temporaryFolder()]
+  const expected = await contentsOf(store)
+  await store.backup(backup)
+  await store.close()
+  const restored = await bucket.restored()
+  expect((await failsAs('diverged', () => open(coldIn(other)))).message).toContain('--to-bucket')
+  await Store.restore(bucket.quiet, other.quiet)
+  rmSync(bucket.path, { recursive: true })
+  for (const copy of [restored, await openStore(backup), await open(coldIn(other))])
+    expect(await contentsOf(copy)).toEqual(expected)
+})
+
+test('a cold node cannot be cloned, and a new one starts from a copy of its prefix', async () => {
+  const [journal, bucket, other] = [new MemoryJournal(), new FolderBucket(), new FolderBucket()]
+  const first = await nodeOf(journal, coldIn(bucket))
+  await fillSegments(first.store)
+  await offloading(first.folder)
+  const { url, token } = await first.store.serve({ host: '127.0.0.1', port: 0 })
+  const cloning = await tetralog(['clone', url, temporaryFolder(), '--token', token as string])
+  expect([cloning.code, cloning.stderr]).toEqual([1, expect.stringContaining('--to-bucket')])
+  await Store.restore(bucket.quiet, other.quiet)
+  const second = await nodeOf(journal, coldIn(other))
+  await second.store.append({ entity: 'order:1', fact: 'paid' })
+  await expectEqual(first.store, second.store)
+  expect(coldFiles(second.folder)).toHaveLength(3)
+})
+
+test('a lost object is no damage, and its events return with it', async () => {
+  const bucket = new FolderBucket()
+  const { folder, open } = await coldStore(bucket)
+  const path = objectOf(bucket, folder)
+  const bytes = readFileSync(path)
+  const store = await open()
+  for (const lose of [() => rmSync(path), () => writeFileSync(path, Buffer.alloc(bytes.length))]) {
+    lose()
+    await failsAs('missing', () => store.event(0))
+    await failsAs('missing', () => store.verify())
+  }
+  writeFileSync(path, bytes)
+  expect([(await store.event(0))?.position, (await store.verify()).ok]).toEqual([0, true])
+})
+
+test('a repair replaces a damaged cold file, and gives up a lost object only in the right prefix', async () => {
+  const bucket = new FolderBucket()
+  const { folder, open } = await coldStore(bucket)
+  const path = objectOf(bucket, folder)
+  writeFileSync(coldFiles(folder)[1] as string, 'damaged')
+  await failsAs('unconfigured', () => Store.repair(folder))
+  expect(await Store.repair(folder, { bucket: bucket.quiet })).toMatchObject({
+    events: 3500,
+    lost: { events: 0 },
+  })
+  rmSync(path)
+  await failsAs('diverged', () => Store.repair(folder, { bucket: new FolderBucket().quiet }))
+  const { lost } = await Store.repair(folder, { bucket: bucket.quiet })
+  expect(lost.events).toBeGreaterThan(500)
+  await rejectedArgument(() => Store.protect(folder, { keys: generateKey() }), 'store')
+  // The backup has events that the repair has given up, so the store moves to a new prefix through a local copy.
+  const backup = temporaryFolder()
+  await (await open({ readOnly: true })).backup(backup)
+  const store = await openStore(backup, coldIn(new FolderBucket()))
+  expect(await store.all().count()).toBe(3500 - lost.events)
+})
+
+test('commands read and purge a cold store, and info and the metrics show what is cold', async () => {
+  const bucket = new FolderBucket()
+  const { folder, open } = await coldStore(bucket)
+  const run = (...words: string[]) => tetralog([...words, '--bucket', bucket.url])
+  expect((await tetralog(['info', folder, '--table'])).stdout).toMatch(
+    /\ncold +3\.\d M.*\nlocal +\d/,
+  )
+  expect((await tetralog(['verify', folder])).stderr).toContain('--bucket')
+  expect((await run('verify', folder)).code).toBe(0)
+  expect((await run('delete', folder, 'order:1', '--yes')).code).toBe(0)
+  expect((await run('compact', folder)).code).toBe(0)
+  const store = await open()
+  await offloading(folder, 2)
+  const { url, token } = await store.serve({ host: '127.0.0.1', port: 0 })
+  const answer = await fetch(`${url}/metrics`, { headers: { authorization: `Bearer ${token}` } })
+  expect(await answer.text()).toMatch(/^tetralog_cold_bytes \d{7}$/m)
+  expect((await tetralog(['serve', folder, '--local-bytes', '1GB'])).stderr).toContain(
+    'needs --bucket',
+  )
+})
+
+describe('the bucket of format 1 with cold segments', () => {
+  const points = JSON.parse(readFileSync('fixtures/cold-1/points.json', 'utf8'))
+
+  test('starts a new machine', async () => {
+    const folder = temporaryFolder()
+    const store = await new FolderBucket(objectsOfFixture('cold-1')).open({}, folder)
+    const events = await store.all().toArray()
+    expect(events.map(({ checkpoint }) => checkpoint)).toEqual(points.at(-1).checkpoints)
+    expect([coldFiles(folder).length, (await store.verify()).ok]).toEqual([2, true])
+  })
+
+  test('is read by the reader in Python', async ({ skip }) => {
+    const python = process.env.TETRALOG_PYTHON
+    if (python === undefined) return skip()
+    const [bucket, folder] = [new FolderBucket(objectsOfFixture('cold-1')), temporaryFolder()]
+    await (await bucket.open({}, folder)).close()
+    const check = (...words: string[]) =>
+      spawnSync(python, ['scripts/check-format.py', folder, ...words], { encoding: 'utf8' })
+    expect(check().status).toBe(2)
+    expect(check(`--bucket=${bucket.path}`)).toMatchObject({
+      status: 0,
+      stdout: expect.stringContaining(' 5 events'),
+    })
+  })
+})

@@ -1,0 +1,212 @@
+// Cold segments read like local ones, and only reads of their events need the bucket.
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, test, vi } from 'vitest'
+import { generateKey, generateSigner, Store } from '../../index.js'
+import { verifyEvent } from '../../src/proof/index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { nodeOf } from '../cluster/nodes.js'
+import { coldFiles, fillSegments, offloading, SMALL } from '../helpers/compression.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { FolderBucket } from './backups.js'
+import { failsAs } from './buckets.js'
+import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
+
+allowWarnings('TETRALOG_BUCKET')
+
+const EVENT = { entity: 'recent', fact: 'noted' }
+const COUNT = { initial: () => 0, evolve: (count: number) => count + 1 }
+const { signer, verifier } = generateSigner('example.com/cold')
+
+async function everyRead(store: Store) {
+  const file = join(temporaryFolder(), 'events.ndjson')
+  await store.export(file)
+  const followed: number[] = []
+  for await (const { position } of store.subscribe({ entity: 'order:4' }, { from: 'start' }))
+    if (followed.push(position) === 350) break
+  const results = {
+    all: await store.all().toArray(),
+    backwards: await store.all({ backwards: true, before: 2000, limit: 1500 }).toArray(),
+    stream: await store.stream('order:3').toArray(),
+    byClock: await store.query({ entity: 'order:1' }, { order: 'clock' }).toArray(),
+    indexed: await store.query({ payload: { number: 77 } }).toArray(),
+    counted: await store.query({ fact: 'placed' }).count(),
+    one: await store.event(1234),
+    state: (await store.load('order:5', COUNT)).state,
+    exported: readFileSync(file, 'utf8'),
+    verified: (await store.verify()).ok,
+    proved: verifyEvent(await store.proveEvent(5), verifier).event,
+    followed,
+  }
+  return JSON.stringify(results)
+}
+
+test('every read gives the same result, embedded, read-only, shared and connected', async () => {
+  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+  const integrity = { keys: generateKey(), signer }
+  const local = await openStore(folder, { ...SMALL, integrity })
+  await local.indexes.create('number', { payload: 'number' })
+  await fillSegments(local)
+  const expected = await everyRead(local)
+  await local.close()
+
+  const options = { ...coldIn(bucket), integrity }
+  const store = await openStore(folder, options)
+  const early = await store.all({ limit: 100 }).toArray()
+  await offloading(folder)
+  expect(expected).toContain(JSON.stringify(early).slice(0, -1))
+  expect(await everyRead(store)).toBe(expected)
+  const reader = await openStore(folder, { readOnly: true, bucket: bucket.quiet, integrity })
+  expect(await everyRead(reader)).toBe(expected)
+  await store.close()
+
+  await openStore(folder, { ...options, shared: true })
+  const second = await openStore(folder, { ...options, shared: true })
+  expect(await everyRead(second)).toBe(expected)
+  const { url, token } = await second.serve({ host: '127.0.0.1', port: 0 })
+  await using client = await Store.connect(url, { token })
+  expect(await everyRead(client)).toBe(expected)
+  const { bytes, coldBytes, diskBytes } = await client.stats()
+  expect([coldBytes > 3e6, diskBytes < bytes - 0.9 * coldBytes]).toEqual([true, true])
+}, 120_000)
+
+test('a cold node reads like a local one, and applies its appends without the bucket', async () => {
+  const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
+  const [cold, local] = [await nodeOf(journal, coldIn(bucket)), await nodeOf(journal, SMALL)]
+  await fillSegments(local.store)
+  await offloading(cold.folder)
+  const bringBack = bucket.takeAway()
+  await local.store.append({ entity: 'order:1', fact: 'paid' }, { expectedVersion: 349 })
+  await cold.store.append({ entity: 'order:2', fact: 'paid' }, { expectedVersion: 349 })
+  await local.store.delete('order:3')
+  await cold.store.sync()
+  bringBack()
+  const textOf = async (store: Store) => JSON.stringify(await store.all().toArray())
+  expect(await textOf(cold.store)).toBe(await textOf(local.store))
+})
+
+test('opening, stats(), ordinary appends and previousLink fetch nothing', async () => {
+  const bucket = new WatchedBucket()
+  let link: string | undefined
+  const { open } = await coldStore(bucket, {}, async (store) => {
+    await store.append(['dormant', 'deleted'].map((entity) => ({ entity, fact: 'noted' })))
+    await store.indexes.create('number', { payload: 'number' })
+    await store.delete('deleted')
+    link = (await store.latest('dormant'))?.toJSON().link
+  })
+  const before = bucket.reads
+  const store = await open()
+  expect(await store.stats()).toMatchObject({ events: 3501, entities: 11 })
+  await store.append({ entity: 'dormant', fact: 'woken' }, { expectedVersion: 0 })
+  await store.append({ ...EVENT, id: crypto.randomUUID() })
+  expect((await store.latest('dormant'))?.toJSON().previousLink).toBe(link)
+  await store.upload()
+  await store.close()
+  expect(bucket.reads).toBe(before)
+})
+
+test('reads that wait for the bucket hold up neither the event loop nor local reads and appends', async () => {
+  const bucket = new WatchedBucket()
+  const store = await (await coldStore(bucket)).open()
+  const release = bucket.hold()
+  let settled = 0
+  const waiting = Array.from({ length: 100 }, (_, nth) =>
+    (nth % 2 ? store.event(nth * 20) : store.stream(`order:${nth % 10}`).toArray()).finally(
+      () => settled++,
+    ),
+  )
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(4))
+  await store.append(Array.from({ length: 5000 }, () => EVENT))
+  expect(await store.stream('recent').toArray()).toHaveLength(5000)
+  await store.meta.set('value', 1)
+  await store.upload()
+  expect(settled).toBe(0)
+  release()
+  expect((await Promise.all(waiting)).flat()).toHaveLength(50 + 50 * 350)
+})
+
+test('close() does not wait for the bucket, and ends the reads that do', async () => {
+  const bucket = new WatchedBucket()
+  const store = await (await coldStore(bucket)).open()
+  bucket.hold()
+  const reads = [store.event(1), store.all().toArray(), store.verify()].map((read) =>
+    read.catch(({ code }) => code),
+  )
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0))
+  await store.close()
+  expect(await Promise.all(reads)).toEqual(['ERR_CLOSED', 'ERR_CLOSED', 'ERR_CLOSED'])
+}, 9000)
+
+test('an append that has to read a cold event fails alone while the bucket is silent', async () => {
+  const bucket = new WatchedBucket()
+  const first = { ...EVENT, id: crypto.randomUUID() }
+  const store = await (await coldStore(bucket, {}, (early) => early.append(first))).open()
+  const release = bucket.hold()
+  const [retry, other] = [store.append(first), store.append(EVENT)]
+  await failsAs('unreachable', () => retry)
+  expect(await other).toMatchObject({ version: 1 })
+  release()
+  await vi.waitFor(async () =>
+    expect(await store.append(first)).toMatchObject({ duplicate: true, position: 0 }),
+  )
+})
+
+test('without the bucket, cold reads fail, followers wait, and afterwards all is as before', async () => {
+  const bucket = new FolderBucket()
+  const store = await (await coldStore(bucket)).open()
+  await store.append(EVENT)
+  await store.upload()
+  const bringBack = bucket.takeAway()
+  for (const read of [
+    () => store.event(1),
+    () => store.stream('order:1').toArray(),
+    () => store.load('order:1', COUNT),
+    () => store.verify(),
+    () => store.export(join(temporaryFolder(), 'events.ndjson')),
+    () => store.backup(temporaryFolder()),
+  ])
+    await failsAs('refused', read)
+  const [handled, failures]: [number[], unknown[]] = [[], []]
+  const filter = { entity: 'order:1' }
+  await store.consume('mailer', filter, ({ position }) => void handled.push(position), {
+    onError: (error) => void failures.push(error),
+  })
+  const first = store.subscribe(filter, { from: 'start' }).next()
+  await store.append(EVENT)
+  expect(await store.stream('recent').count()).toBe(2)
+  await sleep(1500)
+  expect([handled, store.damage]).toEqual([[], []])
+  bringBack()
+  expect((await first).value).toMatchObject({ position: 1 })
+  await vi.waitFor(() => expect(new Set(handled).size).toBe(350), 20_000)
+  expect([handled.length, failures]).toEqual([350, []])
+  expect(await store.verify()).toMatchObject({ ok: true, events: 3502 })
+})
+
+test('a store that is opened without its bucket says so at a cold read', async () => {
+  const { open } = await coldStore(new FolderBucket())
+  const store = await open({ bucket: undefined })
+  await store.append(EVENT)
+  expect((await failsAs('unconfigured', () => store.event(0))).message).toContain('--bucket')
+})
+
+test('localBytes keeps the newest segments, and removing it downloads nothing', async () => {
+  const [bucket, folder] = [new WatchedBucket(), temporaryFolder()]
+  const open = (localBytes?: number) =>
+    openStore(folder, { ...SMALL, bucket: { url: bucket.url, localBytes } })
+  for (const wrong of [-1, 0.5, '1GB'])
+    await rejectedArgument(() => open(wrong as number), 'options.bucket.localBytes')
+  const store = await open(3 << 20)
+  await fillSegments(store)
+  await offloading(folder, 1)
+  await store.upload()
+  await store.close()
+  await (await open()).close()
+  expect([coldFiles(folder), bucket.reads]).toEqual([
+    [join(folder, 'segments', '0000000001.seg.cold')],
+    0,
+  ])
+})
