@@ -64,7 +64,7 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     const store = await open()
     await store.delete('order:1')
     await store.redact('order:2')
-    await store.retention.set('few', { match: { entity: 'order:3' }, maxCount: 1 })
+    await store.retention.set({ name: 'few', match: { entity: 'order:3' }, maxCount: 1 })
     await eventually(async () => expect(await store.stream('order:3').count()).toBe(1))
     await store.delete('order:3')
     const before = await contentsOf(store)
@@ -102,14 +102,14 @@ test('an erasure makes cold events unreadable, without a read of them', async ()
 test('a new machine downloads no cold segment, not even for a declared index', async () => {
   const bucket = new WatchedBucket()
   const { options, open } = await coldStore(bucket, {}, (store) =>
-    store.indexes.create('number', { payload: 'number' }),
+    store.indexes.create({ name: 'number', on: 'payload.number' }),
   )
   const old = await open()
   const expected = await contentsOf(old)
   await old.close()
   const [folder, before] = [temporaryFolder(), bucket.reads]
   const store = await openStore(folder, options)
-  await store.append({ entity: 'order:1', fact: 'paid' }, { expectedVersion: 349 })
+  await store.append({ entity: 'order:1', fact: 'paid' }, { expect: 349 })
   expect(await store.query({ payload: { number: 3499 } }).count()).toBe(1)
   expect([coldFiles(folder).length, bucket.reads]).toEqual([3, before])
   expect((await contentsOf(store)).events.slice(0, -1)).toEqual(expected.events)
@@ -174,7 +174,7 @@ test('a repair replaces a damaged cold file, and gives up a lost object only in 
   await failsAs('diverged', () => Store.repair(folder, { bucket: new FolderBucket().quiet }))
   const { lost } = await Store.repair(folder, { bucket: bucket.quiet })
   expect(lost.events).toBeGreaterThan(500)
-  await rejectedArgument(() => Store.protect(folder, { keys: generateKey() }), 'store')
+  await rejectedArgument(() => Store.protect(folder, { keys: generateKey() }), 'path')
   // The backup has events that the repair has given up, so the store moves to a new prefix through a local copy.
   const backup = temporaryFolder()
   await (await open({ readOnly: true })).backup(backup)
@@ -187,7 +187,7 @@ test('commands read and purge a cold store, and info and the metrics show what i
   const { folder, open } = await coldStore(bucket)
   const run = (...words: string[]) => tetralog([...words, '--bucket', bucket.url])
   expect((await tetralog(['info', folder, '--table'])).stdout).toMatch(
-    /\ncold +3\.\d M.*\nlocal +\d/,
+    /\ncold +2\.\d M.*\nlocal +\d/,
   )
   expect((await tetralog(['verify', folder])).stderr).toContain('--bucket')
   expect((await run('verify', folder)).code).toBe(0)

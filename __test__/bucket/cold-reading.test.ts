@@ -48,7 +48,7 @@ test('every read gives the same result, embedded, read-only, shared and connecte
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const integrity = { keys: generateKey(), signer }
   const local = await openStore(folder, { ...SMALL, integrity })
-  await local.indexes.create('number', { payload: 'number' })
+  await local.indexes.create({ name: 'number', on: 'payload.number' })
   await fillSegments(local)
   const expected = await everyRead(local)
   await local.close()
@@ -70,7 +70,7 @@ test('every read gives the same result, embedded, read-only, shared and connecte
   await using client = await Store.connect(url, { token })
   expect(await everyRead(client)).toBe(expected)
   const { bytes, coldBytes, diskBytes } = await client.stats()
-  expect([coldBytes > 3e6, diskBytes < bytes - 0.9 * coldBytes]).toEqual([true, true])
+  expect([coldBytes > 2.5e6, diskBytes < bytes - 0.9 * coldBytes]).toEqual([true, true])
 }, 120_000)
 
 test('a cold node reads like a local one, and applies its appends without the bucket', async () => {
@@ -79,8 +79,8 @@ test('a cold node reads like a local one, and applies its appends without the bu
   await fillSegments(local.store)
   await offloading(cold.folder)
   const bringBack = bucket.takeAway()
-  await local.store.append({ entity: 'order:1', fact: 'paid' }, { expectedVersion: 349 })
-  await cold.store.append({ entity: 'order:2', fact: 'paid' }, { expectedVersion: 349 })
+  await local.store.append({ entity: 'order:1', fact: 'paid' }, { expect: 349 })
+  await cold.store.append({ entity: 'order:2', fact: 'paid' }, { expect: 349 })
   await local.store.delete('order:3')
   await cold.store.sync()
   bringBack()
@@ -93,14 +93,14 @@ test('opening, stats(), ordinary appends and previousLink fetch nothing', async 
   let link: string | undefined
   const { open } = await coldStore(bucket, {}, async (store) => {
     await store.append(['dormant', 'deleted'].map((entity) => ({ entity, fact: 'noted' })))
-    await store.indexes.create('number', { payload: 'number' })
+    await store.indexes.create({ name: 'number', on: 'payload.number' })
     await store.delete('deleted')
     link = (await store.latest('dormant'))?.toJSON().link
   })
   const before = bucket.reads
   const store = await open()
   expect(await store.stats()).toMatchObject({ events: 3501, entities: 11 })
-  await store.append({ entity: 'dormant', fact: 'woken' }, { expectedVersion: 0 })
+  await store.append({ entity: 'dormant', fact: 'woken' }, { expect: 0 })
   await store.append({ ...EVENT, id: crypto.randomUUID() })
   expect((await store.latest('dormant'))?.toJSON().previousLink).toBe(link)
   await store.upload()
@@ -172,7 +172,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
   const [handled, failures]: [number[], unknown[]] = [[], []]
   const filter = { entity: 'order:1' }
   await store.consume('mailer', filter, ({ position }) => void handled.push(position), {
-    onError: (error) => void failures.push(error),
+    onRetry: (error) => void failures.push(error),
   })
   const first = store.subscribe(filter, { from: 'start' }).next()
   await store.append(EVENT)

@@ -21,7 +21,7 @@ export function serveColdReads(id: number, opening: Promise<Bucket>): void {
     try {
       const bucket = await opening
       const bytes = await bucket.get(key, { offset, length })
-      if (bytes === undefined) throw lostObject(bucket, key)
+      if (bytes === undefined) throw await whyMissing(bucket, key)
       answerRequest(id, number, bytes)
     } catch (error) {
       const problem = { reason: bucketReason(error) ?? 'unreachable', message: messageOf(error) }
@@ -48,8 +48,17 @@ export function serveColdReads(id: number, opening: Promise<Bucket>): void {
   })
 }
 
+/** A disk that is not mounted, or a mistyped prefix, must not pass for lost objects. */
+async function whyMissing(bucket: Bucket, key: string): Promise<Error> {
+  if ((await bucket.list('leases/')).length > 0) return lostObject(bucket, key)
+  return bucketError(
+    'refused',
+    `${bucket.label} has no backup, so cold events cannot be read. Check the URL, and mount the disk if it names a folder.`,
+  )
+}
+
 export const lostObject = ({ label }: Bucket, key: string): Error =>
   bucketError(
     'missing',
-    `The object ${key} in ${label} is missing, and is the only copy of a cold segment. Check the prefix, and put the object back if the bucket keeps old versions. Otherwise a repair gives up its events. Make sure that no lifecycle rule deletes or archives objects there.`,
+    `The object ${key} in ${label} is missing, and is the only copy of a cold segment. Check the prefix, and put the object back from a copy or from an old version. Otherwise a repair gives up its events. Make sure that no lifecycle rule deletes or archives objects there.`,
   )

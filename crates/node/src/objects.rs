@@ -65,6 +65,9 @@ impl std::fmt::Debug for Objects {
 impl ObjectStore for Objects {
     fn get(&self, key: &str, range: Range<u64>, reply: Reply) {
         let mut state = self.state.lock();
+        if state.on_demand.is_none() {
+            return reply.send(Err(Error::Closed));
+        }
         let number = state.requests;
         state.requests = number.wrapping_add(1);
         state.pending.insert(number, (key.to_owned(), range, reply));
@@ -74,7 +77,8 @@ impl ObjectStore for Objects {
     }
 
     fn close(&self) {
-        let State { on_demand, .. } = std::mem::take(&mut *self.state.lock());
+        let State { on_demand, pending, .. } = std::mem::take(&mut *self.state.lock());
+        pending.into_values().for_each(|(.., reply)| reply.send(Err(Error::Closed)));
         if let Some(on_demand) = on_demand {
             on_demand.call(false, NonBlocking);
             ALL.lock().remove(&self.id);

@@ -19,7 +19,7 @@ use crate::values;
 use crate::workload::{Does, Machine, Scale, Session, Workload};
 
 /// The workloads, which run in turn.
-pub const WORKLOADS: [Workload; 19] = [
+pub const WORKLOADS: [Workload; 20] = [
     workload("sync, small appends", Durability::Sync, SMALL, (2, 8)),
     workload("sync, rotation", Durability::Sync, LARGE, (2, 3)),
     workload("sync, runs", Durability::Sync, BULK, (7, 1)),

@@ -235,7 +235,7 @@ export class Cursor<T> implements WaitingRead {
   #inTurn<R>(step: ReadStep<R>): Promise<R> {
     const { session, signal } = this.#request
     const turns = turnsOf(signal) ?? session.turns
-    return turns === undefined ? (step() as Promise<R>) : turns.run(step)
+    return turns === undefined ? (step(false) as Promise<R>) : turns.run(step)
   }
 
   #next(native: NativeRead): Promise<Uint8Array | null> {

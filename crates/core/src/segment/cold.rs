@@ -14,7 +14,7 @@ use crate::format::record::{Kept, Record};
 use crate::fs::{ColdFileBuilder, ColdSegment, File, block_start, read_exact_at};
 
 /// The reason for damage of the local file.
-pub(crate) const DAMAGED_COLD_FILE: &str = "the local file of the cold segment is damaged";
+const DAMAGED_COLD_FILE: &str = "the local file of the cold segment is damaged";
 
 /// The fields of a record that place it in its entity's hash chain. Checkpoints, proofs and the entity's next event
 /// need them without the rest.

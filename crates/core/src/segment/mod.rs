@@ -27,7 +27,7 @@ use crate::json::is_json;
 use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
-pub(crate) use cold::{DAMAGED_COLD_FILE, Outline};
+pub(crate) use cold::Outline;
 use file::Opened;
 use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};

@@ -163,7 +163,7 @@ fn opening_statistics_appends_links_and_proofs_fetch_nothing_also_without_the_ke
                 assert_eq!(store.links(1..EVENTS + 2).unwrap(), links);
                 assert_eq!(store.source().previous_links(&[502]).unwrap(), links[401]);
                 store.checkpoint_at(5).unwrap();
-                store.tree_head(None).unwrap();
+                assert_eq!(store.tree_head(None).is_ok(), cold.options.integrity.is_some());
                 store.envelopes_end().unwrap();
                 store.pin().unwrap().lineage(7, 1).unwrap();
                 cold.reader().stats().unwrap();
@@ -217,7 +217,7 @@ fn a_failure_of_any_request_fails_its_call_and_leaves_no_trace() {
         |_, store| store.prove_event(5, None).map(drop),
         |_, store| store.compact(Compaction::All, false, &Unobserved).map(drop),
     ];
-    let cold = Cold::new();
+    let cold = Cold::with(keyed(&[1]));
     for (nth, work) in works.into_iter().enumerate() {
         for failing in 0.. {
             let store = cold.open();

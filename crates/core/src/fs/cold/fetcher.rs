@@ -36,8 +36,10 @@ pub trait ObjectStore: Send + Sync + Debug {
     fn close(&self) {}
 }
 
+type Complete = Box<dyn FnOnce(Result<&[u8]>) + Send>;
+
 /// Takes the answer to a request. Dropping it fails the request.
-pub struct Reply(Option<Box<dyn FnOnce(Result<&[u8]>) + Send>>);
+pub struct Reply(Option<Complete>);
 
 impl Reply {
     /// Passes on the bytes, or an [`Error::Bucket`].
@@ -205,7 +207,9 @@ impl Fetcher {
 
     fn send_announced(&self) {
         let begun = self.begin(&mut self.received.requests.lock());
-        begun.into_iter().for_each(|(segment, request)| self.send(&segment, request));
+        for (segment, request) in begun {
+            self.send(&segment, request);
+        }
     }
 
     /// Also returns the request for each of some blocks. A block has none if it has arrived meanwhile.
@@ -220,7 +224,9 @@ impl Fetcher {
             blocks.iter().map(|block| requests.under_way.get(&(segment.id(), *block)).cloned());
         let own = own.collect();
         drop(requests);
-        begun.into_iter().for_each(|(segment, request)| self.send(&segment, request));
+        for (segment, request) in begun {
+            self.send(&segment, request);
+        }
         own
     }
 

@@ -134,11 +134,10 @@ fn run(ops: &[Op], stored: Stored, protected: Protected) {
     let mut model = Model::default();
     let mut follower = None;
     for (nth, op) in ops.iter().enumerate() {
-        if stored == Stored::Compressed {
-            common::compress_all(&store);
-        }
-        if stored == Stored::Cold {
-            keys.objects.offload_all(&store).unwrap();
+        match stored {
+            Stored::Compressed => _ = common::compress_all(&store),
+            Stored::Cold => _ = keys.objects.offload_all(&store).unwrap(),
+            Stored::InMemory | Stored::OnDisk => {}
         }
         match op {
             Op::Append { events, ids, expected, unless } => {
