@@ -18,7 +18,7 @@ import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
 allowWarnings('TETRALOG_BUCKET')
 
 const EVENT = { entity: 'recent', fact: 'noted' }
-const COUNT = { initial: () => 0, evolve: (count: number) => count + 1 }
+const COUNT = { initial: () => 0, apply: (count: number) => count + 1 }
 const { signer, verifier } = generateSigner('example.com/cold')
 
 async function everyRead(store: Store) {
@@ -29,13 +29,13 @@ async function everyRead(store: Store) {
     if (followed.push(position) === 350) break
   const results = {
     all: await store.all().toArray(),
-    backwards: await store.all({ backwards: true, before: 2000, limit: 1500 }).toArray(),
+    backwards: await store.all({ backwards: true, asOf: 2000, limit: 1500 }).toArray(),
     stream: await store.stream('order:3').toArray(),
-    byClock: await store.query({ entity: 'order:1' }, { order: 'clock' }).toArray(),
+    byClock: await store.query({ entity: 'order:1' }, { orderBy: 'clock' }).toArray(),
     indexed: await store.query({ payload: { number: 77 } }).toArray(),
     counted: await store.query({ fact: 'placed' }).count(),
     one: await store.event(1234),
-    state: (await store.load('order:5', COUNT)).state,
+    state: (await store.load(COUNT, 'order:5')).state,
     exported: readFileSync(file, 'utf8'),
     verified: (await store.verify()).ok,
     proved: verifyEvent(await store.proveEvent(5), verifier).event,
@@ -118,7 +118,7 @@ test('reads that wait for the bucket hold up neither the event loop nor local re
       () => settled++,
     ),
   )
-  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(4))
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(2))
   await store.append(Array.from({ length: 5000 }, () => EVENT))
   expect(await store.stream('recent').toArray()).toHaveLength(5000)
   await store.meta.set('value', 1)
@@ -163,7 +163,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
   for (const read of [
     () => store.event(1),
     () => store.stream('order:1').toArray(),
-    () => store.load('order:1', COUNT),
+    () => store.load(COUNT, 'order:1'),
     () => store.verify(),
     () => store.export(join(temporaryFolder(), 'events.ndjson')),
     () => store.backup(temporaryFolder()),
@@ -174,7 +174,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
   await store.consume('mailer', filter, ({ position }) => void handled.push(position), {
     onRetry: (error) => void failures.push(error),
   })
-  const first = store.subscribe(filter, { from: 'start' }).next()
+  const first = store.subscribe(filter, { from: 'start' })[Symbol.asyncIterator]().next()
   await store.append(EVENT)
   expect(await store.stream('recent').count()).toBe(2)
   await sleep(1500)

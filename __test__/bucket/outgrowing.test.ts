@@ -1,4 +1,4 @@
-// A store grows to ten times the size of its file system. With TETRALOG_PROOF=full that has 2 GiB.
+// A store outgrows its file system. With TETRALOG_PROOF=full, it grows to 20 GiB on one of 2 GiB.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, statfsSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,10 +12,10 @@ import { hasSeaweed, startSeaweed } from './seaweed.js'
 
 const MiB = 1 << 20
 const IS_FULL = process.env.TETRALOG_PROOF === 'full'
-const { disk, segmentMaxBytes, localBytes } = IS_FULL
-  ? { disk: 2048 * MiB, segmentMaxBytes: 32 * MiB, localBytes: 256 * MiB }
-  : { disk: 40 * MiB, segmentMaxBytes: MiB, localBytes: 2 * MiB }
-const BATCH = 250
+const { disk, log, segmentMaxBytes, localBytes } = IS_FULL
+  ? { disk: 2048 * MiB, log: 20_480 * MiB, segmentMaxBytes: 32 * MiB, localBytes: 256 * MiB }
+  : { disk: 32 * MiB, log: 80 * MiB, segmentMaxBytes: MiB, localBytes: MiB }
+const BATCH = 100
 
 const random = randomNumbers(1)
 const PAYLOADS = Array.from({ length: 1009 }, () => largePayload(random))
@@ -45,11 +45,11 @@ async function fill(store: Store): Promise<number> {
       stats = await store.stats()
       expect(stats.bucket?.problem).toBeUndefined()
     }
-    if (stats.bytes >= 10 * disk) return old
+    if (stats.bytes >= log) return old
     const hasOld = stats.bytes < 2 * disk
     old += Number(hasOld)
     const events = Array.from({ length: BATCH }, (_, nth) => ({
-      entity: hasOld && nth === 0 ? 'old' : `order:${Math.floor(first / 5000)}-${nth % 100}`,
+      entity: hasOld && nth === 0 ? 'old' : `order:${Math.floor(first / 5000)}-${nth}`,
       fact: 'placed',
       payload: payloadAt(first + nth),
     }))
@@ -76,7 +76,8 @@ async function outgrow(folder: string, bucket: { url: string }): Promise<void> {
     const { blocks, bfree, bsize } = statfsSync(folder)
     peak.memoryMiB = Math.max(peak.memoryMiB, anonymousMiB() - before)
     peak.diskMiB = Math.max(peak.diskMiB, ((blocks - bfree) * bsize) / MiB)
-  }, 100).unref()
+  }, 100)
+  using _ = { [Symbol.dispose]: () => clearInterval(sampling) }
   const timed = async <T>(step: string, work: Promise<T>): Promise<T> => {
     const [began, result] = [performance.now(), await work]
     if (IS_FULL) console.log(step, Math.round((performance.now() - began) / 1000), 's', peak)
@@ -91,7 +92,6 @@ async function outgrow(folder: string, bucket: { url: string }): Promise<void> {
   expect(await timed('compacting', store.compact())).toMatchObject({ events: old })
   expect(await timed('verifying', store.verify())).toMatchObject({ ok: true })
   expect([await store.all().count(), await store.latest('old')]).toEqual([events - old, undefined])
-  clearInterval(sampling)
   if (IS_FULL) console.log(await store.stats())
   expect(peak.memoryMiB).toBeLessThan(1024)
 }

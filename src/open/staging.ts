@@ -14,6 +14,8 @@ import type { OpenOptions } from './options.js'
 const MARKER = 'UNFINISHED'
 const MARKER_TEXT = /^clone \d+\n$/
 const LOCK = 'LOCK'
+/** A restore also brings the declared indexes of cold segments. */
+const INSTALLED = ['runs', ...COPIED]
 const STAGE = '.clone'
 /** With its inode, it identifies the directory in the lease of a bucket. */
 export const WRITER_FILE = 'WRITER'
@@ -87,7 +89,7 @@ export async function fillForOpening(
 /** Returns an empty folder for the copy. */
 export async function newStage(directory: string): Promise<string> {
   const stage = join(directory, STAGE)
-  await remove(directory, [...COPIED.toReversed(), BUCKET_FILE, STAGE])
+  await remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, STAGE])
   // A marker that is there stays, because the directory may still have the id under which a killed restore took its lease.
   if (!MARKER_TEXT.test(await readFile(join(directory, MARKER), 'utf8').catch(() => ''))) {
     await remove(directory, [MARKER])
@@ -102,7 +104,7 @@ export async function install(stage: string, directory: string): Promise<void> {
   for (const entry of await readdir(stage, { recursive: true, withFileTypes: true })) {
     if (entry.isDirectory()) await syncFolder(join(entry.parentPath, entry.name))
   }
-  for (const name of COPIED.filter((one) => existsSync(join(stage, one)))) {
+  for (const name of INSTALLED.filter((one) => existsSync(join(stage, one)))) {
     await rename(join(stage, name), join(directory, name))
     await syncFolder(directory)
   }
@@ -111,7 +113,7 @@ export async function install(stage: string, directory: string): Promise<void> {
 
 /** Removes a copy. The manifest goes first and the marker last, so that no step leaves a store. */
 export const abandon = (directory: string): Promise<void> =>
-  remove(directory, [...COPIED.toReversed(), BUCKET_FILE, WRITER_FILE, STAGE, MARKER])
+  remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, WRITER_FILE, STAGE, MARKER])
 
 async function remove(directory: string, names: readonly string[]): Promise<void> {
   for (const name of names) await rm(join(directory, name), { recursive: true, force: true })
