@@ -78,6 +78,18 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     expect(await contentsOf(await bucket.restored())).toEqual(before)
     expect((await store.verify()).ok).toBe(true)
   }, 60_000)
+
+  test('a purge reaches the bucket while offloading fails', async () => {
+    const bucket = new WatchedBucket()
+    const url = moduleWith(`import backend from ${JSON.stringify(bucket.url)}
+      const refusal = Object.assign(new Error('denied'), { retryable: false })
+      export default { ...backend, put: (key, body) => key.includes('.cold') ? Promise.reject(refusal) : backend.put(key, body) }`)
+    const store = await openStore(temporaryFolder(), coldIn({ url }))
+    await fillSegments(store)
+    await store.delete('order:1')
+    await store.compact().catch((error) => expect(error.code).toBe('ERR_BUCKET'))
+    await eventually(() => expect(bucket.files.objectsWith('note of order:1')).toEqual([]))
+  }, 60_000)
 })
 
 test('an erasure makes cold events unreadable, without a read of them', async () => {
@@ -124,7 +136,10 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
   await store.backup(backup)
   await store.close()
   const restored = await bucket.restored()
-  expect((await failsAs('diverged', () => open(coldIn(other)))).message).toContain('--to-bucket')
+  const misled = await open(coldIn(other))
+  for (const call of [() => misled.upload(), () => misled.event(0)]) await failsAs('refused', call)
+  await misled.sync()
+  await misled.close()
   await Store.restore(bucket.quiet, other.quiet)
   rmSync(bucket.path, { recursive: true })
   for (const copy of [restored, await openStore(backup), await open(coldIn(other))])
@@ -176,11 +191,11 @@ test('a repair replaces a damaged cold file, and gives up a lost object only in 
   const { lost } = await Store.repair(folder, { bucket: bucket.quiet })
   expect(lost.events).toBeGreaterThan(500)
   await rejectedArgument(() => Store.protect(folder, { keys: generateKey() }), 'path')
-  // The backup has events that the repair has given up, so the store moves to a new prefix through a local copy.
-  const backup = temporaryFolder()
-  await (await open({ readOnly: true })).backup(backup)
-  const store = await openStore(backup, coldIn(new FolderBucket()))
-  expect(await store.all().count()).toBe(3500 - lost.events)
+  const store = await open()
+  await store.append({ entity: 'order:1', fact: 'paid' })
+  await store.upload()
+  expect(await store.all().count()).toBe(3501 - lost.events)
+  expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
 })
 
 test('commands read and purge a cold store, and info and the metrics show what is cold', async () => {

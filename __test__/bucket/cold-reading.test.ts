@@ -11,6 +11,7 @@ import { coldFiles, fillSegments, offloading, SMALL } from '../helpers/compressi
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
+import { heldFiles } from '../simulation/resources.mjs'
 import { FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
@@ -209,4 +210,19 @@ test('localBytes keeps the newest segments, and removing it downloads nothing', 
     [join(folder, 'segments', '0000000001.seg.cold')],
     0,
   ])
+})
+
+test('the events that a subscription has given stay whole after a compaction, and nothing is fetched for that', async () => {
+  const bucket = new WatchedBucket()
+  const { folder, open } = await coldStore(bucket)
+  const [store, reader] = [await open(), await open({ readOnly: true })]
+  const expected = JSON.stringify(await store.stream('order:2', { limit: 2 }).toArray())
+  const events = reader.subscribe({ entity: 'order:2' }, { from: 'start' })[Symbol.asyncIterator]()
+  const given = [(await events.next()).value, (await events.next()).value]
+  await store.delete('order:1')
+  await store.compact()
+  const before = bucket.reads
+  if (process.platform === 'linux')
+    await vi.waitFor(() => expect(heldFiles(folder)).toEqual([]), 20_000)
+  expect([JSON.stringify(given), bucket.reads]).toEqual([expected, before])
 })

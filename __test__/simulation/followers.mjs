@@ -129,8 +129,9 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     stopped: Promise.all(running),
     pull,
     /** Resolves with whether all jobs are done. */
-    async catchUp() {
-      await Promise.all([...consumers, ...projections].map((one) => one.upTo()))
+    async catchUp(tracked) {
+      const all = [...consumers, ...projections]
+      await Promise.all(all.map((one, nth) => tracked(`follower ${nth}`, one.upTo())))
       const members = await store.query({ fact: 'joined' }).count()
       for (const name of GREETERS)
         if ((await store.consumers.get(name)).parked < members) return false

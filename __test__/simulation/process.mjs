@@ -29,7 +29,9 @@ process.stdout.write = process.stderr.write.bind(process.stderr)
 
 /** Whether an outage may have caused an error. Any other fails the simulation, as does one that quotes a plaintext. */
 function isOutage(error) {
-  if (!['ERR_JOURNAL', 'ERR_UNREACHABLE'].includes(error.code)) return false
+  // An append does not wait long for a cold event, and the process that fetches it may be frozen.
+  const isSlowBucket = error.code === 'ERR_BUCKET' && error.reason === 'unreachable'
+  if (!['ERR_JOURNAL', 'ERR_UNREACHABLE'].includes(error.code) && !isSlowBucket) return false
   assertNoPlaintextInError(error)
   return true
 }
@@ -197,9 +199,9 @@ export async function simulate(given, journal) {
     },
 
     async catchUp() {
-      await store.sync()
-      while (followers !== undefined && !(await followers.catchUp())) await sleep(100)
-      await table?.checkTable()
+      await tracked('sync', store.sync())
+      while (followers !== undefined && !(await followers.catchUp(tracked))) await sleep(100)
+      if (table) await tracked('the table', table.checkTable())
     },
 
     /** Rules work in the background. What they hid after the last compaction would still be in the files. */

@@ -117,8 +117,11 @@ export class Download {
       else if (compressed) await this.#writeAsItIs(`${name}.zst`, await plan.fetch(object))
       else await expand(name, object)
     }
-    if (index !== undefined) await expand(indexName(name), index)
-    for (const object of values) await expand(object.name, object)
+    for (const object of [...(index ? [{ ...index, name: indexName(name) }] : []), ...values]) {
+      // A repair builds indexes itself, and must not lose a segment because one is missing.
+      if (this.#selection === undefined) await expand(object.name, object)
+      else plan.advance(object.size)
+    }
     this.#written.set(name, {
       salt,
       length: lengthOf(file),

@@ -1,5 +1,7 @@
 // Uploads the files that a manifest lists. It remembers what the bucket has, also after a failure, and sends only the rest.
+import { bucketError } from '../base/errors.js'
 import type { NativeRange } from '../native/pin.js'
+import type { BucketReason } from '../types/index.js'
 import type { Bucket } from './backends/bucket.js'
 import { lengthOf, type NamedRange, type StoredFile, type StoredRange } from './format.js'
 import { fileKey } from './keys.js'
@@ -33,11 +35,14 @@ export class StoredFiles {
    * have appended other bytes.
    */
   async adopt(files: readonly StoredFile[], moment: Moment): Promise<void> {
-    const salts = new Map(moment.files().map(({ name, salt }) => [name, salt]))
-    const same = files.filter(({ name, salt }) => salts.get(name) === salt)
-    await inParallel(same, SMALL_AT_ONCE, async (file) => {
-      if ((await moment.fingerprint(file.name, lengthOf(file))) === file.fingerprint)
-        this.#byName.set(file.name, file)
+    const local = new Map(moment.files().map((file) => [file.name, file]))
+    await inParallel(files, SMALL_AT_ONCE, async (file) => {
+      const own = local.get(file.name)
+      // The caller has checked that each cold file names the object of its entry.
+      const isSame =
+        own?.salt === file.salt &&
+        (own.isCold || (await moment.fingerprint(file.name, lengthOf(file))) === file.fingerprint)
+      if (isSame) this.#byName.set(file.name, file)
     })
   }
 
@@ -116,6 +121,8 @@ export class StoredFiles {
     const isLost = !isCold && found?.objects.some(({ key }) => this.#lost.has(key))
     let stored = found?.salt === salt && found.sealed === sealed && !isLost ? found : undefined
     const isNew = stored === undefined
+    // Under a new key, garbage collection would delete the object that its cold file names.
+    if (isNew && isCold) throw unlistedColdSegment(this.#bucket, name, 'diverged')
     if (stored === undefined || (!sealed && lengthOf(stored) < file.length)) {
       const kept = stored !== undefined && stored.objects.length < MOST_OBJECTS ? stored : undefined
       const offset = kept === undefined ? 0 : lengthOf(kept)
@@ -178,6 +185,12 @@ export class StoredFiles {
     return { key, offset, length: end - offset, size: bytes.length, sha256: hash }
   }
 }
+
+export const unlistedColdSegment = ({ label }: Bucket, name: string, reason: BucketReason): Error =>
+  bucketError(
+    reason,
+    `The store has the cold segment ${name}, which ${label} lacks. Give it the prefix to which it has moved its segments. To change the prefix, close the store, and copy the backup with 'tetralog restore --to-bucket'.`,
+  )
 
 function valueFilesOf(moment: Moment): Map<string, string[]> {
   const bySegment = new Map<string, string[]>()

@@ -24,7 +24,7 @@ export class OffloadBatch {
   }
 
   /**
-   * Uploads the cold files of the segments that are due, for about `ms`. It leaves a failure to `commit()`, because the backup
+   * Uploads the cold files of the segments that are due, for about `ms`. It keeps a failure for later, because the backup
    * needs its manifest anyway.
    */
   async prepare(
@@ -67,8 +67,14 @@ export class OffloadBatch {
   async commit(signal: AbortSignal): Promise<void> {
     for (const [name, coldFile] of this.#coldFiles) {
       signal.throwIfAborted()
-      await this.#moment.pin.offload(name, coldFile)
+      await this.#moment.pin.offload(name, coldFile).catch((error: unknown) => {
+        this.#failure ??= { error }
+      })
     }
+  }
+
+  /** Reports why a segment has stayed on the disk. That must not hold up a purge, so it comes last. */
+  throwIfFailed(): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 }

@@ -3,7 +3,7 @@ import { bucketError, fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { lostObject } from './cold-reads.js'
-import { StoredFiles } from './files.js'
+import { StoredFiles, unlistedColdSegment } from './files.js'
 import { encodeManifest, type Span } from './format.js'
 import { collectGarbage } from './garbage.js'
 import { type Head, History, type KeyedManifest } from './history.js'
@@ -187,7 +187,7 @@ async function withHead<T>(
 
 /** Garbage collection keeps only what manifests list, and a new prefix would never get the cold segments. */
 async function refuseLostColdSegments(
-  { label }: Bucket,
+  bucket: Bucket,
   head: Head | undefined,
   moment: Moment,
 ): Promise<void> {
@@ -196,10 +196,8 @@ async function refuseLostColdSegments(
     // It is null if the cold file is damaged. Reads report that.
     const key = await moment.pin.coldKey(name).catch(() => null)
     if (key === null ? keys.has(name) : keys.get(name) === key) continue
-    throw bucketError(
-      'diverged',
-      `The store has the cold segment ${name}, which the backup in ${label} lacks. Give it the prefix to which it has moved its segments. To change the prefix, close the store, and copy the backup with 'tetralog restore --to-bucket'.`,
-    )
+    // Without any backup there, a disk may only be unmounted, which must not stop appends.
+    throw unlistedColdSegment(bucket, name, head === undefined ? 'refused' : 'diverged')
   }
 }
 
@@ -218,6 +216,8 @@ async function refuseOtherHistory(
   const lack =
     (await moment.lacks(point)) ??
     (isNode || (await moment.hasValuesOf(point, wasHolder)) ? undefined : 'values')
+  // A store with cold segments cannot leave its prefix, and its repair has fetched what it could from there.
+  if (lack === 'lost' && wasHolder && moment.files().some(({ isCold }) => isCold)) return
   if (lack === undefined) return
   const what = {
     events: `events that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}`,

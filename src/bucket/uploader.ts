@@ -268,6 +268,7 @@ export class Uploader {
         if (purge !== undefined || this.#isCollectionDue(tenure))
           await tenure.collect(this.#settings.historyMs, signal)
         if (purge !== undefined) this.#notePurged(purge)
+        batch.throwIfFailed()
       })
     } finally {
       if (!isHandedOver) moment.release()

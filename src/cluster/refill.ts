@@ -4,12 +4,7 @@ import type { Integrity } from '../base/integrity.js'
 import { parseJson } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import type { Info } from '../log/info.js'
-import {
-  emptyLog,
-  type NativeObjects,
-  type NativeOpening,
-  type NativeStore,
-} from '../native/binding.js'
+import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
 import { appliedIndexIn, bootstrapEntryOf, type KeyedJournal } from './chain.js'
 import { decodeItem } from './items.js'
 
@@ -40,10 +35,9 @@ export async function canRefill(
 export async function prepareRefill(
   path: string,
   integrity: Integrity | undefined,
-  objects: NativeObjects | undefined,
   opening: NativeOpening,
 ): Promise<void> {
-  const kept = await emptyLog(path, integrity, objects, opening)
+  const kept = await emptyLog(path, integrity, opening)
   warn(
     'TETRALOG_JOURNAL',
     `The node in ${path} has lost events to damage, so it reads its whole journal again. Its old files are in ${kept}.`,

@@ -555,12 +555,7 @@ interface Tools {
     opening: NativeOpening,
   ): Promise<string>
   /** Empties the log of a node whose journal has all its events. Returns the directory with the old files. */
-  emptyLog(
-    path: string,
-    integrity: Integrity | undefined,
-    objects: NativeObjects | undefined,
-    opening: NativeOpening,
-  ): Promise<string>
+  emptyLog(path: string, integrity: Integrity | undefined, opening: NativeOpening): Promise<string>
   /** Takes the writer's lock of a directory, without opening a store. */
   lockDirectory(path: string): Promise<{ release(): void }>
   /** Returns the offset of each event of a packed append, and the end of the last. It is empty if the engine cannot decode it. */

@@ -29,7 +29,7 @@ import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeNode, NativeOpening, NativeStore, OnOutcomes } from '../native/binding.js'
 import { type ProgressOptions, watched } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
-import { type DirectoryOptions, openFiles, withObjects } from './bucket/cold.js'
+import { type DirectoryOptions, openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
 import { settings } from './options.js'
 
@@ -65,7 +65,8 @@ export async function openNodeEngine(
       : undefined
     const open = () => openFiles(path, options, opening, onOutcomes, { origin })
     const engine = await open()
-    if (!engine.hasLost) return engine
+    // The whole log would not fit on the disk of a node with cold segments.
+    if (!engine.hasLost || engine.hasCold) return engine
     const refills = await retryWhileUnavailable(timeoutMs, signal, () =>
       canRefill(engine, keyed),
     ).catch(async (error: unknown) => {
@@ -75,9 +76,7 @@ export async function openNodeEngine(
     })
     if (!refills) return engine
     await engine.close()
-    await withObjects(options.bucket?.location, (objects) =>
-      prepareRefill(path, options.integrity, objects, opening),
-    )
+    await prepareRefill(path, options.integrity, opening)
     return await open()
   } catch (error) {
     if (isNew) await guarded.close()

@@ -1,5 +1,5 @@
-//! Passes the engine's requests for cold segments to the thread that talks to the bucket. That thread starts with the
-//! first request, so a store without cold segments has none.
+//! Passes the engine's requests for cold segments to the thread that talks to the bucket. If that is not running,
+//! the first request asks for it, so a store that never has cold segments needs none.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use std::collections::BTreeMap;

@@ -37,7 +37,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn tree_head(&self, size: Option<f64>) -> AsyncTask<Work<TreeHead, NativeTreeHead>> {
         let store = self.engine();
-        Work::start(move || store?.tree_head(size.map(to_u64)), head_of)
+        Work::repeatable(move || store?.tree_head(size.map(to_u64)), head_of)
     }
 
     /// Proves the event at a position in that tree.
@@ -60,7 +60,7 @@ impl NativeStore {
     #[napi(catch_unwind)]
     pub fn prove_consistency(&self, from: f64, to: f64) -> AsyncTask<Work<Vec<Hash>, Uint8Array>> {
         let store = self.engine();
-        Work::start(move || store?.prove_consistency(to_u64(from), to_u64(to)), joined)
+        Work::repeatable(move || store?.prove_consistency(to_u64(from), to_u64(to)), joined)
     }
 
     /// Computes the root over the positions from `start` to before `end`, from the log alone.
@@ -68,6 +68,6 @@ impl NativeStore {
     pub fn recompute_root(&self, start: f64, end: f64) -> AsyncTask<Work<Hash, Uint8Array>> {
         let store = self.engine();
         let recompute = move || store?.recompute_root(to_u64(start)..to_u64(end));
-        Work::start(recompute, |root| root.to_vec().into())
+        Work::repeatable(recompute, |root| root.to_vec().into())
     }
 }

@@ -51,17 +51,14 @@ pub fn repair(
 pub fn empty_log(
     path: String,
     integrity: Option<NativeIntegrity>,
-    objects: Option<&NativeObjects>,
     opening: &NativeOpening,
 ) -> Result<AsyncTask<Work<String, String>>> {
-    let (may_fetch, objects) = (objects.is_some(), object_store(objects));
     let (integrity, watched) = (integrity_of(integrity)?, opening.watched());
     let empty = move || {
-        let kept =
-            tetralog_core::empty_log(path, integrity, objects, &*watched)?.kept.unwrap_or_default();
+        let kept = tetralog_core::empty_log(path, integrity, &*watched)?.kept.unwrap_or_default();
         Ok(kept.to_string_lossy().into_owned())
     };
-    Ok(Work::once(may_fetch, empty, |kept| kept))
+    Ok(Work::start(empty, |kept| kept))
 }
 
 fn report_json(report: &RepairReport, dry_run: bool) -> String {

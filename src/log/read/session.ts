@@ -146,6 +146,11 @@ export class Session {
     return this.#addon as NativeStore
   }
 
+  /** Whether segments that this process reads may be cold. */
+  get hasCold(): boolean {
+    return this.#addon?.hasCold === true
+  }
+
   /** The source for the events of a read that begins now. */
   get source(): BatchSource {
     return this.#selfContainedSource ?? this.#shared()

@@ -132,7 +132,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         this.#parts = parts
         this.#gaps = gaps
         this.#given = 0
-        return { ...request.decode(bytes, this.#batches.add(bytes, source)), parts }
+        const own = this.#batches.add(bytes, source, this.#session.hasCold)
+        return { ...request.decode(bytes, own), parts }
       },
     }
   }

@@ -12,19 +12,25 @@ import type { Texts } from '../read/texts.js'
 const MOST_DETACHED = 8
 const LEAST_PRUNED = 64
 
-/** The source of one batch. It does not refer to the batch, because what a `WeakRef` reaches survives until a full collection. */
+/**
+ * The source of one batch. It usually does not refer to the batch, because what a `WeakRef` reaches survives until a full
+ * collection.
+ */
 class DetachableSource implements BatchSource {
   readonly texts: Texts
   readonly upcast: Upcast | undefined
   copies: ReadonlyMap<number, EventBatch> | undefined
   #source: BatchSource | undefined
   readonly #positions: Iterable<number>
+  /** The packed batch, if reading its events again might need the bucket. */
+  #bytes: Uint8Array | undefined
 
-  constructor(source: BatchSource, positions: Iterable<number>) {
+  constructor(source: BatchSource, positions: Iterable<number>, bytes: Uint8Array | undefined) {
     this.texts = source.texts
     this.upcast = source.upcast
     this.#source = source
     this.#positions = positions
+    this.#bytes = bytes
   }
 
   /** A batch asks for these only while there are no copies. */
@@ -45,13 +51,14 @@ class DetachableSource implements BatchSource {
     const source = this.#source
     if (source === undefined) return
     const copies = new Map<number, EventBatch>()
+    const whole = this.#bytes?.length ? batchOf(this.#bytes, source) : undefined
     for (const position of this.#positions) {
       if (answering.isSpent()) await answering.nextTurn()
-      const batch = batchOf(source.event(position), source)
-      copies.set(position, batch.alone(batch.row(0)))
+      const batch = whole?.hasMemory ? whole : batchOf(source.event(position), source)
+      copies.set(position, batch.alone(batch.row(batch === whole ? copies.size : 0)))
     }
     this.copies = copies
-    this.#source = undefined
+    this.#source = this.#bytes = undefined
   }
 }
 
@@ -65,10 +72,10 @@ export class GivenBatches {
   #pruneAt = LEAST_PRUNED
 
   /** Returns the source for the events of a packed batch. */
-  add(bytes: Uint8Array, source: BatchSource): BatchSource {
+  add(bytes: Uint8Array, source: BatchSource, mayBeCold: boolean): BatchSource {
     const positions = positionsIn(bytes)
     if (positions === undefined) return source
-    const own = new DetachableSource(source, positions)
+    const own = new DetachableSource(source, positions, mayBeCold ? bytes : undefined)
     if (this.#current.push(new WeakRef(own)) >= this.#pruneAt) {
       this.#current = alive(this.#current)
       this.#pruneAt = LEAST_PRUNED + 2 * this.#current.length

@@ -255,15 +255,15 @@ impl Pin {
     /// in the store's directory. Returns `None` if there is no such file.
     pub fn read_companion(&self, name: &str) -> Result<Option<CompressedRange>> {
         let path = self.store.directory().join(name);
-        let index = match self.store.fs().open(&path, OpenMode::Read) {
+        let file = match self.store.fs().open(&path, OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            index => index.at(&path)?,
+            file => file.at(&path)?,
         };
         let compress = || {
-            let (end, mut encoder, mut bytes) = (index.length()?, Encoder::new()?, Vec::new());
+            let (end, mut encoder, mut bytes) = (file.length()?, Encoder::new()?, Vec::new());
             for at in (0..end).step_by(PIECE as usize) {
                 let mut piece = vec![0; PIECE.min(end - at) as usize];
-                read_exact_at(&*index, &mut piece, at)?;
+                read_exact_at(&*file, &mut piece, at)?;
                 bytes.extend(encoder.push(&piece)?);
             }
             bytes.extend(encoder.finish()?);

@@ -58,7 +58,7 @@ pub(super) fn use_rewritten(
 ) -> Result<bool> {
     let (mut was_compressed, mut was_cold) = (true, false);
     for source in sources {
-        was_compressed &= source.index.segment().compressed_length()?.is_some();
+        was_compressed &= source.index.segment().stored_length()?.is_some();
         was_cold |= source.index.segment().is_cold()?;
     }
     let index = maintenance::index_rewritten(store.shared(), new, watch);

@@ -119,8 +119,8 @@ fn newest_with_record(
         let Some(part) = view.parts().get(nth) else { continue };
         let newest = newest_of_facts(view, part, (entity, &entry), facts, is_hidden)?;
         if let Some(position) = newest {
-            let version = view.with_record(position, |_, record| Ok(record.version))?;
-            return Ok(Some(version).filter(|version| *version >= first_version));
+            let version = view.with_outline(position, |_, outline| Ok(outline.version))?;
+            return Ok(version.filter(|version| *version >= first_version));
         }
         if entry.first_version <= first_version {
             break;

@@ -233,7 +233,7 @@ pub trait File: Send + Sync + Debug {
     /// The current length.
     fn length(&self) -> io::Result<u64>;
     /// The length on disk of a compressed or cold segment; `None` for any other file.
-    fn compressed_length(&self) -> Option<u64> {
+    fn stored_length(&self) -> Option<u64> {
         None
     }
     /// The bytes of a cold segment; `None` for any other file.

@@ -71,7 +71,7 @@ pub(crate) struct Shared {
     /// Held while a compaction indexes a rewritten segment and takes it into use.
     pub(crate) exchanging: Mutex<()>,
     pub(crate) offloading: Mutex<Option<Offloading>>,
-    /// Whether segments may be cold.
+    /// Whether segments may be cold, or may become so.
     pub(crate) has_cold: AtomicBool,
     /// The catalog on disk.
     pub(crate) catalog: Mutex<Option<Catalog>>,

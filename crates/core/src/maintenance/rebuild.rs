@@ -47,7 +47,9 @@ pub(crate) fn rebuild(
             return Err(Error::Corrupt { damage });
         }
     }
-    if shared.may_write() {
+    // Without the index of a cold segment, the store could not open while the bucket is down.
+    let is_removed_last = file.is_of_whole_segment() && file.segment().is_cold()?;
+    if shared.may_write() && !is_removed_last {
         let _ = shared.fs.remove(path);
     }
     let shown = shared.rebuild.show(observer);
@@ -64,6 +66,9 @@ pub(crate) fn rebuild(
         watch: &watch,
     };
     let rebuilt = index_runs(&scan, &mut |tail, _| parts.push(part_from(shared, tail)))?;
+    if shared.may_write() && is_removed_last {
+        let _ = shared.fs.remove(path);
+    }
     let mut damage = rebuilt.scanned.damage;
     let (end, next) = (rebuilt.scanned.end, rebuilt.scanned.next_position);
     let lost = file.summary().next_position().saturating_sub(next);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::single::{single, single_of};
 use super::spec::Checkpoint;
 use crate::chain::{GENESIS, Hash};
-use crate::error::{Error, Result};
+use crate::error::{BucketFault, Error, Result};
 use crate::format::record::is_cut;
-use crate::fs::wait_policy;
+use crate::fs::{wait_policy, without_fetching};
 use crate::log::{Replaced, Shared, View};
 use crate::maintenance;
 use crate::segment::Segment;
@@ -60,8 +60,18 @@ impl Source {
     }
 
     /// Packs the event at a position again, as a batch of one, for a reader who has lost the memory that it
-    /// was read into. What was redacted since is missing.
+    /// was read into. What was redacted since is missing. It never waits for the bucket.
     pub fn event(&self, position: u64) -> Result<Vec<u8>> {
+        match without_fetching(|| self.event_again(position)) {
+            Err(Error::WouldFetch) => {
+                let message = "The memory of this event was transferred elsewhere, and its segment is cold. Read the event again.";
+                Err(Error::bucket(BucketFault::Unreachable, message))
+            }
+            event => event,
+        }
+    }
+
+    fn event_again(&self, position: u64) -> Result<Vec<u8>> {
         maintenance::with_view(&self.shared, |view| {
             self.look_for_cut(view, &[position])?;
             match self.replaced.read_at(position, |part, local| single_of(view, part, local))? {

@@ -48,7 +48,7 @@ pub(crate) fn bytes_in(fs: &dyn Fs, path: &Path) -> Result<u64> {
         None => Ok(0),
         Some(Kind::File) => {
             let file = fs.open(path, OpenMode::Read).at(path)?;
-            file.compressed_length().map_or_else(|| file.length(), Ok).at(path)
+            file.stored_length().map_or_else(|| file.length(), Ok).at(path)
         }
         Some(Kind::Directory) => {
             let names = fs.list(path).at(path)?;

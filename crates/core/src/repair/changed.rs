@@ -208,8 +208,8 @@ impl File for Changed {
         Ok(self.edit.length(file.length()?))
     }
 
-    fn compressed_length(&self) -> Option<u64> {
-        self.file.as_ref()?.compressed_length()
+    fn stored_length(&self) -> Option<u64> {
+        self.file.as_ref()?.stored_length()
     }
 
     fn cold(&self) -> Option<&Arc<ColdSegment>> {

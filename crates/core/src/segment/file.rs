@@ -37,7 +37,7 @@ fn read_header(file: &dyn File, path: &Path) -> Result<ReadPage> {
     let page = |header, bytes| Ok(ReadPage { header, bytes, fault: None });
     let read = match file.read_at(&mut bytes, 0) {
         Err(error) if is_unreadable(&error) => {
-            let reason = file.compressed_length().map_or(UNREADABLE, |_| DAMAGED_BLOCK);
+            let reason = file.stored_length().map_or(UNREADABLE, |_| DAMAGED_BLOCK);
             return page(HeaderPage::Damaged(reason), bytes);
         }
         read => read.at(path)?,
@@ -71,8 +71,8 @@ pub(super) struct Opened {
     pub(super) form: SegmentForm,
 }
 
-fn form_of(file: &dyn File) -> SegmentForm {
-    match (file.cold(), file.compressed_length()) {
+pub(super) fn form_of(file: &dyn File) -> SegmentForm {
+    match (file.cold(), file.stored_length()) {
         (Some(_), _) => SegmentForm::Cold,
         (None, Some(_)) => SegmentForm::Compressed,
         (None, None) => SegmentForm::Plain,
@@ -328,7 +328,7 @@ impl Segment {
         let Some((form, length)) = mapped else { return Ok(()) };
         let file = self.held_file().map_or_else(|| self.file_by_name(), |file| Ok(Some(file)))?;
         let Some(file) = file else { return Ok(()) };
-        let stored = file.compressed_length().map_or_else(|| file.length(), Ok).at(&self.path)?;
+        let stored = file.stored_length().map_or_else(|| file.length(), Ok).at(&self.path)?;
         // A cold file whose head was cut looks like a compressed one.
         let is_cut = form_of(&*file) <= form && stored < length;
         if is_cut {

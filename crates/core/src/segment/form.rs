@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Segment;
+use super::file::form_of;
 use crate::error::{Error, Result};
 use crate::fs::{File, SegmentForm, borrowing, wait_policy};
 
@@ -23,8 +24,9 @@ pub(super) struct Form {
 impl Form {
     /// Notes the form of the segment's file, which was just opened.
     pub(super) fn note(&self, file: &dyn File) {
-        if let Some(length) = file.compressed_length() {
-            let own = if file.cold().is_some() { &self.cold } else { &self.compressed };
+        if let Some(length) = file.stored_length() {
+            let own =
+                if form_of(file) == SegmentForm::Cold { &self.cold } else { &self.compressed };
             own.get_or_init(|| length);
         }
     }
@@ -63,14 +65,14 @@ impl Segment {
     }
 
     /// The length on disk of a compressed or cold segment; `None` if it is plain.
-    pub(crate) fn compressed_length(&self) -> Result<Option<u64>> {
+    pub(crate) fn stored_length(&self) -> Result<Option<u64>> {
         self.check_form()?;
         Ok(self.form.cold.get().or(self.form.compressed.get()).copied())
     }
 
     /// The bytes that the segment takes on disk, without unused space.
     pub(crate) fn disk_bytes(&self) -> Result<u64> {
-        Ok(self.compressed_length()?.unwrap_or(self.end()))
+        Ok(self.stored_length()?.unwrap_or(self.end()))
     }
 
     fn check_form(&self) -> Result<SegmentForm> {

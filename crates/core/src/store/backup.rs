@@ -32,6 +32,7 @@ impl Store {
 
     /// Says how offloading goes, so that a compaction of cold segments can wait for it.
     pub fn note_offloading(&self, offloading: Offloading) {
+        self.raw.shared.has_cold.store(true, Ordering::Relaxed);
         *self.raw.shared.offloading.lock() = Some(offloading);
     }
 

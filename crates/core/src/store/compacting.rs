@@ -161,7 +161,7 @@ impl Store {
             while let Some(segment) = self.next_to_compress(after_bytes) {
                 watch.report()?;
                 segment.recheck_form(SegmentForm::Compressed);
-                if segment.compressed_length()?.is_some() {
+                if segment.stored_length()?.is_some() {
                     continue;
                 }
                 let compressed = compress(&self.raw, &segment, watch);

@@ -45,11 +45,10 @@ pub fn repair(
 pub fn empty_log(
     directory: impl Into<PathBuf>,
     integrity: Option<Integrity>,
-    objects: Option<Arc<dyn ObjectStore>>,
     progress: &dyn Progress,
 ) -> Result<RepairReport> {
     let ((fs, host), directory) = (system(), absolute(&directory.into())?);
-    let options = RepairOptions { integrity, objects, ..RepairOptions::default() };
+    let options = RepairOptions { integrity, ..RepairOptions::default() };
     run(&fs, &host, &directory, Goal::Empty, options, progress)
 }
 

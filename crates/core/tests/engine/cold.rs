@@ -240,6 +240,22 @@ fn a_failure_of_any_request_fails_its_call_and_leaves_no_trace() {
 }
 
 #[test]
+fn a_damaged_index_stays_until_the_bucket_is_back() {
+    let cold = Cold::new();
+    let mut bytes = fs::read(cold.file(2, "idx")).unwrap();
+    bytes[4096..].fill(0);
+    fs::write(cold.file(2, "idx"), bytes).unwrap();
+    *cold.objects.failing.lock() = 0..u64::MAX;
+    for _ in 0..2 {
+        let store = cold.open();
+        assert_eq!(fault(store.event(1200)), BucketFault::Unreachable);
+        store.close().unwrap();
+    }
+    *cold.objects.failing.lock() = 0..0;
+    assert!(all(&cold.open()).unwrap() == cold.events);
+}
+
+#[test]
 fn a_read_that_must_not_fetch_goes_on_where_it_has_stopped() {
     let cold = Cold::new();
     let store = cold.open();

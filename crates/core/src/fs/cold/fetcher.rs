@@ -340,6 +340,6 @@ fn damaged(key: &str) -> Error {
 }
 
 fn too_slow() -> Error {
-    let message = "The append has to be checked against events in a cold segment, and the bucket has not returned them in time. Nothing was written: try again.";
+    let message = "The call has to look at events in a cold segment, and the bucket has not returned them in time. Try again.";
     Error::bucket(BucketFault::Unreachable, message)
 }

@@ -221,7 +221,7 @@ impl File for ColdFile {
         Ok(self.segment.as_ref().map_or(0, |segment| segment.head.length))
     }
 
-    fn compressed_length(&self) -> Option<u64> {
+    fn stored_length(&self) -> Option<u64> {
         Some(self.stored_length)
     }
 

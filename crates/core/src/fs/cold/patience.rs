@@ -42,7 +42,7 @@ pub fn without_fetching<T>(work: impl FnOnce() -> T) -> T {
     with(|patience| Patience { may_fetch: false, ..patience }, work)
 }
 
-/// Runs a step that waits for the bucket for `limit` at most. After its first failed request, it makes no other: code
+/// Runs a step. With a `limit` it waits for the bucket that long at most, and not at all during an outage. After its first failed request, it makes no other: code
 /// that reads ahead ignores errors, and would otherwise wait for one timeout after another.
 #[inline]
 pub(crate) fn as_one_step<T>(limit: Option<Duration>, step: impl FnOnce() -> T) -> T {

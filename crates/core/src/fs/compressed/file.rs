@@ -67,7 +67,7 @@ impl File for CompressedFile {
         Ok(self.table()?.length())
     }
 
-    fn compressed_length(&self) -> Option<u64> {
+    fn stored_length(&self) -> Option<u64> {
         Some(self.stored_length)
     }
 

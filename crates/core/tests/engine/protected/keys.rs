@@ -206,8 +206,8 @@ fn an_emptied_log_stays_protected() {
     let store = Store::open(directory.path(), keyed(&[1])).unwrap();
     pay(&store, &["account:1"]);
     store.close().unwrap();
-    assert_eq!(key_fault(empty_log(directory.path(), None, None, &Unobserved)), KeyFault::Missing);
-    empty_log(directory.path(), keyed(&[1]).integrity, None, &Unobserved).unwrap();
+    assert_eq!(key_fault(empty_log(directory.path(), None, &Unobserved)), KeyFault::Missing);
+    empty_log(directory.path(), keyed(&[1]).integrity, &Unobserved).unwrap();
     let store = Store::open(directory.path(), keyed(&[1])).unwrap();
     pay(&store, &["late"]);
     assert_eq!(verify(&store).authenticated, 1);
