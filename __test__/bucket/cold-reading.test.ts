@@ -74,6 +74,20 @@ test('every read gives the same result, embedded, read-only, shared and connecte
   expect([coldBytes > 2.5e6, diskBytes < bytes - 0.9 * coldBytes]).toEqual([true, true])
 }, 120_000)
 
+test('a client counts and explains a query that has to fetch its events', async () => {
+  const { open } = await coldStore(new FolderBucket())
+  const filter = { payload: { number: 77 } }
+  for (const [call, expected] of [
+    ['count', 1],
+    ['explain', expect.objectContaining({ recordsTouched: 3500 })],
+  ] as const) {
+    await using store = await open()
+    const { url, token } = await store.serve({ host: '127.0.0.1', port: 0 })
+    await using client = await Store.connect(url, { token })
+    expect(await client.query(filter)[call]()).toEqual(expected)
+  }
+})
+
 test('a cold node reads like a local one, and applies its appends without the bucket', async () => {
   const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
   const [cold, local] = [await nodeOf(journal, coldIn(bucket)), await nodeOf(journal, SMALL)]

@@ -8,10 +8,10 @@ import type { NativePin, NativePoint, NativeProblem } from './pin.js'
  * `isCold`, which `ReadTurns` makes. Only a cold step may wait for the bucket. A read over RPC never has such a result.
  */
 export interface NativeRead {
-  next(isCold?: boolean): Promise<Uint8Array | null | boolean>
+  next(isCold: boolean): Promise<Uint8Array | null | boolean>
   /** Lets events come with their previous links, from the next batch on. */
   wantPreviousLinks(): void
-  count(isCold?: boolean): Promise<number | boolean>
+  count(isCold: boolean): Promise<number | boolean>
   explain(): Promise<string>
   cancel(): void
 }
@@ -19,7 +19,7 @@ export interface NativeRead {
 /** A read of this process's engine. */
 export interface AddonRead extends NativeRead {
   /** Like `next()`, for a caller that only passes the batch on. */
-  nextNative(isCold?: boolean): Promise<NativeBatch | null | boolean>
+  nextNative(isCold: boolean): Promise<NativeBatch | null | boolean>
 }
 
 /** A condition of an append that indexes alone cannot decide. */

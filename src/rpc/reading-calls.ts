@@ -38,7 +38,7 @@ function whole(step: 'count' | 'explain') {
         const stop = (): void => read.cancel()
         onAbort(signal, stop)
         try {
-          return await turns.run<number | string>(() => read[step]())
+          return await turns.run<number | string>((isCold) => read[step](isCold))
         } finally {
           offAbort(signal, stop)
           stop()

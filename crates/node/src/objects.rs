@@ -78,7 +78,9 @@ impl ObjectStore for Objects {
 
     fn close(&self) {
         let State { on_demand, pending, .. } = std::mem::take(&mut *self.state.lock());
-        pending.into_values().for_each(|(.., reply)| reply.send(Err(Error::Closed)));
+        for (.., reply) in pending.into_values() {
+            reply.send(Err(Error::Closed));
+        }
         if let Some(on_demand) = on_demand {
             on_demand.call(false, NonBlocking);
             ALL.lock().remove(&self.id);
