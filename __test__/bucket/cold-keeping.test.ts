@@ -4,6 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
+import { readBucketRecord } from '../../src/log/bucket-record.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { expectEqual, filesWith, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -130,7 +131,7 @@ test('a new machine downloads no cold segment, not even for a declared index', a
 
 test('a restore and a backup are local stores, and a copy of the prefix serves the cold one', async () => {
   const [bucket, other] = [new FolderBucket(), new FolderBucket()]
-  const { open } = await coldStore(bucket)
+  const { folder, open } = await coldStore(bucket)
   const [store, backup] = [await open(), temporaryFolder()]
   const expected = await contentsOf(store)
   await store.backup(backup)
@@ -140,10 +141,12 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
   for (const call of [() => misled.upload(), () => misled.event(0)]) await failsAs('refused', call)
   await misled.sync()
   await misled.close()
+  expect((await readBucketRecord(folder))?.url).toBe(bucket.url)
   await Store.restore(bucket.quiet, other.quiet)
   rmSync(bucket.path, { recursive: true })
   for (const copy of [restored, await openStore(backup), await open(coldIn(other))])
     expect(await contentsOf(copy)).toEqual(expected)
+  await eventually(async () => expect((await readBucketRecord(folder))?.url).toBe(other.url))
 })
 
 test('a cold node cannot be cloned, and a new one starts from a copy of its prefix', async () => {
@@ -207,6 +210,7 @@ test('commands read and purge a cold store, and info and the metrics show what i
   )
   expect((await tetralog(['verify', folder])).stderr).toContain('--bucket')
   expect((await run('verify', folder)).code).toBe(0)
+  expect((await run('backup', folder, temporaryFolder())).code).toBe(0)
   expect((await run('delete', folder, '--entity', 'order:1', '--yes')).code).toBe(0)
   expect((await run('compact', folder)).code).toBe(0)
   const store = await open()

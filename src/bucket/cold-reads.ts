@@ -53,12 +53,12 @@ async function whyMissing(bucket: Bucket, key: string): Promise<Error> {
   if ((await bucket.list('leases/')).length > 0) return lostObject(bucket, key)
   return bucketError(
     'refused',
-    `${bucket.label} has no backup, so cold events cannot be read. Check the URL, and mount the disk if it names a folder.`,
+    `Cold events cannot be read, because nothing was found at ${bucket.label}. Check the URL, and mount the disk if it names a folder.`,
   )
 }
 
 export const lostObject = ({ label }: Bucket, key: string): Error =>
   bucketError(
     'missing',
-    `The object ${key} in ${label} is missing, and is the only copy of a cold segment. Check the prefix, and put the object back from a copy or from an old version. Otherwise a repair gives up its events. Make sure that no lifecycle rule deletes or archives objects there.`,
+    `The object ${key} in ${label} is missing, and is the only copy of a cold segment. Check that this is the store's own prefix. If it is, put the object back from a copy or from an old version, or else let a repair give up its events. Make sure that no lifecycle rule deletes or archives objects there.`,
   )

@@ -1,5 +1,5 @@
 // The file BUCKET, by which a directory remembers its bucket, also while it is opened without one.
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../base/errors.js'
 import { syncFolder } from '../base/folders.js'
@@ -44,3 +44,11 @@ export async function writeBucketRecord(directory: string, record: BucketRecord)
     throw fromSystem(path, error)
   }
 }
+
+/** Whether the bucket has the only copy of some segments, so that the directory cannot do without it. */
+export async function hasColdSegments(directory: string): Promise<boolean> {
+  const names = await readdir(join(directory, 'segments')).catch(() => [])
+  return names.some((name) => name.endsWith('.cold'))
+}
+
+export const NEEDS_ITS_BUCKET = 'Keep that prefix, which has the only copy of its cold segments.'

@@ -171,7 +171,7 @@ export class FolderBackend implements Backend {
       this.#hasExisted = true
       return true
     }
-    if (hadExisted) throw new Refusal('its folder is gone: mount its disk, or create it again')
+    if (hadExisted) throw new Refusal('its folder is gone: mount its disk, or put the folder back')
     const parent = dirname(this.#root)
     if ((await io(() => stat(parent)).catch(ignoring('ENOENT'))) !== undefined) return false
     throw new Refusal(`the folder ${parent} does not exist: mount its disk, or create it`)

@@ -1,4 +1,5 @@
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
+import { BUCKET } from '../buckets.js'
 import { askWriter, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { KEYS, noteWithoutKeys } from '../keys.js'
@@ -10,7 +11,7 @@ export const backup = command({
   summary: 'copy a store, while it is in use',
   words: 'DIR TARGET',
   needsFiles: true,
-  options: { ...OUTPUT, ...KEYS },
+  options: { ...OUTPUT, ...KEYS, ...BUCKET },
   examples: ['tetralog backup data /mnt/backup/data', 'tetralog info /mnt/backup/data'],
   notes: `A later backup to the same directory copies only what is new. Until it is done, the directory keeps the previous
 backup. A backup opens as a store. A store with encrypted events also needs a backup of its vault, made after this one.`,

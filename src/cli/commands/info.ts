@@ -59,6 +59,7 @@ export const info = command({
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
       const compressed =
         diskBytes === bytes || coldBytes > 0 ? '' : `, compressed to ${size(diskBytes)}`
+      const localBytes = (await recordOf(store))?.localBytes
       const lines = {
         path,
         id,
@@ -71,8 +72,9 @@ export const info = command({
         size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}${compressed}`,
         ...(coldBytes > 0 && {
           cold: `${size(coldBytes)}, only in the bucket`,
-          local: `${size(bytes - coldBytes)}; with what is kept of the cold segments, ${size(diskBytes)} on disk`,
+          local: `${size(bytes - coldBytes)}; with what is kept of the cold segments, ${size(diskBytes)} on disk, without indexes`,
         }),
+        ...(localBytes !== undefined && { limit: `${size(localBytes)} of segments stay local` }),
         damage: damage.length === 0 ? 'none known' : damage.map(({ reason }) => reason).join('; '),
         ...(integrity && {
           [isUnchecked ? 'MACs' : 'protected']: isUnchecked

@@ -1,7 +1,13 @@
 // Lets a compaction reach the bucket, whose earlier restore points have what it purges.
 import { CodedError } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
-import { BUCKET_FILE, readBucketRecord, writeBucketRecord } from '../../log/bucket-record.js'
+import {
+  BUCKET_FILE,
+  hasColdSegments,
+  NEEDS_ITS_BUCKET,
+  readBucketRecord,
+  writeBucketRecord,
+} from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
 
 export interface Purging<T> {
@@ -24,9 +30,12 @@ export async function withBucketPurge<T>(
     directory === undefined || info.readOnly ? undefined : await readBucketRecord(directory)
   if (directory !== undefined && record !== undefined) {
     await writeBucketRecord(directory, { ...record, purge: true })
+    const advice = (await hasColdSegments(directory))
+      ? NEEDS_ITS_BUCKET
+      : `If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`
     warn(
       'TETRALOG_BUCKET',
-      `The compaction does not reach ${record.url}, because the store was opened without its bucket. The next opening with it purges it. If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`,
+      `The compaction does not reach ${record.url}, because the store was opened without its bucket. The next opening with it purges it. ${advice}`,
     )
   }
   return { result: await compact(), purged: Promise.resolve() }

@@ -16,6 +16,8 @@ import { directoryIdOf } from '../../cluster/node-id.js'
 import {
   BUCKET_FILE,
   type BucketRecord,
+  hasColdSegments,
+  NEEDS_ITS_BUCKET,
   readBucketRecord,
   writeBucketRecord,
 } from '../../log/bucket-record.js'
@@ -50,15 +52,19 @@ export async function beginBackup(
 
 async function warnWithoutBucket(directory: string): Promise<void> {
   const record = await readBucketRecord(directory)
+  const advice = (await hasColdSegments(directory))
+    ? NEEDS_ITS_BUCKET
+    : `If it no longer has a bucket, delete its file ${BUCKET_FILE}.`
   warn(
     'TETRALOG_BUCKET',
-    `The store in ${directory} is written without its bucket ${record?.url}, so nothing is uploaded until it is opened with it. If it no longer has a bucket, delete its file ${BUCKET_FILE}.`,
+    `The store in ${directory} is written without its bucket ${record?.url}, so nothing is uploaded until it is opened with it. ${advice}`,
   )
 }
 
 class ThreadBackup implements BucketBackup {
   readonly #open: EmbeddedContext
   readonly #worker: BucketWorker
+  readonly #url: string
   readonly #recording = new Mutex()
   #record: BucketRecord
   #status: UploadStatus
@@ -78,7 +84,9 @@ class ThreadBackup implements BucketBackup {
     const [found, holder] = [await readBucketRecord(directory), await holderOf(directory)]
     const url = location.label
     // The same prefix may be reached through another endpoint, so a pending purge is kept.
-    const known: BucketRecord = found?.url === url ? found : { url, purge: found?.purge === true }
+    const moved: BucketRecord = { url, purge: found?.purge === true }
+    // A mistyped prefix must not make a store forget where its cold segments are.
+    const known = found && (found.url === url || (await hasColdSegments(directory))) ? found : moved
     const { localBytes } = settings
     const record = known.localBytes === localBytes ? known : { ...known, localBytes }
     const backup = new ThreadBackup(open, location, record)
@@ -111,6 +119,7 @@ class ThreadBackup implements BucketBackup {
     record: BucketRecord,
   ) {
     this.#open = open
+    this.#url = location.label
     this.#record = record
     this.#status = {
       position: -1,
@@ -134,7 +143,7 @@ class ThreadBackup implements BucketBackup {
     const { position, completeAt, isBehind, problem } = this.#status
     const lags = isBehind || this.#open.addon.newest() > position
     return {
-      url: this.#record.url,
+      url: this.#url,
       position,
       lagMs: lags ? Math.max(dateNow() - completeAt, 1) : 0,
       problem: problem && { reason: reasonOf(problem), message: problem.message },
@@ -148,7 +157,7 @@ class ThreadBackup implements BucketBackup {
   async purgeAfter<T>(compact: () => Promise<T>): Promise<{ result: T; purged: Promise<void> }> {
     this.#compactions++
     try {
-      await this.#recording.run(() => this.#write(true))
+      await this.#recording.run(() => this.#write({ purge: true }))
       const result = await compact().catch((error: unknown) => {
         void this.#purge()
         throw error
@@ -165,8 +174,8 @@ class ThreadBackup implements BucketBackup {
     return purged
   }
 
-  async #write(purge: boolean): Promise<void> {
-    const record = { ...this.#record, purge }
+  async #write(change: Partial<BucketRecord>): Promise<void> {
+    const record = { ...this.#record, ...change }
     await writeBucketRecord(this.#open.directory as string, record)
     this.#record = record
   }
@@ -180,7 +189,12 @@ class ThreadBackup implements BucketBackup {
     this.#status = status
     // If this fails, the next opening purges once more.
     if (this.#isPurged)
-      this.#recording.run(() => (this.#isPurged ? this.#write(false) : undefined)).catch(() => {})
+      this.#recording
+        .run(() => (this.#isPurged ? this.#write({ purge: false }) : undefined))
+        .catch(() => {})
+    // The new prefix has been accepted, so it has the cold segments.
+    if (this.#isStarted && status.position >= 0 && this.#record.url !== this.#url)
+      this.#recording.run(() => this.#write({ url: this.#url })).catch(() => {})
     const { problem } = status
     const reason = problem && reasonOf(problem)
     if (!this.#isStarted || reason === this.#warnedOf) return

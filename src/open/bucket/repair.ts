@@ -1,11 +1,11 @@
 // A repair that fetches damaged segments from the store's bucket, instead of giving up their events.
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
 import type { Selection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
+import { BUCKET_FILE, hasColdSegments, readBucketRecord } from '../../log/bucket-record.js'
 import type { SegmentCopies } from '../../native/binding.js'
 import type { ProgressOptions } from '../../native/progress.js'
 import type { RepairReport, RepairStep } from '../../types/index.js'
@@ -28,8 +28,7 @@ export async function refuseOtherPrefix(
   directory: string,
   { label }: BucketLocation,
 ): Promise<void> {
-  const names = await readdir(join(directory, 'segments')).catch(() => [])
-  if (!names.some((name) => name.endsWith('.cold'))) return
+  if (!(await hasColdSegments(directory))) return
   const record = await readBucketRecord(directory)
   if (record?.url === label) return
   throw bucketError(

@@ -22,7 +22,9 @@ use crate::format::frame::{CheckedFrame, DEFINITION_HEADER_LEN, FrameHeader, HEA
 use crate::format::mac::Of;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, LINK_AT, RecordPreview};
-use crate::fs::{Fs, Map, Moment, OnDemand, UNREADABLE, is_unreadable, read_exact_at, wait_policy};
+use crate::fs::{
+    Fs, Map, Moment, OnDemand, SegmentForm, UNREADABLE, is_unreadable, read_exact_at, wait_policy,
+};
 use crate::json::is_json;
 use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
@@ -60,6 +62,8 @@ pub(crate) const ELSEWHERE: &str = "the file belongs to another store or segment
 pub(crate) const NO_HEADER: &str = "the header page is empty";
 /// The reason for bytes that cannot be read from a compressed file.
 const DAMAGED_BLOCK: &str = "a compressed block is damaged or unreadable";
+const LOST_COLD_BLOCK: &str =
+    "the cold segment's object in the bucket, or its local file, is missing or damaged";
 
 /// Most records have at most this many bytes. A read fetches as many at once, and a longer record
 /// in a second step.
@@ -448,8 +452,11 @@ impl Segment {
     }
 
     pub(crate) fn damage(&self, offset: u64, length: u64, reason: &str) -> Damage {
-        let is_of_block = reason == UNREADABLE && self.is_known_compressed();
-        let reason = if is_of_block { DAMAGED_BLOCK } else { reason };
+        let reason = match self.known_form() {
+            SegmentForm::Compressed if reason == UNREADABLE => DAMAGED_BLOCK,
+            SegmentForm::Cold if reason == UNREADABLE => LOST_COLD_BLOCK,
+            _ => reason,
+        };
         Damage {
             segment: self.header.number,
             offset,
