@@ -2,9 +2,12 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, test, vi } from 'vitest'
+import { Worker } from 'node:worker_threads'
+import sqlite from 'node-sqlite3-wasm'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { generateKey, generateSigner, Store } from '../../index.js'
 import { verifyEvent } from '../../src/proof/index.js'
+import { projectInto } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
 import { coldFiles, fillSegments, offloading, SMALL } from '../helpers/compression.js'
@@ -240,3 +243,77 @@ test('the events that a subscription has given stay whole after a compaction, an
     await vi.waitFor(() => expect(heldFiles(folder)).toEqual([]), 20_000)
   expect([JSON.stringify(given), bucket.reads]).toEqual([expected, before])
 })
+
+test('a backwards read yields its local events without the bucket', async () => {
+  const bucket = new FolderBucket()
+  const store = await (await coldStore(bucket)).open()
+  await store.append({ entity: 'order:1', fact: 'paid' })
+  await store.upload()
+  const bringBack = bucket.takeAway()
+  for (const read of [
+    store.all({ backwards: true }),
+    store.stream('order:1', { backwards: true }),
+  ]) {
+    const positions: number[] = []
+    await failsAs('refused', async () => {
+      for await (const { position } of read) positions.push(position)
+    })
+    expect(positions[0]).toBe(3500)
+  }
+  bringBack()
+})
+
+test('appends go on while an index waits for cold segments', async () => {
+  const bucket = new WatchedBucket()
+  const store = await (await coldStore(bucket)).open()
+  const release = bucket.hold()
+  const built = store.indexes.create({ name: 'number', on: 'payload.number' })
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0), 10_000)
+  for (let round = 0; round < 3; round++) await fillSegments(store)
+  release()
+  await built
+  expect(await store.query({ payload: { number: 77 } }).count()).toBe(4)
+})
+
+test('after an outage, a repeated retention.set() applies its rule, and upTo() of a table resolves', async () => {
+  const bucket = new FolderBucket()
+  const store = await (await coldStore(bucket)).open()
+  await store.upload()
+  const bringBack = bucket.takeAway()
+  const rule = {
+    name: 'few',
+    match: { entity: 'order:3', payload: { number: [3, 13] } },
+    maxCount: 1,
+  }
+  await expect(store.retention.set(rule)).rejects.toMatchObject({
+    code: 'ERR_BUCKET',
+    written: true,
+  })
+  const database = new sqlite.Database()
+  onTestFinished(() => database.close())
+  await using table = await projectInto(store, database, {
+    name: 'table',
+    match: { entity: 'order:1' },
+    reset() {},
+    apply() {},
+  })
+  const reached = table.upTo()
+  await sleep(300)
+  bringBack()
+  await reached
+  await store.retention.set(rule)
+  expect(await store.stream('order:3').count()).toBe(349)
+})
+
+test('a worker that is terminated while it waits for the bucket releases the store', async () => {
+  const bucket = new WatchedBucket()
+  const { folder, options, open } = await coldStore(bucket)
+  const source = `const { workerData: { entry, folder, options } } = require('node:worker_threads')
+    import(entry).then(async ({ Store }) => (await Store.open(folder, options)).verify())`
+  bucket.hold()
+  const entry = new URL('../../dist/index.js', import.meta.url).href
+  const worker = new Worker(source, { eval: true, workerData: { entry, folder, options } })
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0), 20_000)
+  await worker.terminate()
+  await vi.waitFor(open, 20_000)
+}, 60_000)

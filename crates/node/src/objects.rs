@@ -76,6 +76,10 @@ impl ObjectStore for Objects {
         }
     }
 
+    fn is_closed(&self) -> bool {
+        self.state.lock().on_demand.is_none()
+    }
+
     fn close(&self) {
         let State { on_demand, pending, .. } = std::mem::take(&mut *self.state.lock());
         for (.., reply) in pending.into_values() {
@@ -139,6 +143,14 @@ impl NativeObjects {
     #[napi(catch_unwind)]
     pub fn close(&self) {
         self.0.upgrade().inspect(|objects| objects.close());
+    }
+}
+
+/// The callback keeps it alive, so this happens when its thread ends. The bucket's thread ends with that, and work
+/// that still waited for it would keep the store locked.
+impl Drop for NativeObjects {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 

@@ -88,6 +88,8 @@ export class RetentionRules {
   #resting: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
   readonly #failed = new Set<string>()
+  /** The rules that were stored by a call that then failed to apply them. */
+  readonly #unapplied = new Set<string>()
   #hasWarnedOfLost = false
 
   constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, readers: Readers) {
@@ -103,7 +105,8 @@ export class RetentionRules {
   set(checked: CheckedRule, effect: Effect): Promise<void> {
     refuseInvalid(this.#session, checked.match)
     return this.whileAtRest(async () => {
-      if (await this.#records.set(checked, effect)) await this.#applyNew(checked)
+      const isChanged = await this.#records.set(checked, effect)
+      if (isChanged || this.#unapplied.has(checked.name)) await this.#applyNew(checked)
     })
   }
 
@@ -141,7 +144,9 @@ export class RetentionRules {
 
   async #applyNew(rule: CheckedRule): Promise<void> {
     this.begin()
+    this.#unapplied.add(rule.name)
     if (this.isFit === undefined || (await this.isFit())) await this.#apply(rule)
+    this.#unapplied.delete(rule.name)
   }
 
   delete(name: string, effect: Effect): Promise<boolean> {

@@ -1,4 +1,5 @@
 // A projection into another database, as programs see it. docs/internals/sql.md explains why it applies each event once.
+
 import { inspect } from 'node:util'
 import { messageOf } from '../../base/describe.js'
 import {
@@ -6,11 +7,13 @@ import {
   coded,
   forbidden,
   forbiddenIfLimited,
+  isBucketUnavailable,
   projectionClosed,
 } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { KeepAlive } from '../../base/loop/alive.js'
 import { within } from '../../base/loop/time.js'
+import { wait } from '../../base/platform.js'
 import type { OpenTarget } from '../../base/projection-target.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { warn } from '../../base/warnings.js'
@@ -22,6 +25,8 @@ import { awaitedPosition, CLOSING_MS } from '../consumers/options.js'
 import { type Definition, definitionOf } from './options.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
+
+const BUCKET_RETRY_MS = 500
 
 const CALL = 'projectInto()'
 
@@ -118,9 +123,14 @@ class ExternalProjection implements SqlProjection {
     const wanted = await awaitedPosition(this.#context.session, position)
     // The checkpoint need not pass events that do not match. The search is repeated, because its result may be deleted meanwhile.
     for (;;) {
-      const missing = await this.#tables.firstMissing(wanted)
+      const missing = await this.#tables.firstMissing(wanted).catch((error: unknown) => {
+        if (!isBucketUnavailable(error)) throw error
+        return null
+      })
       if (missing === undefined) break
-      if (this.#tables.position < missing && !this.#tables.isClosing) await this.#waitFor(missing)
+      if (missing === null) await wait(BUCKET_RETRY_MS)
+      else if (this.#tables.position < missing && !this.#tables.isClosing)
+        await this.#waitFor(missing)
       this.#throwIfEnded()
     }
     this.#reached = Math.max(this.#reached, wanted)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::exchange::{compacting_writer, replace_form};
-use crate::error::{AtPath, Result};
+use crate::error::{AtPath, Error, Result};
 use crate::fs::{OpenMode, SegmentForm};
 use crate::index::Part;
 use crate::index::keys::Family;
@@ -75,6 +75,9 @@ pub(super) fn await_offloading(store: &RawStore, watch: &WorkCounter<'_>) -> Res
         let limit = offloading.local_bytes.saturating_add(2 * store.options().segment_max_bytes);
         if due_for_offloading(&store.shared().layout(), limit)?.is_empty() {
             return Ok(());
+        }
+        if store.options().objects.as_ref().is_some_and(|objects| objects.is_closed()) {
+            return Err(Error::Closed);
         }
         offloading.problem.map_or(Ok(()), Err)?;
         std::thread::sleep(CHECK_INTERVAL);

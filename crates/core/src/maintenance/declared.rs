@@ -1,10 +1,14 @@
 //! Keeps the files of declared indexes in step with the parts of the log.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::panic::resume_unwind;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::Duration;
 
 use super::{rebuild, remove_runs_with_prefix};
-use crate::error::{Error, Result};
+use crate::error::{AtPath, Error, Result};
 use crate::index::keys::Pace;
 use crate::index::{IndexFile, Part, VALUE_FILE_ENDING, value_files_of};
 use crate::log::{Layout, Shared};
@@ -41,7 +45,13 @@ pub(super) fn build_missing(shared: &Shared, pace: Pace<'_>) -> Result<()> {
                 && files_of(&layout).any(|current| Arc::ptr_eq(current, &part))
         };
         let mut unless_replaced = || pace().and(is_current().then_some(()).ok_or(Error::Cancelled));
-        match indexes.write_files(&part, &[], &mut unless_replaced) {
+        let write = |pace: Pace<'_>| indexes.write_files(&part, &[], pace);
+        let written = if part.segment().may_be_cold() {
+            on_another_thread(write, &mut unless_replaced)
+        } else {
+            write(&mut unless_replaced)
+        };
+        match written {
             Err(Error::Closed) => return Ok(()),
             _ if !is_current() => from = 0,
             Ok(()) => from = part.base() + 1,
@@ -53,6 +63,26 @@ pub(super) fn build_missing(shared: &Shared, pace: Pace<'_>) -> Result<()> {
     }
     remove_unused(shared);
     Ok(())
+}
+
+/// Runs work that may wait for the bucket. Appends depend on this thread, so it keeps calling `pace` meanwhile.
+fn on_another_thread(
+    work: impl FnOnce(Pace<'_>) -> Result<()> + Send,
+    pace: Pace<'_>,
+) -> Result<()> {
+    let stop = OnceLock::<Error>::new();
+    let run = || work(&mut || stop.get().cloned().map_or(Ok(()), Err));
+    thread::scope(|scope| {
+        let spawned = thread::Builder::new().name("tetralog-work".into()).spawn_scoped(scope, run);
+        let worker = spawned.at(Path::new("tetralog-work"))?;
+        while !worker.is_finished() {
+            if let Err(error) = pace() {
+                stop.get_or_init(|| error);
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+        worker.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
 }
 
 fn files_of(layout: &Layout) -> impl Iterator<Item = &Arc<IndexFile>> {

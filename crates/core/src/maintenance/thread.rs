@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -19,7 +18,6 @@ use super::{
 };
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::{COMPACTED, Manifest, NEXT_STATE, THINNED};
-use crate::fs::as_one_step;
 use crate::fs::{ALLOCATES_HOLES, File, OpenMode};
 use crate::index::keys::Pace;
 use crate::index::{FrameTotals, IndexBuilder, Part, Tail};
@@ -494,9 +492,7 @@ impl MaintenanceThread {
             if self.closing.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
         };
         let _ = merge_key_index(&self.shared, &mut unless_closing);
-        // Appends wait for this thread, so it must not wait for a bucket that is known to be down.
-        let step = || build_missing(&self.shared, &mut unless_closing);
-        let built = as_one_step(Some(Duration::MAX), step);
+        let built = build_missing(&self.shared, &mut unless_closing);
         self.state.lock().build_error = built.err();
         let _ = update_catalog(&self.shared);
     }

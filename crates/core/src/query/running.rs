@@ -68,6 +68,7 @@ pub(super) struct Running {
     pub(super) stale: bool,
     /// The error of damage after events that are returned first.
     pub(super) failure: Option<Error>,
+    follows: bool,
     pub(super) interrupt: Interrupt,
 }
 
@@ -107,6 +108,7 @@ impl Running {
             next: 0,
             stale: false,
             failure: None,
+            follows: spec.follows,
             interrupt: interrupt.clone(),
         }
     }
@@ -232,8 +234,8 @@ impl Running {
                     break;
                 }
                 Ok(added) => count += added,
-                // Events before the damage are returned first.
-                Err(error @ Error::Corrupt { .. }) if count > 0 => {
+                // Events before damage, or before those that need the bucket, are returned first.
+                Err(error) if count > 0 && self.ends_batch(&error) => {
                     self.fetch.clear();
                     self.failure = Some(error);
                     break;
@@ -253,6 +255,12 @@ impl Running {
             self.last = builder.last_returned().or(self.last.take());
         }
         Ok(())
+    }
+
+    fn ends_batch(&self, error: &Error) -> bool {
+        // A follower's batch must not end within an append.
+        matches!(error, Error::Corrupt { .. })
+            || (matches!(error, Error::WouldFetch) && !self.follows)
     }
 
     /// Adds the next events to a batch and returns their number; 0 at the end.

@@ -9,6 +9,7 @@ import {
   overloaded,
   readOnly,
 } from '../../../base/errors.js'
+import { unlessAborted } from '../../../base/loop/abort.js'
 import { Locks } from '../../../base/loop/locks.js'
 import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
@@ -167,7 +168,9 @@ export class PullConsumers {
     signal?: AbortSignal,
   ): Promise<PullReplies[R['to']] | undefined> {
     const { name } = request
-    const target = this.#running.get(name) ?? (await this.#locks.run(name, () => this.#find(name)))
+    // A run that starts reads up to the head first, which may wait for the bucket.
+    const find = () => this.#locks.run(name, () => this.#find(name))
+    const target = this.#running.get(name) ?? (await unlessAborted(find(), signal))
     return (await target?.request(request, signal))?.value as PullReplies[R['to']] | undefined
   }
 

@@ -34,6 +34,10 @@ pub trait ObjectStore: Send + Sync + Debug {
     fn get(&self, key: &str, range: Range<u64>, reply: Reply);
     /// Is called when the store has closed. It fails the pending requests and all later ones.
     fn close(&self) {}
+    /// Whether it was closed, so that nobody offloads segments either.
+    fn is_closed(&self) -> bool {
+        false
+    }
 }
 
 type Complete = Box<dyn FnOnce(Result<&[u8]>) + Send>;
@@ -340,6 +344,6 @@ fn damaged(key: &str) -> Error {
 }
 
 fn too_slow() -> Error {
-    let message = "The call has to look at events in a cold segment, and the bucket has not returned them in time. Try again.";
+    let message = "The append had to be checked against events in a cold segment, and the bucket did not return them in time. Try again.";
     Error::bucket(BucketFault::Unreachable, message)
 }
