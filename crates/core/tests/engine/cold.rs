@@ -246,11 +246,12 @@ fn a_damaged_index_stays_until_the_bucket_is_back() {
     bytes[4096..].fill(0);
     fs::write(cold.file(2, "idx"), bytes).unwrap();
     *cold.objects.failing.lock() = 0..u64::MAX;
-    for _ in 0..2 {
-        let store = cold.open();
-        assert_eq!(fault(store.event(1200)), BucketFault::Unreachable);
-        store.close().unwrap();
-    }
+    let read = Store::open(cold.path(), cold.options.clone()).and_then(|store| {
+        let event = store.event(1200).map(drop);
+        store.close().and(event)
+    });
+    assert_eq!(fault(read), BucketFault::Unreachable);
+    assert!(cold.file(2, "idx").exists());
     *cold.objects.failing.lock() = 0..0;
     assert!(all(&cold.open()).unwrap() == cold.events);
 }
