@@ -38,7 +38,13 @@ describe('a store with a bucket', () => {
       expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
     }
     const [url, position] = [bucket.url, await store.head()]
-    expect((await store.stats()).bucket).toEqual({ url, position, lagMs: 0, problem: undefined })
+    expect((await store.stats()).bucket).toEqual({
+      url,
+      position,
+      lagMs: 0,
+      problem: undefined,
+      coldBytes: 0,
+    })
   }, 120_000)
 
   test('uploads by itself and when it closes, and nothing while it is idle', async () => {

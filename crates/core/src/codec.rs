@@ -1,6 +1,14 @@
 //! Encodes and decodes little-endian integers and LEB128. Reading never passes the end of the
 //! bytes, and never allocates by a length that was read.
 
+pub(crate) const CRC_LEN: usize = 4;
+
+/// The checksum of bytes that belong to no segment. It has no salt.
+pub(crate) fn crc_of(bytes: &[u8]) -> u32 {
+    // A fuzzer cannot guess checksums, so for fuzzing all of them are equal.
+    if cfg!(fuzzing) { 0 } else { crc32fast::hash(bytes) }
+}
+
 /// Reads untrusted bytes from their start. Every method returns `None` instead of passing the end.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reader<'a> {

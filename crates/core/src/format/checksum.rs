@@ -10,8 +10,7 @@ use super::mac::{MAC_LEN, Mac, Of};
 use crate::codec::{patch, u32_at};
 use crate::integrity::FileKey;
 
-/// Bytes of a CRC.
-pub(crate) const CRC_LEN: usize = 4;
+pub(crate) use crate::codec::{CRC_LEN, crc_of as plain};
 
 /// Computes the checksums of one segment.
 #[derive(Debug, Clone)]
@@ -119,13 +118,6 @@ impl Checksum {
         crc.update(bytes);
         crc.finalize()
     }
-}
-
-/// The checksum of a file that belongs to no segment. It has no salt.
-pub(crate) fn plain(bytes: &[u8]) -> u32 {
-    let mut crc = Crc(crc32fast::Hasher::new());
-    crc.update(bytes);
-    crc.finalize()
 }
 
 /// A checksum that is being computed.

@@ -12,8 +12,8 @@ use parking_lot::{Condvar, Mutex};
 use super::file::ColdSegment;
 use super::format::Row;
 use super::patience;
+use crate::codec::crc_of;
 use crate::error::{BucketFault, Error, Result};
-use crate::format::checksum::plain as crc_of;
 use crate::fs::block_cache::{Block, BlockCache};
 
 /// The most blocks that are read ahead of a caller who has not announced them.

@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use super::fetcher::Fetcher;
 use super::format::{HEAD_MAX, Head, ROW_LEN, Row, find_copy};
-use crate::codec::u64_at;
+use crate::codec::{crc_of, u64_at};
 use crate::error::{Error, Result};
-use crate::format::checksum::plain as crc_of;
 use crate::fs::block_cache::{Block, BlockCache};
 use crate::fs::compressed::{BLOCK, blocks_of, decompress};
 use crate::fs::{File, Map, UNREADABLE_ERROR, is_unreadable, wait_policy};

@@ -5,8 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::codec::{Reader, put_bytes32, put_u32, put_u64};
-use crate::format::checksum::{CRC_LEN, plain as crc_of};
+use crate::codec::{CRC_LEN, Reader, crc_of, put_bytes32, put_u32, put_u64};
 use crate::fs::compressed::{BLOCK, CompressedFile, SeekTable, blocks_of};
 use crate::fs::{File, Map};
 
