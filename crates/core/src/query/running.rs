@@ -30,6 +30,7 @@ const HITS_PER_PAUSE: u64 = 64;
 
 /// The state of a read that has begun.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Running {
     pub(super) view: View,
     pub(super) plan: ReadPlan,
