@@ -44,7 +44,7 @@ describe('the batches that are read ahead', () => {
     const all = Array.from({ length: connections }, () => {
       const ahead: ReadAhead = new ReadAhead(session, new ReadTurns(true), (id) => ahead.drop(id))
       for (const id of [1, 2, 3]) {
-        ahead.begin(id, { nextNative } as AddonRead, 0)
+        ahead.begin(id, { nextNative } as unknown as AddonRead, 0)
         onTestFinished(() => ahead.drop(id))
       }
       return ahead
