@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
-// The copy in which `npm run proof mutants` runs has only some of these folders.
+// The copy in which `npm run stress mutants` runs has only some of these folders.
 const ALL = ['__test__', 'benchmark', 'examples', 'scripts']
   .filter((folder) => existsSync(new URL(folder, import.meta.url)))
   .flatMap(testsBelow)

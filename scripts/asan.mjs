@@ -1,5 +1,5 @@
 // Runs the engine's tests, and those of the store through the addon, under AddressSanitizer: whatever reads or
-// writes memory that is not its own ends the run. `npm run proof asan [-- engine | addon]`.
+// writes memory that is not its own ends the run. `npm run stress asan [-- engine | addon]`.
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'

@@ -1,5 +1,5 @@
 // The proof by exhaustion that nothing damaged goes unnoticed, that no read ends early without an error, that no
-// deleted event comes back untold, and that a repair keeps every intact event: `npm run proof damage [-- --json FILE]`.
+// deleted event comes back untold, and that a repair keeps every intact event: `npm run stress damage [-- --json FILE]`.
 import { writeFileSync } from 'node:fs'
 import { cpus, release } from 'node:os'
 import { parseArgs } from 'node:util'
@@ -18,7 +18,7 @@ const started = Date.now()
 const modules = ['every_byte::', 'deletions::', 'salvage::', 'protected::']
 const build = ['--release', '-p', 'tetralog-core', '--test', 'engine']
 const test = ['test', ...build, '--', '--nocapture', ...modules]
-const code = await run('cargo', test, { env: { TETRALOG_PROOF: 'full' }, onLine: count })
+const code = await run('cargo', test, { env: { TETRALOG_STRESS: 'full' }, onLine: count })
 if (json !== undefined) {
   const machine = `Linux ${release()} ${process.arch}, ${cpus().length} processors`
   const seconds = Math.round((Date.now() - started) / 1000)

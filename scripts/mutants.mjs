@@ -1,5 +1,5 @@
 // Seeds bugs into a copy of the project, one at a time, and shows that the tests notice: each mutant names
-// the test that has to fail. `npm run proof mutants [-- name …]`; the table is scripts/mutants/results.json.
+// the test that has to fail. `npm run stress mutants [-- name …]`; the table is scripts/mutants/results.json.
 // With `--check` it only sees whether all of them still fit the code.
 
 import { spawnSync } from 'node:child_process'

@@ -1,4 +1,4 @@
-// The proof behind `npm run proof soak`: a server under subscribers, writers and clients that misbehave, for minutes.
+// The proof behind `npm run stress soak`: a server under subscribers, writers and clients that misbehave, for minutes.
 // It needs the built package, and a limit of 12,000 open files.
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -23,7 +23,7 @@ const { Store } = await built('index.js')
 const SAMPLE_MS = 2000
 const SAMPLES_IN_A_LINE = 15
 /** What the memory of the last third of a run may be, in times that of the second. In the first the heap finds its size. */
-const MOST_GROWTH = 1.15
+const MAX_GROWTH = 1.15
 /** Events that are there from the start: more bytes than the system buffers for a client that does not read. */
 const BULK = { events: 2000, bytes: 8000 }
 
@@ -32,7 +32,7 @@ function minutesToRun() {
     const { values } = parseArgs({ options: { minutes: { type: 'string', default: '10' } } })
     if (Number(values.minutes) > 0) return Number(values.minutes)
   } catch {}
-  console.error('Usage: npm run proof soak [-- --minutes N]    (default: 10)')
+  console.error('Usage: npm run stress soak [-- --minutes N]    (default: 10)')
   process.exit(2)
 }
 
@@ -118,7 +118,7 @@ function checkMemory(samples) {
   const third = Math.floor(samples.length / 3)
   const low = (some) => some.map(({ mib }) => mib).sort((a, b) => a - b)[some.length >> 2]
   const [before, after] = [low(samples.slice(third, 2 * third)), low(samples.slice(2 * third))]
-  if (!(after <= before * MOST_GROWTH))
+  if (!(after <= before * MAX_GROWTH))
     fault(`The server's memory has grown from ${before} to ${after} MiB.`)
   return `${before} MiB in the second third, ${after} MiB in the last`
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Runs one of several named tasks, as `npm run bench SUITE` and `npm run proof NAME` do.
+// Runs one of several named tasks, as `npm run bench SUITE` and `npm run stress NAME` do.
 import { build } from './build.mjs'
 import { run } from './run.mjs'
 

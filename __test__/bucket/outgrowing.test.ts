@@ -1,4 +1,4 @@
-// A store outgrows its file system. With TETRALOG_PROOF=full, it grows to 20 GiB on one of 2 GiB.
+// A store outgrows its file system. With TETRALOG_STRESS=full, it grows to 20 GiB on one of 2 GiB.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, statfsSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,7 +11,7 @@ import { temporaryFolder } from '../helpers/stores.js'
 import { hasSeaweed, startSeaweed } from './seaweed.js'
 
 const MiB = 1 << 20
-const IS_FULL = process.env.TETRALOG_PROOF === 'full'
+const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 const { disk, log, segmentMaxBytes, localBytes } = IS_FULL
   ? { disk: 2048 * MiB, log: 20_480 * MiB, segmentMaxBytes: 32 * MiB, localBytes: 256 * MiB }
   : { disk: 32 * MiB, log: 80 * MiB, segmentMaxBytes: MiB, localBytes: MiB }

@@ -1,4 +1,4 @@
-// Nodes whose journal loses its newest entries while they write. TETRALOG_PROOF=full runs longer; TETRALOG_SEED repeats the choices of a run.
+// Nodes whose journal loses its newest entries while they write. TETRALOG_STRESS=full runs longer; TETRALOG_SEED repeats the choices of a run.
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
@@ -11,7 +11,7 @@ import { EVENT, logOf, nodeOf, problemOf } from './nodes.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
 
-const IS_FULL = process.env.TETRALOG_PROOF === 'full'
+const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 const TIMEOUT_MS = 1500
 
 vi.setConfig({ testTimeout: IS_FULL ? 540_000 : 216_000 * SCALE })

@@ -1,4 +1,4 @@
-// Nodes as processes on real servers, under load. `npm run proof cluster` is the long form.
+// Nodes as processes on real servers, under load. `npm run stress cluster` is the long form.
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import {
   hasNats,

@@ -1,11 +1,11 @@
 // Kills processes whose consumer appends. Its handler decides otherwise each time, so a second effect of an event would
-// show. `npm run proof consumers` is the long form.
+// show. `npm run stress consumers` is the long form.
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { SEED } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
-const KILLS = process.env.TETRALOG_PROOF === 'full' ? 250 : 8
+const KILLS = process.env.TETRALOG_STRESS === 'full' ? 250 : 8
 const JOBS = 20
 
 /** Handles events until it is killed, at a random moment around an append. */

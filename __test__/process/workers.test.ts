@@ -1,10 +1,10 @@
 // Threads that come and go, processes that end in the middle of appending, and stores that nobody closes. With
-// TETRALOG_PROOF=full there are thousands of them.
+// TETRALOG_STRESS=full there are thousands of them.
 import { describe, expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
-const isFull = process.env.TETRALOG_PROOF === 'full'
+const isFull = process.env.TETRALOG_STRESS === 'full'
 const DEADLINE_MS = isFull ? 3_600_000 : 120_000
 
 describe('worker threads', () => {

@@ -179,5 +179,5 @@ export async function check(folder: string, journals: Journals): Promise<void> {
   const kinds = ['appended', 'counted', 'set', 'deleted', 'asked', 'handling', 'closed'] as const
   const done = Object.fromEntries(kinds.map((is) => [is, [...notesOf(journals, is)].length]))
   expect(kinds.filter((is) => done[is] === 0)).toEqual([])
-  if (process.env.TETRALOG_PROOF === 'full') console.log({ processes: journals.size, ...done })
+  if (process.env.TETRALOG_STRESS === 'full') console.log({ processes: journals.size, ...done })
 }

@@ -14,7 +14,7 @@ allowWarnings(...OUTAGE_WARNINGS)
 vi.setConfig({ testTimeout: TIMEOUT_MS })
 
 const PROCESSES = 8
-const FULL_MS = Number(process.env.TETRALOG_PROOF_SECONDS ?? 120) * 1000
+const FULL_MS = Number(process.env.TETRALOG_STRESS_SECONDS ?? 120) * 1000
 
 /** Ends the writer in every other round, and else the process that consumes, or any. */
 function endOne(model: Model, folder: string, round: number): Promise<void> {

@@ -1,4 +1,4 @@
-// The model: processes that work on one store, end at random and are replaced. `TETRALOG_PROOF=full` is the long form, and
+// The model: processes that work on one store, end at random and are replaced. `TETRALOG_STRESS=full` is the long form, and
 // `TETRALOG_SEED` repeats the choices of a run, though not its timing.
 
 import { spawn } from 'node:child_process'
@@ -14,7 +14,7 @@ import type { Journals, Note } from './model-check.js'
 import { MAIN } from './processes.js'
 import { randomOf } from './random.mjs'
 
-export const IS_FULL = process.env.TETRALOG_PROOF === 'full'
+export const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 export const TIMEOUT_MS = IS_FULL ? 900_000 : 240_000 * SCALE
 const PROGRAM = fileURLToPath(new URL('model-process.mjs', import.meta.url))
 const POLLING = { timeout: 120_000, interval: 20 }

@@ -18,10 +18,10 @@ import { Run, SETTLING, type Slot, WAYS } from './run.js'
 // A read-only store cannot always tell that no expired event was of a projection. The judge compares the state all the same.
 allowWarnings(...EXPECTED_WARNINGS, 'TETRALOG_READ_MODEL_PARTIAL')
 
-const IS_FULL = process.env.TETRALOG_PROOF === 'full'
+const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 /** The time for which each way begins new runs. CI makes one run of each. */
 const WAY_MS = IS_FULL
-  ? (Number(process.env.TETRALOG_PROOF_SECONDS ?? 600) * 1000) / WAYS.length
+  ? (Number(process.env.TETRALOG_STRESS_SECONDS ?? 600) * 1000) / WAYS.length
   : 0
 
 async function simulate(run: Run): Promise<void> {

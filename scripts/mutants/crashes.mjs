@@ -1,6 +1,6 @@
 // Bugs of the engine that cost something after a crash, which the proofs have to find.
 
-const simulated = (test) => ({ crate: 'tetralog-proof', target: 'simulated', test })
+const simulated = (test) => ({ crate: 'tetralog-stress', target: 'simulated', test })
 const cut = (test) => simulated(`power_cut::${test}`)
 const settling = (test) => simulated(`settling::${test}`)
 

@@ -9,7 +9,7 @@ import type { LocalFile, Moment } from './source.js'
 import { inParallel, SMALL_AT_ONCE, sha256 } from './work.js'
 
 /** A growing file with this many objects is uploaded whole again. */
-const MOST_OBJECTS = 16
+const MAX_OBJECTS = 16
 /** Each is in memory. While one is sent, the next is compressed. */
 const FILES_AT_ONCE = 2
 const WHOLE = Number.MAX_SAFE_INTEGER
@@ -124,7 +124,7 @@ export class StoredFiles {
     // Under a new key, garbage collection would delete the object that its cold file names.
     if (isNew && isCold) throw unlistedColdSegment(this.#bucket, name, 'diverged')
     if (stored === undefined || (!sealed && lengthOf(stored) < file.length)) {
-      const kept = stored !== undefined && stored.objects.length < MOST_OBJECTS ? stored : undefined
+      const kept = stored !== undefined && stored.objects.length < MAX_OBJECTS ? stored : undefined
       const offset = kept === undefined ? 0 : lengthOf(kept)
       const range = await moment.pin.read(name, offset, WHOLE)
       const objects = [...(kept?.objects ?? []), await this.#put(name, offset, range, signal)]

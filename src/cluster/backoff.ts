@@ -7,7 +7,7 @@ const TURN_MS = [40, 500] as const
 /** A pause lasts as long as this many puts. Every fourth is longer, for nodes that are slower. */
 const PUTS = 6
 const LONGER = 4
-const MOST_MS = 200
+const MAX_MS = 200
 
 export class Backoff {
   #turnMs: number = TURN_MS[0]
@@ -27,7 +27,7 @@ export class Backoff {
 
   /** Returns the milliseconds to pause for after a put that has taken `putMs`; mostly 0. */
   after(putMs: number): number {
-    const gapMs = Math.min(PUTS * putMs + 2, MOST_MS / LONGER)
+    const gapMs = Math.min(PUTS * putMs + 2, MAX_MS / LONGER)
     if (now() - this.#since < Math.max(this.#turnMs, 4 * gapMs)) return 0
     this.#turnMs = Math.min(2 * this.#turnMs, TURN_MS[1])
     return ++this.#count % LONGER === 0 ? LONGER * gapMs : gapMs

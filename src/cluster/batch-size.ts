@@ -4,7 +4,7 @@
 const TARGET_MS = 600
 /** No batch is smaller. The time of a call with less than half of this is taken for latency. */
 const LEAST_BATCH_BYTES = 16_384
-const MOST_GROWTH = 16
+const MAX_GROWTH = 16
 
 export class BatchSize {
   #bytes: number
@@ -29,7 +29,7 @@ export class BatchSize {
     }
     const latencyMs = Math.min(...this.#latenciesMs)
     const factor = Math.max(TARGET_MS, latencyMs) / Math.max(ms - latencyMs, 1)
-    const fitting = bytes * Math.min(factor, MOST_GROWTH)
+    const fitting = bytes * Math.min(factor, MAX_GROWTH)
     this.#set(factor < 1 ? fitting : Math.max(fitting, this.#bytes))
   }
 

@@ -16,7 +16,7 @@ const FLAGS = { hasAppends: 1, expires: 2 } as const
 export const ITEM_MAX_BYTES = 1_000_000
 /** The first of several parts is small, because it races with the items of other nodes. Those wait for the rest. */
 const FIRST_PART_BYTES = 4096
-const MOST_PARTS = 2 ** 16
+const MAX_PARTS = 2 ** 16
 
 export interface Item {
   /** A `change` is complete with the `part`s right before it. */
@@ -98,7 +98,7 @@ export function bodyAt(
   itemBytes: number,
   keys: ItemKeys,
 ): Uint8Array {
-  const room = Math.max(itemBytes - overheadOf(keys), Math.ceil(change.length / (MOST_PARTS - 1)))
+  const room = Math.max(itemBytes - overheadOf(keys), Math.ceil(change.length / (MAX_PARTS - 1)))
   const length = offset === 0 && change.length > room ? FIRST_PART_BYTES : room
   return change.subarray(offset, offset + length)
 }

@@ -9,7 +9,7 @@ import type { Journal } from '../types/index.js'
 
 export const NODE_KEYS = ['journal', 'journalTimeoutMs', 'link'] as const
 export const JOURNAL_TIMEOUT_MS = 10_000
-const MOST_TIMEOUT_MS = 2 ** 31 - 1
+const MAX_TIMEOUT_MS = 2 ** 31 - 1
 const METHODS = ['put', 'read', 'last', 'prune', 'close'] as const
 
 export function checkedJournal(journal: unknown, argument: string): Journal {
@@ -55,7 +55,7 @@ export function nodeSettings({
     timeoutMs:
       journalTimeoutMs === undefined
         ? JOURNAL_TIMEOUT_MS
-        : integer(journalTimeoutMs, 'options.journalTimeoutMs', 1, MOST_TIMEOUT_MS),
+        : integer(journalTimeoutMs, 'options.journalTimeoutMs', 1, MAX_TIMEOUT_MS),
     link: fields && {
       url: checkedAddress(fields.url, 'options.link.url', 'options.link'),
       ...checkedCredentials(fields, 'options.link'),

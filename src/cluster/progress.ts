@@ -2,7 +2,7 @@
 import { now } from '../base/platform.js'
 
 /** After this many setbacks a node is too slow for its cluster, and its writes time out although bytes move. */
-const MOST_SETBACKS = 3
+const MAX_SETBACKS = 3
 
 export class Progress {
   /** When the node last came closer to the end of its journal. */
@@ -24,11 +24,11 @@ export class Progress {
 
   readonly read = (): void => {
     this.readAt = now()
-    if (this.#setbacks.reads < MOST_SETBACKS) this.#usefulReadAt = this.readAt
+    if (this.#setbacks.reads < MAX_SETBACKS) this.#usefulReadAt = this.readAt
   }
 
   readonly uploaded = (): void => {
-    if (this.#setbacks.uploads < MOST_SETBACKS) this.#uploadAt = now()
+    if (this.#setbacks.uploads < MAX_SETBACKS) this.#uploadAt = now()
   }
 
   setBack(kind: 'reads' | 'uploads'): void {

@@ -14,7 +14,7 @@ import type { Replica } from './replica.js'
 
 const ALL = 0xffff_ffff
 /** How often a put is retried when the journal refuses it but has no item with that number. */
-const MOST_REFUSALS = 3
+const MAX_REFUSALS = 3
 /** A refusal that comes sooner says nothing about the speed of the line. */
 const REFUSAL_MS = 1000
 /** The largest item until the speed of the line is known. */
@@ -174,7 +174,7 @@ export class Proposer {
       const [first] = items
       if (first !== undefined)
         return first.n === n && Buffer.compare(first.item, item) === 0 ? false : items
-      if (refusals === MOST_REFUSALS)
+      if (refusals === MAX_REFUSALS)
         throw unavailable(this.#journal, `it refuses entry ${n}, but has no entry with that number`)
       await wait(refusals * 5)
     }

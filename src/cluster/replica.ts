@@ -13,7 +13,7 @@ import { Progress } from './progress.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
-const MOST_EMPTY_READS = 20
+const MAX_EMPTY_READS = 20
 const AGAIN_MS = 100
 /** The last item is compared again after this long. */
 const COMPARE_MS = 10_000
@@ -108,7 +108,7 @@ export class Replica {
       if (await this.applyNext()) {
         empty = 0
         onStep?.()
-      } else if (++empty < MOST_EMPTY_READS) await wait(empty)
+      } else if (++empty < MAX_EMPTY_READS) await wait(empty)
       else
         throw unavailable(
           this.#journal,
@@ -177,7 +177,7 @@ export class Replica {
   /** A stray message does not say which item it follows, so the last one has to be seen again. */
   async #beforeStray(): Promise<void> {
     for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
-      if (empty === MOST_EMPTY_READS)
+      if (empty === MAX_EMPTY_READS)
         throw unavailable(this.#journal, `it no longer returns entry ${this.appliedIndex.n}`)
     }
   }

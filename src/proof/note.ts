@@ -12,7 +12,7 @@ hashes.sha512 = sha512
 const ID_BYTES = 4
 const KEY_BYTES = 32
 const SIGNATURE_BYTES = 64
-const MOST_SIGNATURES = 100
+const MAX_SIGNATURES = 100
 
 interface Verifier {
   readonly name: string
@@ -58,7 +58,7 @@ export function openNote(
   }
   const text = note.slice(0, end + 1)
   const lines = note.slice(end + 2, -1).split('\n')
-  if (lines.length > MOST_SIGNATURES) refuse(`The head has over ${MOST_SIGNATURES} signatures.`)
+  if (lines.length > MAX_SIGNATURES) refuse(`The head has over ${MAX_SIGNATURES} signatures.`)
   const names = lines.flatMap((line) => {
     const [, name = '', encoded = ''] = /^— (\S+) (\S+)$/.exec(line) ?? []
     const bytes = fromBase64(encoded, 'A signature')

@@ -21,13 +21,13 @@ import { RetryHeaders } from './retry-headers.js'
 import { afterRetry, outcomesAfterRetry } from './written.js'
 
 /** Calls that are under way at a time, without those that last. The others wait here, so that the server need not refuse them. */
-const MOST_UNDER_WAY = 1024
+const MAX_UNDER_WAY = 1024
 /**
  * A network may let connections be made, and never a large call through. After this many attempts, all silence counts towards the
  * call's timeout, and each further attempt takes a share of it.
  */
 const FREE_ATTEMPTS = 3
-const MOST_ATTEMPTS = 50
+const MAX_ATTEMPTS = 50
 /** The timeout of calls while their store closes. */
 const CLOSING_MS = 5000
 /** The pause after a writer could not open the store for lack of space. */
@@ -221,7 +221,7 @@ export class RpcClient {
     for (const pending of this.#unsent)
       if (pending.declared.lasts === 'long-lived') this.#send(pending)
     for (const pending of this.#unsent) {
-      if (pending.declared.lasts !== undefined || this.#underWay < MOST_UNDER_WAY)
+      if (pending.declared.lasts !== undefined || this.#underWay < MAX_UNDER_WAY)
         this.#send(pending)
     }
     if (this.#isWatched) this.#startTicker()
@@ -272,7 +272,7 @@ export class RpcClient {
     this.#unsent.clear()
     for (const pending of this.#pending.values()) {
       if (pending.isSent && pending.attempts > FREE_ATTEMPTS)
-        pending.waitedMs += this.#timeoutMs / MOST_ATTEMPTS
+        pending.waitedMs += this.#timeoutMs / MAX_ATTEMPTS
       pending.isSent = false
       if (pending.options.signal?.aborted) this.#stop(pending)
       else this.#unsent.add(pending)
@@ -311,7 +311,7 @@ export class RpcClient {
 
   #sendSome(): void {
     for (const pending of this.#unsent) {
-      if (this.#underWay >= MOST_UNDER_WAY) return
+      if (this.#underWay >= MAX_UNDER_WAY) return
       this.#send(pending)
     }
   }

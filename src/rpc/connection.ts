@@ -38,9 +38,9 @@ import { StatusSender } from './status-sender.js'
 export const HANDSHAKE_BYTES = 4096
 const HANDSHAKE_MS = 60_000
 /** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
-const MOST_CALLS = 16_384
+const MAX_CALLS = 16_384
 /** Reads of a connection that make batches at a time, and the unsent bytes from which on none begins. */
-const MOST_READING = 4
+const MAX_READING = 4
 const FULL_BYTES = 2 << 20
 /** Unsent bytes, and bytes of calls under way, from which on nothing more is taken from a connection. */
 const PAUSE_BYTES = 64 << 20
@@ -268,9 +268,9 @@ export class Connection implements Receiver {
   }
 
   #admit(call: ServedCall): void {
-    if (this.#calls.size > MOST_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
+    if (this.#calls.size > MAX_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
       throw overloaded(
-        `A connection may have ${MOST_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
+        `A connection may have ${MAX_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
       )
     }
     demand(this.#options.right, call.declared?.right ?? 'read', call.action)
@@ -427,7 +427,7 @@ export class Connection implements Receiver {
 
   #hasRoom(): boolean {
     if (!this.#channel.isOpen) return true
-    return this.#reading < (this.#isCrowded ? 1 : MOST_READING) && this.#hasRoomForBytes()
+    return this.#reading < (this.#isCrowded ? 1 : MAX_READING) && this.#hasRoomForBytes()
   }
 
   /** So a client that does not read costs no memory, however much it asks for. */

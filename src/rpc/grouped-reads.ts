@@ -9,7 +9,7 @@ import type { EngineBytes } from './messages.js'
 import type { Reads } from './open-reads.js'
 
 /** With several groups under way, client and server work at the same time. */
-const MOST_READS = 16
+const MAX_READS = 16
 const LENGTH_BYTES = 4
 
 /** Errors of the group as such. An older server may be on the other end by now. */
@@ -27,7 +27,7 @@ interface PendingRead {
 
 export class GroupedReads {
   readonly #rpc: RpcClient
-  readonly #groups = new TickGroups<PendingRead>(MOST_READS, (group) => this.#send(group))
+  readonly #groups = new TickGroups<PendingRead>(MAX_READS, (group) => this.#send(group))
 
   constructor(rpc: RpcClient) {
     this.#rpc = rpc
@@ -65,7 +65,7 @@ export class GroupedReads {
 
 /** The server's side. A read that fails is left out, so that its error reaches only its own caller. */
 export async function answerGroup(reads: Reads, [sizes, specs]: Group): Promise<EngineBytes> {
-  const group = sizes.slice(0, MOST_READS)
+  const group = sizes.slice(0, MAX_READS)
   const buffer = new AnswerBuffer()
   const lengths = buffer.reserve(group.length * LENGTH_BYTES) as Buffer
   let specAt = 0

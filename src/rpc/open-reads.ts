@@ -9,7 +9,7 @@ import { EngineBytes } from './messages.js'
 import { ReadAhead } from './read-ahead.js'
 
 /** The oldest read ends when there are more, and its client resumes it. */
-const MOST_OPEN = 256
+const MAX_OPEN = 256
 
 /** A batch as it is sent, or null at the end of a read. */
 export type SentBatch = Uint8Array | EngineBytes | null
@@ -80,7 +80,7 @@ export class Reads {
     if (this.#open.get(id) === read) this.#open.delete(id)
     else this.end(id)
     this.#open.set(id, read)
-    if (this.#open.size > MOST_OPEN) this.end(this.#open.keys().next().value as number)
+    if (this.#open.size > MAX_OPEN) this.end(this.#open.keys().next().value as number)
     return read
   }
 

@@ -6,10 +6,10 @@ import type { Session } from '../log/read/session.js'
 import type { AddonRead, NativeBatch } from '../native/binding.js'
 
 /** The most batches of one connection, and of all. */
-const MOST_OF_CONNECTION = 2
-const MOST_OF_ALL = 16
+const MAX_OF_CONNECTION = 2
+const MAX_OF_ALL = 16
 /** A batch with large events is not kept, so all together take at most 32 MiB. */
-const MOST_BYTES = 2 << 20
+const MAX_BYTES = 2 << 20
 /** A batch that has waited this long makes room for that of a faster read. */
 const STALE_MS = 1000
 
@@ -42,17 +42,17 @@ export class ReadAhead {
   /** Begins the batch after one that had `lastBytes`, if there is room. */
   begin(id: number, read: AddonRead, lastBytes: number): void {
     // A client that overlaps its calls may have one already.
-    if (lastBytes > MOST_BYTES || this.#batches.has(id) || this.#session.closed) return
+    if (lastBytes > MAX_BYTES || this.#batches.has(id) || this.#session.closed) return
     const hidings = this.#hidings()
     if (Number.isNaN(hidings)) return
-    if (!makeRoom(this.#batches, MOST_OF_CONNECTION) || !makeRoom(all, MOST_OF_ALL)) return
+    if (!makeRoom(this.#batches, MAX_OF_CONNECTION) || !makeRoom(all, MAX_OF_ALL)) return
     const endRead = (): void => this.#endRead(id)
     const batch = this.#turns.run((isCold) => read.nextNative(isCold))
     const ahead = { batch, hidings, startedAt: now(), endRead }
     this.#batches.set(id, ahead)
     all.add(ahead)
     ahead.batch.then(
-      (batch) => (batch?.length ?? 0) > MOST_BYTES && all.has(ahead) && endRead(),
+      (batch) => (batch?.length ?? 0) > MAX_BYTES && all.has(ahead) && endRead(),
       // The error reaches the call that takes the batch.
       () => {},
     )

@@ -24,10 +24,10 @@ export type WithEvents<Bytes = Uint8Array> = readonly [
 /** The events of an append are in the batch of the one before. */
 const SHARED = -1
 /** Neighbouring appends share a read up to this number of events. */
-const MOST_SHARED = 32
+const MAX_SHARED = 32
 /** The reads for one submission, and their time. More would keep the server's thread from other clients. */
-const MOST_READS = 128
-const MOST_MS = 4
+const MAX_READS = 128
+const MAX_MS = 4
 
 interface Range {
   readonly first: number
@@ -45,7 +45,7 @@ export function withEvents(
 ): WithEvents<EngineBytes> {
   const buffer = new AnswerBuffer()
   const lengths: number[] = []
-  const until = now() + MOST_MS
+  const until = now() + MAX_MS
   for (const { first, last, from, asOf, filters } of rangesOf(outcomes, wanted)) {
     if (now() > until) break
     const before = buffer.length
@@ -65,7 +65,7 @@ export function withEvents(
 function rangesOf(bytes: Uint8Array, wanted: Wanted): Range[] {
   const ranges: Range[] = []
   const outcomes = new Outcomes(bytes)
-  for (let nth = 0; !outcomes.atEnd && ranges.length < MOST_READS; nth++, outcomes.next()) {
+  for (let nth = 0; !outcomes.atEnd && ranges.length < MAX_READS; nth++, outcomes.next()) {
     const filters = wanted[nth]
     if (!outcomes.isNew || !(filters === true || filters instanceof Uint8Array)) continue
     const from = outcomes.position
@@ -76,7 +76,7 @@ function rangesOf(bytes: Uint8Array, wanted: Wanted): Range[] {
       before?.filters === true &&
       before.last === nth - 1 &&
       before.asOf === from - 1 &&
-      asOf - before.from < MOST_SHARED
+      asOf - before.from < MAX_SHARED
     if (isShared) Object.assign(before, { last: nth, asOf })
     else ranges.push({ first: nth, last: nth, from, asOf, filters })
   }

@@ -74,7 +74,7 @@ export function remoteEngine(rpc: RpcClient): Engine {
 }
 
 /** Positions without a match after which a follower learns that its position has moved, at the latest. */
-const MOST_PASSED = 4096
+const MAX_PASSED = 4096
 
 const FOLLOW = { name: 'follow', lasts: 'long-lived' } as const
 
@@ -103,7 +103,7 @@ export class RemoteWakeUps implements WakeUps {
       spec,
       position,
       isUrgent,
-      tellAt: Math.min(one.notifyAt, position + MOST_PASSED),
+      tellAt: Math.min(one.notifyAt, position + MAX_PASSED),
     }
     const stop = new AbortController()
     this.#waits.set(id, stop)

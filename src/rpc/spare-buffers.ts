@@ -4,7 +4,7 @@
 /** The largest size has room for the engine's largest batch, which is a little above 1 MiB. */
 const SIZES = [160 << 10, 448 << 10, 1280 << 10]
 const LEAST_BYTES = 64 << 10
-const MOST_KEPT = 4
+const MAX_KEPT = 4
 
 const pools = SIZES.map((size) => ({ size, spares: [] as ArrayBufferLike[] }))
 const lent = new WeakMap<Buffer, ArrayBufferLike[]>()
@@ -24,5 +24,5 @@ export function giveBack(bytes: Buffer): void {
   const spares = lent.get(bytes)
   if (spares === undefined) return
   lent.delete(bytes)
-  if (spares.length < MOST_KEPT) spares.push(bytes.buffer)
+  if (spares.length < MAX_KEPT) spares.push(bytes.buffer)
 }

@@ -16,7 +16,7 @@ import {
   HISTORIES,
   type HistoryAnswers,
   type HistoryRequest,
-  MOST_HISTORIES,
+  MAX_HISTORIES,
   type PackedHistory,
 } from '../features/folds/remote-history.js'
 import { receiptFor } from '../log/append/idempotency.js'
@@ -29,9 +29,9 @@ import type { ReadingRow } from '../rpc/reading-calls.js'
 import type { EventType } from '../types/index.js'
 
 /** A fold has a state with decrypted payloads, and one without. */
-const MOST_STATES = 2
+const MAX_STATES = 2
 /** Of the facts in a query's filters with those of its fold. */
-const MOST_COMBINATIONS = 1024
+const MAX_COMBINATIONS = 1024
 
 export const FOLD_CALLS: Readonly<Record<string, ReadingRow>> = {
   [HISTORIES.name]: {
@@ -48,7 +48,7 @@ async function answerAll(
   if (!Array.isArray(requests)) throw invalidArgument('requests', 'must be a list')
   const buffer = new AnswerBuffer()
   const answers: HistoryAnswers[0][number][] = []
-  for (const request of requests.slice(0, MOST_HISTORIES)) {
+  for (const request of requests.slice(0, MAX_HISTORIES)) {
     if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn()
     const before = buffer.length
     // The client meets an error with calls of its own, so it reaches no other caller.
@@ -97,8 +97,8 @@ async function answer(
 
 function isSmall({ filters = [], facts = [], states }: HistoryRequest): boolean {
   const lists = [filters, facts, states, ...filters.map(({ fact = [] }) => fact)]
-  if (!lists.every(Array.isArray) || states.length > MOST_STATES) return false
-  return combinationsOf(filters, facts) <= MOST_COMBINATIONS
+  if (!lists.every(Array.isArray) || states.length > MAX_STATES) return false
+  return combinationsOf(filters, facts) <= MAX_COMBINATIONS
 }
 
 function inputOf(

@@ -12,7 +12,7 @@ const TICK_MS = 200
 /** Pings keep proxies from ending an idle connection. */
 const PING_TICKS = 20_000 / TICK_MS
 /** Pings in a row without progress after which a client counts as gone. */
-const MOST_SILENT = 2
+const MAX_SILENT = 2
 /** The least progress between two pings of a client whose large upload takes memory. */
 const UPLOAD_BYTES = 16 << 10
 
@@ -122,7 +122,7 @@ export class ServedSockets {
     const hasProgressed = socket.bytesRead - served.receivedAtPing >= leastBytes
     served.receivedAtPing = socket.bytesRead
     served.silentPings = hasProgressed ? 0 : served.silentPings + 1
-    if (served.silentPings > MOST_SILENT) {
+    if (served.silentPings > MAX_SILENT) {
       channel.destroy()
       return
     }

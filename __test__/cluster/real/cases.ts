@@ -1,4 +1,4 @@
-// The cases of `npm run proof cluster`.
+// The cases of `npm run stress cluster`.
 import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {

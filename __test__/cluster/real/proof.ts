@@ -1,4 +1,4 @@
-// The proof behind `npm run proof cluster`: nodes under load on real servers, while one thing after the other fails.
+// The proof behind `npm run stress cluster`: nodes under load on real servers, while one thing after the other fails.
 import { writeFileSync } from 'node:fs'
 import os from 'node:os'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { Cluster } from './cluster.js'
 import { judgeEnd, judgeStop, longestPauseMs } from './judge.js'
 import { root } from './member.js'
 
-const USAGE = `Usage: npm run proof cluster [-- WORDS]
+const USAGE = `Usage: npm run stress cluster [-- WORDS]
 
 Runs the cases that have all the words in their name. A run of all takes ten minutes, and keeps its result.
 It needs Linux, PostgreSQL and nats-server; three NATS servers run with version 2.15 or newer.`

@@ -16,8 +16,8 @@ use tetralog_core::{Durability, Host, Store, StoreOptions, SystemHost, Unobserve
 
 /// Each has a segment and an index of it.
 const SEGMENTS: u64 = 280;
-const MOST_OPEN: usize = 30;
-const MOST_MAPPED: usize = 540;
+const MAX_OPEN: usize = 30;
+const MAX_MAPPED: usize = 540;
 
 /// How many files below a directory the process has open, and how many mappings of some.
 fn held(directory: &Path) -> (usize, usize) {
@@ -38,7 +38,7 @@ fn a_store_of_hundreds_of_files_is_used_with_few_open() {
     let options = || StoreOptions { durability: Durability::None, ..small() };
     let check = |when: &str| {
         let (open, mapped) = held(directory);
-        assert!(open <= MOST_OPEN && mapped <= MOST_MAPPED, "{when}: {open} open, {mapped} mapped");
+        assert!(open <= MAX_OPEN && mapped <= MAX_MAPPED, "{when}: {open} open, {mapped} mapped");
     };
     let payload = vec![7; 700_000];
     let store = Store::open(directory, options()).unwrap();

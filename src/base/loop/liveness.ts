@@ -6,7 +6,7 @@
 /** Uploads are assumed to be at least this fast, in bytes a millisecond. */
 const SLOWEST_UPLOAD = 50
 /** The most bytes that the kernel and proxies are assumed to buffer. */
-const MOST_BUFFERED_BYTES = 8 << 20
+const MAX_BUFFERED_BYTES = 8 << 20
 
 /** Byte counts of a connection since it was opened. */
 export interface Traffic {
@@ -28,7 +28,7 @@ export class Liveness {
     const uploadMs = (traffic.sent - last.sent) / SLOWEST_UPLOAD
     const hasReceived = traffic.received !== last.received
     const leftMs = hasReceived ? 0 : Math.max(this.#uploadMs - tickMs, 0)
-    this.#uploadMs = Math.min(leftMs + uploadMs, MOST_BUFFERED_BYTES / SLOWEST_UPLOAD)
+    this.#uploadMs = Math.min(leftMs + uploadMs, MAX_BUFFERED_BYTES / SLOWEST_UPLOAD)
     return hasReceived || this.#uploadMs >= tickMs
   }
 }

@@ -23,7 +23,7 @@ import { FIRST_ITEM } from '../../cluster/timeout-journal.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
 
 /** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
-const MOST_EMPTY_READS = 20
+const MAX_EMPTY_READS = 20
 /** Offsets in a change; docs/format.md has its layout. */
 const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
@@ -85,7 +85,7 @@ export async function checkJournal(
     signal.throwIfAborted()
     const items = await journal.read(walk.n)
     empty = items.length === 0 ? empty + 1 : 0
-    if (empty >= MOST_EMPTY_READS)
+    if (empty >= MAX_EMPTY_READS)
       throw unavailable(
         journal,
         `its last entry is ${last}, but it does not return entry ${walk.n + 1}`,

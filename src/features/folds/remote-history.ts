@@ -13,7 +13,7 @@ import type { FoundState, WantedState } from './history.js'
 import type { InputRange } from './input.js'
 
 /** With several groups under way, client and server work at the same time. */
-export const MOST_HISTORIES = 16
+export const MAX_HISTORIES = 16
 
 export interface HistoryRequest {
   /** The input's key. It is the entity, unless there are filters. */
@@ -91,7 +91,7 @@ export function askServer(
 }
 
 function newGroups(session: Session, writer: Writer): TickGroups<Waiting> {
-  const groups = new TickGroups<Waiting>(MOST_HISTORIES, (group) => send(writer, group))
+  const groups = new TickGroups<Waiting>(MAX_HISTORIES, (group) => send(writer, group))
   groupsOf.set(session, groups)
   return groups
 }

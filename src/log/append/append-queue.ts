@@ -30,10 +30,10 @@ const PART_BYTES = 3 * 1024
 const NOTHING = new Uint8Array(0)
 // Number of paused appends from which on arrays up to LONG_EVENTS are packed at their calls, even if the time of the
 // turn is used up. A program that appends more than the event loop can pack has to be slowed down.
-const MOST_PAUSED = 64
+const MAX_PAUSED = 64
 const LONG_EVENTS = 2048
 // The most submissions that wait for the vault, which take 64 KiB each.
-const MOST_WAITING = 4096
+const MAX_WAITING = 4096
 // Memory that submissions may take together while they are kept for the next appends that pause.
 const SPARE_BYTES = 9 * 1024 * 1024
 const DEFAULT_MAX_PAYLOAD_BYTES = 16 * 1024 * 1024
@@ -112,7 +112,7 @@ export class AppendQueue {
 
   /** Returns the time budget for an append of a number of events. */
   readonly #budgetOf = (count: number): TurnBudget | undefined =>
-    count > LONG_EVENTS || this.#paused.length < MOST_PAUSED ? packing : undefined
+    count > LONG_EVENTS || this.#paused.length < MAX_PAUSED ? packing : undefined
 
   readonly #nextTurn = (): void => {
     do this.#proceed(packing)
@@ -248,7 +248,7 @@ export class AppendQueue {
   ): Promise<Receipt> {
     // The store may have closed while its caller decided what to append, or a schema answered.
     if (this.#native === undefined) return Promise.reject(closed())
-    if (this.#paused.length >= MOST_WAITING && this.#sealing !== undefined) {
+    if (this.#paused.length >= MAX_WAITING && this.#sealing !== undefined) {
       throw overloaded('Too many appends wait for the vault: try again when they have settled.')
     }
     const submission = this.#submission

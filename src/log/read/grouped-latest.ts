@@ -9,7 +9,7 @@ import type { Session } from './session.js'
 import { latestSpec } from './spec.js'
 
 /** The longest list that a server answers without another thread. */
-const MOST_ENTITIES = 128
+const MAX_ENTITIES = 128
 
 type Latest = RecordedEvent | undefined
 type ReadAlone = (session: Session, entity: string) => Promise<Latest>
@@ -23,7 +23,7 @@ export function groupedLatest(session: Session, entity: string, alone: ReadAlone
   session.refuseIfClosed()
   let groups = groupsOf.get(session)
   if (groups === undefined) {
-    groups = new TickGroups(MOST_ENTITIES, (callers) => void readGroup(session, callers, alone))
+    groups = new TickGroups(MAX_ENTITIES, (callers) => void readGroup(session, callers, alone))
     groupsOf.set(session, groups)
   }
   if (groups.goesAlone()) return alone(session, entity)

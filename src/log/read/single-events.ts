@@ -80,7 +80,7 @@ export function readEvent<E extends EventType>(
 }
 
 /** More events are read faster as a batch. */
-const MOST_POINT_READS = 4
+const MAX_POINT_READS = 4
 
 /** Returns the events from one position to another, if they are few, all visible, and there at once. They have no data keys yet. */
 export function eventsNow(
@@ -88,7 +88,7 @@ export function eventsNow(
   first: number,
   last: number,
 ): RecordedEvent[] | undefined {
-  if (session.hasSelfContainedBatches || last - first >= MOST_POINT_READS) return undefined
+  if (session.hasSelfContainedBatches || last - first >= MAX_POINT_READS) return undefined
   const { points } = session
   const events: RecordedEvent[] = []
   for (let position = first; position <= last; position++) {

@@ -9,7 +9,7 @@ import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read
 import type { Texts } from '../read/texts.js'
 
 /** A program that has more batches collects events on purpose. Copying them all would double their memory. */
-const MOST_DETACHED = 8
+const MAX_DETACHED = 8
 const LEAST_PRUNED = 64
 
 /**
@@ -92,7 +92,7 @@ export class GivenBatches {
   /** Detaches the outdated batches. Resolves with false if too many are left, which a garbage collection may change. */
   async detach(): Promise<boolean> {
     this.#outdated = alive(this.#outdated)
-    if (this.#outdated.length > MOST_DETACHED) return false
+    if (this.#outdated.length > MAX_DETACHED) return false
     // A batch that cannot be copied keeps its files, and reports the damage when a field is read.
     for (const weak of this.#outdated.splice(0))
       await weak

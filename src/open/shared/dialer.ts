@@ -18,7 +18,7 @@ import type { Candidacy, WriterNews } from './writer-thread.js'
 export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
 /** Tries in a row after which a `LINK` that this process may not read counts. */
-const MOST_DENIALS = 100
+const MAX_DENIALS = 100
 /** A process that was asked for the lock leaves it to the others this long. */
 const HOLD_BACK_MS = 500
 
@@ -129,7 +129,7 @@ export class LocalDialer implements Dialer {
       this.#denials = 0
       return found
     } catch (error) {
-      if (this.locked === undefined || ++this.#denials < MOST_DENIALS) return undefined
+      if (this.locked === undefined || ++this.#denials < MAX_DENIALS) return undefined
       this.#denials = 0
       throw fromSystem(this.#directory, error)
     }

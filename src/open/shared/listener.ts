@@ -25,8 +25,8 @@ import {
 /** Bytes of the longest address on Linux. Versions of Node.js fill shorter ones without a file in different ways. */
 const ADDRESS_BYTES = 108
 /** Connections at a time. Every user of the machine reaches the socket of a plain store, and must not use up its files. */
-const MOST_COMMANDS = 64
-const MOST_OPENINGS = 4096
+const MAX_COMMANDS = 64
+const MAX_OPENINGS = 4096
 const SOCKET = /^\.link-[\da-f-]+$/
 
 export interface RpcListener {
@@ -115,7 +115,7 @@ export async function listenLocally({
     connections.add(new Channel(overSocket(socket), HANDSHAKE_BYTES), terms)
   }
   const server = createServer(accept).unref()
-  server.maxConnections = resign === undefined ? MOST_COMMANDS : MOST_OPENINGS
+  server.maxConnections = resign === undefined ? MAX_COMMANDS : MAX_OPENINGS
   let reached: Awaited<ReturnType<typeof addressOf>> | undefined
   const close = async (): Promise<void> => {
     server.close()

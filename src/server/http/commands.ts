@@ -20,7 +20,7 @@ import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './qu
 import type { Call } from './route.js'
 
 const MEMBERS = ['entity', 'match', 'facts', 'name', 'after', 'asOf', 'partial', 'command'] as const
-const MOST_COMBINATIONS = 4096
+const MAX_COMBINATIONS = 4096
 
 export async function sendFoldEvents(call: Call): Promise<void> {
   const { store, exchange } = call
@@ -86,10 +86,10 @@ function foldInputOf(
     throw invalidArgument('body', 'must have an entity, or filters as match')
   const over = entity === undefined ? matchOf(match) : wellFormed(entity, 'entity')
   if (typeof over !== 'string' && facts !== undefined) {
-    if (combinationsOf(checkFilters(over, 'match'), facts as string[]) > MOST_COMBINATIONS)
+    if (combinationsOf(checkFilters(over, 'match'), facts as string[]) > MAX_COMBINATIONS)
       throw invalidArgument(
         'facts',
-        `make more than ${MOST_COMBINATIONS} combinations with the filters: list fewer, or leave them out`,
+        `make more than ${MAX_COMBINATIONS} combinations with the filters: list fewer, or leave them out`,
       )
   }
   return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')

@@ -23,10 +23,10 @@ use crate::error::{Error, Result};
 
 /// Mapped files that stay open without readers. Opening one again takes a few system calls, and a
 /// page fault for each page that is touched.
-const MOST_OPEN: usize = if cfg!(test) { 4 } else { 512 };
+const MAX_OPEN: usize = if cfg!(test) { 4 } else { 512 };
 /// Files that stay open with a descriptor. The limit is low because the rest of the process needs
 /// descriptors too.
-const MOST_DESCRIPTORS: usize = if cfg!(test) { 2 } else { 16 };
+const MAX_DESCRIPTORS: usize = if cfg!(test) { 2 } else { 16 };
 
 /// All resources of all stores that can be closed.
 static FILES: Mutex<Files> = Mutex::new(Files {
@@ -269,7 +269,7 @@ impl<T: Resource> Close for Slot<T> {
 /// Adds a resource that was just opened, and closes others if there are too many.
 fn add(new: Weak<dyn Close>, has_descriptor: bool) {
     let mut files = FILES.lock();
-    let most = if has_descriptor { MOST_DESCRIPTORS } else { MOST_OPEN };
+    let most = if has_descriptor { MAX_DESCRIPTORS } else { MAX_OPEN };
     let mut open = mem::take(files.open_ones(has_descriptor));
     open.push_back(new);
     if open.len() > most {
@@ -372,7 +372,7 @@ mod tests {
             }
         }
         // Other tests open files too, so the bound can be lower, not higher.
-        assert!(OPEN.load(Ordering::Relaxed) <= MOST_OPEN + 1);
+        assert!(OPEN.load(Ordering::Relaxed) <= MAX_OPEN + 1);
         drop(files);
         wait_for_none(&OPEN);
     }

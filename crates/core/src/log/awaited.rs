@@ -13,7 +13,7 @@ use crate::filter::{Filter, Pattern};
 use crate::index::EventKeys;
 
 /// Most events that are noted for followers before they check.
-const MOST_FOUND: usize = 4096;
+const MAX_FOUND: usize = 4096;
 
 /// The numbers of followers.
 pub(crate) type Ids = SmallVec<[u32; 2]>;
@@ -129,7 +129,7 @@ impl Awaited {
 
 impl AwaitedNames {
     fn compare(&mut self, position: u64, event: &EventKeys<'_>) {
-        if self.compared.end != position || self.found.len() == MOST_FOUND {
+        if self.compared.end != position || self.found.len() == MAX_FOUND {
             self.clear_all();
             self.compared = position..position;
         }

@@ -1,7 +1,7 @@
 //! What was deleted stays deleted, whatever is damaged, and through a repair. Where that cannot be, the damage or the
 //! report says so. And no read ends early without an error.
 //!
-//! A sample runs with the other tests; all of it with `npm run proof damage`, which sets `TETRALOG_PROOF=full`.
+//! A sample runs with the other tests; all of it with `npm run stress damage`, which sets `TETRALOG_STRESS=full`.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use crate::common::{self, append, event, verify};
 
 /// How many bytes lie between two changes: in the sample, and in the whole proof.
 fn step(sampled: usize, full: usize) -> usize {
-    let is_full = std::env::var("TETRALOG_PROOF").is_ok_and(|proof| proof == "full");
+    let is_full = std::env::var("TETRALOG_STRESS").is_ok_and(|proof| proof == "full");
     if is_full { full } else { sampled }
 }
 

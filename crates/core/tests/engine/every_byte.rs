@@ -1,8 +1,8 @@
 //! The proof by exhaustion: every byte of a small store flipped, every length cut, frames put in each other's
 //! places. Never a wrong event, never a crash, never a silent loss; and every flip is put right by a repair.
 //!
-//! A sample of it runs with the other tests; all of it with `npm run proof damage`, which sets
-//! `TETRALOG_PROOF=full`.
+//! A sample of it runs with the other tests; all of it with `npm run stress damage`, which sets
+//! `TETRALOG_STRESS=full`.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::common::images::{Files, example, open, restored, root, segment, snaps
 use crate::common::{self, verify};
 
 fn is_full() -> bool {
-    std::env::var("TETRALOG_PROOF").is_ok_and(|proof| proof == "full")
+    std::env::var("TETRALOG_STRESS").is_ok_and(|proof| proof == "full")
 }
 
 /// Every so manieth place, or every one.

@@ -1,6 +1,6 @@
 //! A repair keeps every intact event, at its position and with its version, and puts stubs in the place of the others.
 //!
-//! `npm run proof damage` sets `TETRALOG_PROOF=full`, and zeroes every page in turn.
+//! `npm run stress damage` sets `TETRALOG_STRESS=full`, and zeroes every page in turn.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,7 +265,7 @@ fn check_life_goes_on(repaired: &Repaired) {
 
 #[test]
 fn a_zeroed_page_costs_only_the_events_on_it() {
-    let is_full = std::env::var("TETRALOG_PROOF").is_ok_and(|proof| proof == "full");
+    let is_full = std::env::var("TETRALOG_STRESS").is_ok_and(|proof| proof == "full");
     let example = example(Shape { deletes: true, ..USUAL });
     let mut count = 0;
     for path in segments(&example.files) {

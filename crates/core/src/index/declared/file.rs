@@ -27,7 +27,7 @@ const ENTRY: usize = size_of::<u32>();
 /// Average number of rows in a bucket. They fill a cache line.
 const BUCKET_ROWS: usize = 8;
 /// Bounds the directory, which is in memory while a file is written.
-const MOST_BUCKETS: usize = 1 << 18;
+const MAX_BUCKETS: usize = 1 << 18;
 /// Ends the name of every value file.
 pub(crate) const VALUE_FILE_ENDING: &str = ".values";
 
@@ -180,7 +180,7 @@ impl ValueFile {
 }
 
 fn buckets(rows: usize) -> usize {
-    (rows / BUCKET_ROWS).clamp(1, MOST_BUCKETS)
+    (rows / BUCKET_ROWS).clamp(1, MAX_BUCKETS)
 }
 
 fn bucket_of(hash: u32, rows: usize) -> usize {

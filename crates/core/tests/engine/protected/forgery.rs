@@ -1,7 +1,7 @@
 //! The proof by exhaustion for protected stores: a forger changes every byte of every file. Each read is true or
 //! rejects, also after the engine has indexed, compacted or repaired what was forged.
 //!
-//! A sample of it runs with the other tests; all of it with `npm run proof damage`.
+//! A sample of it runs with the other tests; all of it with `npm run stress damage`.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
 use std::collections::BTreeMap;

@@ -252,5 +252,5 @@ fn lies(store: &Store, truth: &BTreeMap<String, String>) -> Vec<String> {
 
 /// Every nth byte, or every one in the long form.
 fn step(sampled: usize) -> usize {
-    if std::env::var("TETRALOG_PROOF").is_ok_and(|proof| proof == "full") { 1 } else { sampled }
+    if std::env::var("TETRALOG_STRESS").is_ok_and(|proof| proof == "full") { 1 } else { sampled }
 }

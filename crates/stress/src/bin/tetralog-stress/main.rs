@@ -1,4 +1,4 @@
-//! Runs the long forms of the proofs: `tetralog-proof power-cut --seed 7 --rounds 100`.
+//! Runs the long forms of the proofs: `tetralog-stress power-cut --seed 7 --rounds 100`.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "it reports to the terminal")]
 
 mod power_cut;
@@ -8,10 +8,10 @@ mod report;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use tetralog_proof::real::process::{COMMAND, Task};
+use tetralog_stress::real::process::{COMMAND, Task};
 
 const USAGE: &str = "\
-usage: tetralog-proof power-cut|disk|kill [options]
+usage: tetralog-stress power-cut|disk|kill [options]
 
   power-cut      cut the power of a recording disk at every moment, in every state that this can leave
   disk           cut the power of real file systems, make them fail, and fill them (needs root)

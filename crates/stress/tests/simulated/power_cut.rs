@@ -1,11 +1,11 @@
 //! The proof of power cuts in its short form. It runs every workload and tries a few states of each
-//! cut. The long form is `cargo run --release -p tetralog-proof -- power-cut`.
+//! cut. The long form is `cargo run --release -p tetralog-stress -- power-cut`.
 
 use std::path::{Path, PathBuf};
 
-use tetralog_proof::disk::{Disk, Effect, Entry, Node, Pending};
-use tetralog_proof::fate::Effort;
-use tetralog_proof::power_cut::{Budget, Report, SHORT, WORKLOADS, prove};
+use tetralog_stress::disk::{Disk, Effect, Entry, Node, Pending};
+use tetralog_stress::fate::Effort;
+use tetralog_stress::power_cut::{Budget, Report, SHORT, WORKLOADS, prove};
 
 /// Cuts the power of a workload. `TETRALOG_SEED` selects another seed than the usual one.
 fn holds(name: &str) {

@@ -1,8 +1,8 @@
 //! The parts that the proofs are made of. They are tested here, because unit tests would compile the engine again.
 
-use tetralog_proof::disk::{Bytes, Content};
-use tetralog_proof::promise::Promise;
-use tetralog_proof::real::line::Line;
+use tetralog_stress::disk::{Bytes, Content};
+use tetralog_stress::promise::Promise;
+use tetralog_stress::real::line::Line;
 
 #[test]
 fn written_bytes_read_back_and_all_others_are_zeros() {

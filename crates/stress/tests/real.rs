@@ -1,5 +1,5 @@
 //! The proofs on real disks and with real processes in their short forms. The long forms are `cargo
-//! run --release -p tetralog-proof -- disk` and `… kill`.
+//! run --release -p tetralog-stress -- disk` and `… kill`.
 //!
 //! Where no file systems can be mounted, the proofs that need them are reported as ignored. The
 //! standard test harness cannot do that, so this file has its own.
@@ -93,6 +93,6 @@ fn claims() -> Result<Totals> {
 /// Runs the program. `TETRALOG_SEED` selects another seed than the usual one.
 fn tried(arguments: &[&str]) -> Result<Output> {
     let seed = std::env::var("TETRALOG_SEED").unwrap_or_else(|_| "1".to_owned());
-    let mut program = Command::new(env!("CARGO_BIN_EXE_tetralog-proof"));
+    let mut program = Command::new(env!("CARGO_BIN_EXE_tetralog-stress"));
     program.args(arguments).args(["--seed", &seed]).output()
 }

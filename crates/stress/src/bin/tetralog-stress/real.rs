@@ -5,14 +5,14 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use tetralog_proof::real::mounts::{self, Mounts};
-use tetralog_proof::real::{DISKS, Findings, KILLED, prove_disk, prove_kill};
+use tetralog_stress::real::mounts::{self, Mounts};
+use tetralog_stress::real::{DISKS, Findings, KILLED, prove_disk, prove_kill};
 
 use crate::report::{machine, violations, write};
 use crate::{Ending, Options, SKIPPED};
 
 /// The names of this program's directories begin with this text and end with a process id.
-const SCRATCH: &str = "tetralog-proof-kill-";
+const SCRATCH: &str = "tetralog-stress-kill-";
 
 /// Proves what happens to stores on failing disks, in a mount namespace of its own.
 pub fn disk(options: &Options) -> io::Result<Ending> {

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use tetralog_core::fs::{File, Fs, OpenMode};
 use tetralog_core::{AppendOptions, Durability, NewEvent, Result, Store, Subject};
-use tetralog_proof::check::read;
-use tetralog_proof::disk::{Bytes, Cut, Disk, Effect, Pending, Recording};
-use tetralog_proof::power_cut::{WORKLOADS, failed, killed};
-use tetralog_proof::promise::Promised;
-use tetralog_proof::workload::{Machine, Workload, root};
+use tetralog_stress::check::read;
+use tetralog_stress::disk::{Bytes, Cut, Disk, Effect, Pending, Recording};
+use tetralog_stress::power_cut::{WORKLOADS, failed, killed};
+use tetralog_stress::promise::Promised;
+use tetralog_stress::workload::{Machine, Workload, root};
 
 fn workload(name: &str) -> &'static Workload {
     WORKLOADS.iter().find(|workload| workload.name == name).unwrap()

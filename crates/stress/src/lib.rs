@@ -1,4 +1,4 @@
-//! Proofs that take longer than a test: `cargo run --release -p tetralog-proof -- power-cut --seed
+//! Proofs that take longer than a test: `cargo run --release -p tetralog-stress -- power-cut --seed
 //! 7 --rounds 100`. Their short forms are tests of this crate.
 //!
 //! In the proof of *power cuts*, a workload runs on a [`disk::Disk`], which records every change

@@ -1,5 +1,5 @@
 // @ts-check
-// The program behind `npm run proof`: stress tests that take minutes or hours. CONTRIBUTING.md describes them.
+// The program behind `npm run stress`: stress tests that take minutes or hours. CONTRIBUTING.md describes them.
 import { localCommand } from './run.mjs'
 import { runTask } from './tasks.mjs'
 
@@ -8,7 +8,7 @@ import { runTask } from './tasks.mjs'
 /** @type {(about: string, ...words: string[]) => Task} */
 const ofEngine = (about, ...words) => ({
   about,
-  command: ['cargo', 'run', '--release', '-p', 'tetralog-proof', '--', ...words],
+  command: ['cargo', 'run', '--release', '-p', 'tetralog-stress', '--', ...words],
 })
 
 /** @type {(about: string, path: string) => Task} */
@@ -16,7 +16,7 @@ const longTest = (about, path) => ({
   about,
   needs: 'quick',
   command: [localCommand('vitest'), 'run', path],
-  env: { TETRALOG_PROOF: 'full' },
+  env: { TETRALOG_STRESS: 'full' },
 })
 
 /** @type {(about: string, path: string) => Task} */
@@ -47,4 +47,4 @@ const PROOFS = {
   openapi: script('the HTTP API against its OpenAPI document', 'scripts/schemathesis.mjs'),
 }
 
-process.exitCode = await runTask('npm run proof NAME [-- options]', PROOFS, process.argv.slice(2))
+process.exitCode = await runTask('npm run stress NAME [-- options]', PROOFS, process.argv.slice(2))

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Instant;
 
-use tetralog_proof::disk::Image;
-use tetralog_proof::power_cut::{LONG, Report, Violation, WORKLOADS, prove};
+use tetralog_stress::disk::Image;
+use tetralog_stress::power_cut::{LONG, Report, Violation, WORKLOADS, prove};
 
 use crate::report::{machine, violations, write};
 use crate::{Ending, Options};

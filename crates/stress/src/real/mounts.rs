@@ -11,7 +11,7 @@ use std::time::Duration;
 use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 
 /// The environment variable that is set within the namespace.
-const INSIDE: &str = "TETRALOG_PROOF_NAMESPACE";
+const INSIDE: &str = "TETRALOG_STRESS_NAMESPACE";
 /// Most memory that all file systems take together.
 const MEMORY_MIB: u64 = 2048;
 
@@ -54,7 +54,7 @@ pub fn in_namespace() -> Result<Option<Command>, String> {
 impl Mounts {
     /// Creates the place for mounts, and checks that everything needed works by mounting an image.
     pub fn new() -> Result<Self, String> {
-        let path = std::env::temp_dir().join("tetralog-proof");
+        let path = std::env::temp_dir().join("tetralog-stress");
         let mounts = Self { base: tmpfs(path, MEMORY_MIB)? };
         mounts.image(mounts.path(), "tried", 16)?.mount()?.unmount()?;
         Ok(mounts)
@@ -150,7 +150,7 @@ impl Drop for Mount {
 }
 
 fn tmpfs(path: PathBuf, mib: u64) -> Result<Mount, String> {
-    mount(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tetralog-proof"], path)
+    mount(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tetralog-stress"], path)
 }
 
 fn mount(what: &[&str], path: PathBuf) -> Result<Mount, String> {
