@@ -1,4 +1,4 @@
-// The bucket of a store, for commands.
+// The options that name a store's bucket and control uploads to it.
 import type { BucketOptions } from '../types/index.js'
 import { byteCount, type Options, UsageError, type Values, variable } from './command.js'
 import { secondsOf } from './filters.js'
@@ -9,14 +9,18 @@ export const BUCKET = {
     type: 'string',
     once: true,
     value: 'URL',
-    help: "the store's bucket, like s3://acme/shop; default: TETRALOG_BUCKET",
+    help: "the store's bucket, such as 's3://acme/shop'; default: TETRALOG_BUCKET",
   },
 } as const satisfies Options
 
 /** The options of a command that keeps uploading. */
 export const UPLOADS = {
   ...BUCKET,
-  'bucket-interval': { type: 'string', value: 'TIME', help: 'between uploads; default: 1s' },
+  'bucket-interval': {
+    type: 'string',
+    value: 'TIME',
+    help: 'the time between uploads; default: 1s',
+  },
   'bucket-history': {
     type: 'string',
     value: 'TIME',
@@ -25,11 +29,11 @@ export const UPLOADS = {
   'local-bytes': {
     type: 'string',
     value: 'BYTES',
-    help: 'keep older segments only in the bucket, like 50GB; or TETRALOG_LOCAL_BYTES',
+    help: "keep this much on disk, such as '50GB', and older segments only in the bucket; default: TETRALOG_LOCAL_BYTES",
   },
 } as const satisfies Options
 
-/** Returns undefined if no bucket is given. */
+/** Returns the bucket from the flags or the environment, or undefined if neither names one. */
 export function bucketOf(values: Values<typeof UPLOADS>): BucketOptions | undefined {
   const url = values.bucket ?? variable('TETRALOG_BUCKET')
   const duration = (name: 'bucket-interval' | 'bucket-history'): number | undefined => {
@@ -67,8 +71,8 @@ const FLAGS: Readonly<Record<string, string>> = {
   target: '--to-bucket',
 }
 
-/** Says a message about a bucket in the words of the commands. */
-export const inBucketFlags = (message: string): string =>
+/** Rewrites an error message of the library, so that it names the command's flags instead of the API's options. */
+export const withBucketFlags = (message: string): string =>
   message
     .replace(
       /^[\w.]+/,

@@ -1,4 +1,4 @@
-// Command definitions and argument parsing.
+// The types with which commands are declared, and the parser that checks a command line against a declaration.
 import { env } from 'node:process'
 import { parseArgs } from 'node:util'
 import { plainLine } from '../base/plain-text.js'
@@ -8,14 +8,14 @@ import type { Terminal } from './terminal.js'
 export interface Option {
   readonly type: 'string' | 'boolean'
   readonly multiple?: true
-  /** Set for a security setting. A second value is refused, where for other options it replaces the first. */
+  /** Set for security settings, where a second, different value is an error. For other options the last value wins. */
   readonly once?: true
   readonly short?: string
-  /** The name of the value in the help. */
+  /** The placeholder for the value in the help, such as `FILE`. */
   readonly value?: string
   readonly help: string
-  /** The values that there are, for the completion. */
-  readonly words?: readonly string[]
+  /** The allowed values, for shell completion. */
+  readonly choices?: readonly string[]
 }
 
 export type Options = Readonly<Record<string, Option>>
@@ -28,61 +28,68 @@ export type Values<O extends Options> = {
       : string
 }
 
-/** One call of a command. */
+/** What a command's `run()` receives: the parsed command line, and where to write. */
 export interface Call<O extends Options> {
-  readonly words: readonly string[]
+  /** The positional arguments. */
+  readonly args: readonly string[]
   readonly values: Values<O>
   readonly terminal: Terminal
   /** Aborted by ^C, and by other signals that end a process. */
   readonly signal: AbortSignal
 }
 
+/**
+ * The declaration of a command. Its texts appear both in the terminal and in the reference, so they are plain text: put
+ * literal values and commands in single quotes, which the reference shows as code.
+ */
 export interface Command<O extends Options = Options> {
   readonly summary: string
-  /** The words after the command's name. Those in brackets may be left out; three dots mean any number. */
-  readonly words: string
-  /** The choices for the first word, for the completion. */
+  /** The positional arguments, such as `DIR [FILE...]`. Brackets mark optional ones, and three dots allow any number. */
+  readonly usage: string
+  /** The allowed values of the first argument, for shell completion. */
   readonly actions?: readonly string[]
   /** Set if DIR cannot be the URL of a server. */
   readonly needsFiles?: true
   readonly options: O
   readonly examples: readonly string[]
-  /** More for the help, in lines. */
+  /** Details for the help, wrapped at 100 columns. Blank lines separate paragraphs, and `- ` begins a list item. */
   readonly notes?: string
+  /** The pages of the manual that explain the command's task, as paths within the package. */
+  readonly manual?: readonly string[]
   /** Returns the exit code, if it is not 0. */
   run(call: Call<O>): Promise<number | undefined>
 }
 
 /** Options of all commands that print a list or a report. */
 export const OUTPUT = {
-  json: { type: 'boolean', help: 'write JSON on a terminal too' },
-  table: { type: 'boolean', help: 'write a table into a pipe too' },
+  json: { type: 'boolean', help: 'print JSON, even on a terminal' },
+  table: { type: 'boolean', help: 'print a table, even into a pipe' },
 } as const satisfies Options
 
 export const FAILED = 1
 /** Exit code of a command that checked for damage and found some. */
 export const DAMAGED = 3
 
-/** Infers the types of a command. */
+/** Declares a command, so that `run()` gets option values with their exact types. */
 export function command<const O extends Options>(definition: Command<O>): Command {
   return definition as unknown as Command
 }
 
-/** A mistake in the words that were typed. */
+/** A mistake in the command line. It ends the command with exit code 2. */
 export class UsageError extends Error {}
 
-/** Reads the value of an option that counts from 1. */
+/** Parses an option whose value is a whole number from 1 to `max`. */
 export function wholeNumber(
   text: string | undefined,
   option: string,
-  most: number,
+  max: number,
 ): number | undefined {
   if (text === undefined) return undefined
-  if (/^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= most) return Number(text)
-  throw new UsageError(`--${option} must be a whole number from 1 to ${most}, not '${text}'`)
+  if (/^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= max) return Number(text)
+  throw new UsageError(`--${option} must be a whole number from 1 to ${max}, not '${text}'`)
 }
 
-/** Reads a number of bytes, which may have a unit: 500MB, 2GiB. `source` names the option or the variable. */
+/** Parses a size such as `500MB` or `2GiB`. `source` names the option or variable for the error message. */
 export function byteCount(text: string | undefined, source: string): number | undefined {
   if (text === undefined) return undefined
   const [, number, prefix, binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b|b)?$/i.exec(text) ?? []
@@ -92,50 +99,50 @@ export function byteCount(text: string | undefined, source: string): number | un
   throw new UsageError(`${source} must be a number of bytes, like 0, 500MB or 2GiB, not '${text}'`)
 }
 
-/** Reads a variable of the environment, which may come from a file with its line break. An empty one counts as unset. */
+/** Reads an environment variable without the line break that it may have from a file. An empty variable counts as unset. */
 export const variable = (name: string): string | undefined =>
   plainLine(env[name] ?? '') || undefined
 
 const NUMBER = /^-(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i
 
-/** Reads the words after a command's name, or throws a UsageError. */
-export function readWords(
-  { options, words: wanted }: Command,
-  given: readonly string[],
-): { words: string[]; values: Values<Options> } {
+/** Parses what follows a command's name, or throws a `UsageError`. */
+export function parseCommandLine(
+  { options, usage }: Command,
+  argv: readonly string[],
+): { args: string[]; values: Values<Options> } {
   const config = Object.entries(options).map(([name, { type, multiple = false, short }]) => [
     name,
     { type, multiple, ...(short && { short }) },
   ])
   const { tokens } = parseArgs({
-    args: [...given],
-    // Validates the positional arguments.
+    args: [...argv],
+    // The loop below does the validation, because it has better messages and accepts negative numbers.
     strict: false,
     tokens: true,
     options: Object.fromEntries(config) as Record<string, { type: 'string' }>,
   })
-  const words: string[] = []
+  const args: string[] = []
   const values: Record<string, string | boolean | string[]> = {}
   let numberAt = -1
   for (const token of tokens) {
-    const word = given[token.index] as string
-    if (token.kind === 'positional') words.push(token.value)
+    const word = argv[token.index] as string
+    if (token.kind === 'positional') args.push(token.value)
     else if (token.kind === 'option' && NUMBER.test(word)) {
-      // parseArgs() takes each of its characters for an option.
-      if (token.index !== numberAt) words.push(word)
+      // parseArgs() splits a negative number such as -12 into the options -1 and -2. Add it only once.
+      if (token.index !== numberAt) args.push(word)
       numberAt = token.index
     } else if (token.kind === 'option') {
       const option = Object.hasOwn(options, token.name) ? options[token.name] : undefined
       if (option === undefined) throw unknownOption(word, token.name, options)
-      const value = givenValue(option, token, options)
+      const value = optionValue(option, token, options)
       if (option.once && (values[token.name] ?? value) !== value)
         throw new UsageError(`--${token.name} is given twice, but takes only one value: remove one`)
       if (!option.multiple) values[token.name] = value
       else values[token.name] = [...((values[token.name] as string[]) ?? []), value as string]
     }
   }
-  checkCount(words, wanted)
-  return { words, values: values as Values<Options> }
+  checkArgumentCount(args, usage)
+  return { args, values: values as Values<Options> }
 }
 
 interface OptionToken {
@@ -144,8 +151,8 @@ interface OptionToken {
   readonly inlineValue: boolean | undefined
 }
 
-/** Returns what was typed for an option. Its value may begin with a dash, unless it is an option itself. */
-function givenValue(
+/** Returns the value of an option. It may begin with a dash, unless it is itself one of the command's options. */
+function optionValue(
   { type }: Option,
   { name, value, inlineValue }: OptionToken,
   options: Options,
@@ -154,7 +161,7 @@ function givenValue(
     if (value === undefined) return true
     throw new UsageError(`--${name} takes no value: remove '${value}'`)
   }
-  // Taken for a value, a token would be shown in the message about that value.
+  // If `--token=SECRET` became the value of another option, an error message about that value would reveal it.
   if (value === undefined || (!inlineValue && /^--(?:token|node-token|journal)=/.test(value))) {
     throw new UsageError(`the value of --${name} is missing`)
   }
@@ -168,21 +175,21 @@ function givenValue(
 }
 
 function unknownOption(word: string, name: string, options: Options): UsageError {
-  const meant = suggest(name, Object.keys(options))
-  const hint = meant === undefined ? '' : `; did you mean '--${meant}'?`
+  const suggestion = suggest(name, Object.keys(options))
+  const hint = suggestion === undefined ? '' : `; did you mean '--${suggestion}'?`
   // What follows '=' may be a token.
   const shown = word.startsWith('--') ? `--${name}` : word.split('=')[0]
   return new UsageError(
-    `there is no option '${shown}'${hint || "; a word that begins with '-' must come after '--'"}`,
+    `there is no option '${shown}'${hint || "; an argument that begins with '-' must come after '--'"}`,
   )
 }
 
-function checkCount(words: readonly string[], wanted: string): void {
-  const names = wanted.split(' ').filter((name) => name !== '')
+function checkArgumentCount(args: readonly string[], usage: string): void {
+  const names = usage.split(' ').filter((name) => name !== '')
   const required = names.filter((name) => !name.startsWith('['))
-  const missing = required[words.length]
+  const missing = required[args.length]
   if (missing !== undefined) throw new UsageError(`${missing} is missing`)
-  if (words.length > names.length && !wanted.includes('...')) {
-    throw new UsageError(`'${words[names.length]}' is one word too many`)
+  if (args.length > names.length && !usage.includes('...')) {
+    throw new UsageError(`'${args[names.length]}' is one argument too many`)
   }
 }

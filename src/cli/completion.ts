@@ -44,8 +44,8 @@ function zsh(commands: Commands): string {
   )
   const cases = Object.entries(commands).map(([name, { options, actions }]) => {
     const specs = Object.entries(options).flatMap(([option, definition]) => {
-      const { value, help, words } = definition
-      const choice = words === undefined ? '' : `(${words.join(' ')})`
+      const { value, help, choices } = definition
+      const choice = choices === undefined ? '' : `(${choices.join(' ')})`
       const argument = value === undefined ? '' : `:${value}:${choice}`
       return flags(option, definition).map((flag) =>
         quoted(`*${flag}[${escaped(help)}]${argument}`),
@@ -78,12 +78,12 @@ function fish(commands: Commands): string {
       (action) =>
         `complete -c tetralog -n '__fish_seen_subcommand_from ${name}; and not __fish_seen_subcommand_from ${actions.join(' ')}' -f -a ${action}`,
     ),
-    ...Object.entries(options).map(([option, { short, value, help, words }]) =>
+    ...Object.entries(options).map(([option, { short, value, help, choices }]) =>
       [
         `complete -c tetralog -n '__fish_seen_subcommand_from ${name}' -l ${option}`,
         ...(short === undefined ? [] : [`-s ${short}`]),
         ...(value === undefined ? [] : ['-x']),
-        ...(words === undefined ? [] : [`-a ${quoted(words.join(' '))}`]),
+        ...(choices === undefined ? [] : [`-a ${quoted(choices.join(' '))}`]),
         `-d ${quoted(help)}`,
       ].join(' '),
     ),
@@ -93,15 +93,20 @@ function fish(commands: Commands): string {
 
 const SHELLS: Readonly<Record<string, (commands: Commands) => string>> = { bash, zsh, fish }
 
-/** Makes the command that writes the scripts. The commands are asked for later, because it is one of them. */
+/** Declares the `completion` command. It takes the commands as a function, because it is one of them. */
 export function completionOf(commands: () => Commands): Command {
   return command({
-    summary: 'write a completion script for bash, zsh or fish',
-    words: 'SHELL',
+    summary: 'print a completion script for bash, zsh or fish',
+    usage: 'SHELL',
     options: {},
     examples: ['source <(tetralog completion bash)', 'tetralog completion fish | source'],
-    async run({ words, terminal }) {
-      const [shell = ''] = words
+    notes: `Add one line to your shell's startup file:
+
+- bash: 'source <(tetralog completion bash)'
+- zsh, after compinit: 'source <(tetralog completion zsh)'
+- fish: 'tetralog completion fish | source'`,
+    async run({ args, terminal }) {
+      const [shell = ''] = args
       const script = Object.hasOwn(SHELLS, shell) ? SHELLS[shell] : undefined
       if (script === undefined) {
         throw new UsageError(`there is no completion for '${shell}', only for bash, zsh and fish`)

@@ -1,4 +1,4 @@
-// A consumer's filter, timers and workers, in words for a terminal.
+// Describes a consumer's filter, timers and workers as text for `tetralog consumers`.
 import { stringifyJson } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import type { ConsumerInfo, Due, Filter, WorkerInfo } from '../types/index.js'
@@ -14,7 +14,7 @@ const UNITS = [
 const LABEL_WIDTH = 10
 const MIN_TEXT_WIDTH = 20
 
-/** Writes the bounds of clocks in hexadecimal, as the HTTP API does. */
+/** Converts clock bounds to hexadecimal, as the HTTP API does. */
 export function hexFilters(filters: readonly Filter[]): object[] {
   return filters.map((filter) => {
     if (filter.clock === undefined) return filter

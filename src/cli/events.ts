@@ -9,10 +9,10 @@ import { type Cell, Table } from './table.js'
 import type { Terminal } from './terminal.js'
 
 export const EVENT_HEADINGS = ['position', 'time', 'entity', 'version', 'fact', 'scope', 'payload']
-// More is never seen in a table.
-const SHOWN = 500
+// A table never has room for more of a payload than this.
+const MAX_SHOWN_BYTES = 500
 
-/** Writes events one after the other, for people or for programs. */
+/** Prints events as they arrive, as table rows or as NDJSON. */
 export class EventWriter {
   readonly #terminal: Terminal
   readonly #table: Table | undefined
@@ -32,7 +32,6 @@ export class EventWriter {
   }
 }
 
-/** Returns the cells of an event. */
 export function rowOf(event: RecordedEvent): Cell[] {
   const { position, entity, version, fact, scope } = event
   return [position, timeOf(event.clock), entity, version, fact, scope, payloadOf(event)]
@@ -46,5 +45,5 @@ export function timeOf(bytes: Uint8Array): Date | string {
 function payloadOf(event: RecordedEvent): string {
   const bytes = event.bytes()
   if (kindOf(event.contentType) === PAYLOAD_KIND.bytes) return `${bytes.length} bytes`
-  return Buffer.from(bytes.subarray(0, SHOWN)).toString('utf8')
+  return Buffer.from(bytes.subarray(0, MAX_SHOWN_BYTES)).toString('utf8')
 }

@@ -10,7 +10,7 @@ const globOption = (of: string) =>
     type: 'string',
     multiple: true,
     value: 'GLOB',
-    help: `${of} by a pattern, where * is any text and ? one character`,
+    help: `only ${of} that match this pattern, where * is any text and ? is one character`,
   }) as const
 
 export const FILTERS = {
@@ -19,59 +19,59 @@ export const FILTERS = {
     multiple: true,
     short: 'e',
     value: 'NAME',
-    help: "an entity, or all that start with 'NAME*'",
+    help: "only this entity; 'NAME*' matches a prefix",
   },
-  fact: { type: 'string', multiple: true, short: 'f', value: 'NAME', help: 'a fact' },
+  fact: { type: 'string', multiple: true, short: 'f', value: 'NAME', help: 'only this fact' },
   scope: {
     type: 'string',
     multiple: true,
     short: 's',
     value: 'PATH',
-    help: "a scope; 'PATH/*' includes the scopes below it",
+    help: "only this scope; 'PATH/*' includes the scopes below it",
   },
   'entity-glob': globOption('entities'),
   'fact-glob': globOption('facts'),
   'scope-glob': globOption('scopes'),
-  id: { type: 'string', multiple: true, value: 'UUID', help: 'the id of an event' },
+  id: { type: 'string', multiple: true, value: 'UUID', help: 'only the event with this id' },
   tag: {
     type: 'string',
     multiple: true,
     short: 't',
     value: 'TAG',
-    help: 'a tag; all that are given must be there',
+    help: 'only events with this tag; if repeated, events must have all the tags',
   },
   since: {
     type: 'string',
     value: 'TIME',
-    help: "events of this time or later: '2026-11-21', '2026-11-21T08:00', '90m', '7d'",
+    help: "only events from this time on: '2026-11-21', '2026-11-21T08:00', or '7d' ago",
   },
   until: {
     type: 'string',
     value: 'TIME',
-    help: 'events of this time or earlier; a date includes the whole day',
+    help: 'only events up to this time; a date includes the whole day',
   },
   payload: {
     type: 'string',
     short: 'p',
     value: 'JSON',
-    help: 'events whose payload has these members',
+    help: 'only events whose payload has these fields and values',
   },
   metadata: {
     type: 'string',
     short: 'm',
     value: 'JSON',
-    help: 'events whose metadata has these members',
+    help: 'only events whose metadata has these fields and values',
   },
 } as const satisfies Options
 
-type Given = Values<typeof FILTERS>
+type FilterValues = Values<typeof FILTERS>
 
 /** Returns the filter that the options describe. */
-export function filterOf(given: Given): Filter {
-  const { tag, id, since, until, payload, metadata } = given
+export function filterOf(values: FilterValues): Filter {
+  const { tag, id, since, until, payload, metadata } = values
   const [entity, fact, scope] = (['entity', 'fact', 'scope'] as const).map((name) => {
-    const globs = given[`${name}-glob`]?.map((glob) => ({ glob }))
-    return globs ? [...(given[name] ?? []), ...globs] : given[name]
+    const globs = values[`${name}-glob`]?.map((glob) => ({ glob }))
+    return globs ? [...(values[name] ?? []), ...globs] : values[name]
   })
   const clock = {
     ...(since !== undefined && { from: timeOf(since, false) }),
@@ -91,13 +91,16 @@ export function filterOf(given: Given): Filter {
 
 const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 }
 
-/** Reads a duration like '90m'. */
+/** Parses a duration such as `90m`. Returns undefined if the text is not one. */
 export function secondsOf(text: string): number | undefined {
   const [, count, unit = ''] = /^(\d+)([smhd])$/.exec(text) ?? []
   return count === undefined ? undefined : Number(count) * (UNITS[unit] ?? 0)
 }
 
-/** Reads a time, in UTC unless it has a zone, or one so long ago. */
+/**
+ * Parses a time, which is in UTC unless it has a zone. A duration such as `90m` means that long ago. With `isEnd`, a bare date
+ * means the end of that day.
+ */
 export function timeOf(text: string, isEnd: boolean): Date {
   const seconds = secondsOf(text)
   if (seconds !== undefined && seconds * 1000 <= Date.now())
@@ -123,7 +126,7 @@ export function countOf(text: string | undefined, option: string): number | unde
 export const AFTER = {
   type: 'string',
   value: 'POSITION',
-  help: "events after a position, a checkpoint or 'start'",
+  help: "begin after this position or checkpoint, or at 'start'",
 } as const
 
 /** Returns a position or checkpoint for the option `after`. */
@@ -135,10 +138,10 @@ export function resumePointOf(text: string): number | string {
 export const AS_OF = {
   type: 'string',
   value: 'TIME',
-  help: 'the log as it was at this time, or up to this position',
+  help: 'read the log as it was at this recorded time or position; a date includes the whole day',
 } as const
 
-export function endOf(text: string | undefined): number | Date | undefined {
+export function asOfPointOf(text: string | undefined): number | Date | undefined {
   if (text === undefined) return undefined
   return /^\d+$/.test(text) ? Number(text) : timeOf(text, true)
 }
@@ -148,7 +151,7 @@ export const FORMAT = {
   type: 'string',
   value: 'FORMAT',
   help: "'ndjson' (default) or 'cloudevents'",
-  words: FORMATS,
+  choices: FORMATS,
 } as const
 
 export function formatOf(text: string | undefined): (typeof FORMATS)[number] {

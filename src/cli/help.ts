@@ -9,28 +9,29 @@ export function overview(commands: Readonly<Record<string, Command>>): string {
 
 ${lines.join('\n')}
 
-'tetralog help COMMAND' shows its options and examples, 'tetralog --version' the version.
-DIR is the directory of a store, also of one that a service has open, or the URL of a server.
-Output is a table on a terminal, and JSON in a pipe, one object on each line.`
+'tetralog help COMMAND' shows a command's options and examples. 'tetralog --version' shows the version.
+DIR is the directory of a store, which a service may have open, or the URL of a server.
+Output is a table on a terminal. In a pipe it is JSON, with one object per line.`
 }
 
 export function helpOf(
   name: string,
-  { summary, words, options, examples, notes }: Command,
+  { summary, usage, options, examples, notes, manual }: Command,
 ): string {
   const all = Object.entries(options)
-  const heads = all.map(headOf)
-  const width = Math.max(...heads.map((head) => head.length), 0) + 2
-  const lines = all.map(([, { help }], nth) => `  ${(heads[nth] as string).padEnd(width)}${help}`)
+  const labels = all.map(labelOf)
+  const width = Math.max(...labels.map((label) => label.length), 0) + 2
+  const lines = all.map(([, { help }], nth) => `  ${(labels[nth] as string).padEnd(width)}${help}`)
   return [
-    `tetralog ${name} ${words}${all.length > 0 ? ' [options]' : ''}: ${summary}`,
+    `tetralog ${name} ${usage}${all.length > 0 ? ' [options]' : ''}: ${summary}`,
     ...(lines.length > 0 ? [lines.join('\n')] : []),
     ...(notes === undefined ? [] : [notes]),
     `Examples:\n${examples.map((example) => `  ${example}`).join('\n')}`,
+    ...(manual === undefined ? [] : [`See also, in the package: ${manual.join(', ')}`]),
   ].join('\n\n')
 }
 
-function headOf([name, { short, value }]: [string, Option]): string {
+function labelOf([name, { short, value }]: [string, Option]): string {
   const long = value === undefined ? `--${name}` : `--${name} ${value}`
   return short === undefined ? `    ${long}` : `-${short}, ${long}`
 }

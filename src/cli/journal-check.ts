@@ -20,7 +20,7 @@ import {
 } from './cluster/check.js'
 import { isComplete, runningNode, savedIndexOf } from './cluster/status.js'
 import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
-import { type JOURNAL, journalWords, neededJournal, ofCommand } from './journals.js'
+import { type JOURNAL, journalWords, requiredJournal, withJournalAdvice } from './journals.js'
 import { KEYS, readKeys } from './keys.js'
 import { SERVER } from './servers.js'
 import { type STORE, withReader } from './stores.js'
@@ -29,20 +29,21 @@ import { shellWord } from './text.js'
 
 type CheckCall = Call<typeof JOURNAL & typeof STORE>
 
-interface Found extends Copy {
+/** What was read from one of the named nodes or backups. */
+interface CopyStatus extends Copy {
   readonly name: string
   readonly running: boolean
   /** Whether no node has ever run in the directory. */
   readonly isBackup: boolean
   /** The first damage of its files. */
   readonly damage: string | undefined
-  /** Whether damage, repaired or not, has taken values or events that other copies may have. */
+  /** Whether damage, repaired or not, has destroyed values or events that other copies may still have. */
   readonly hasLosses: boolean
 }
 
-type Assessment = Found & { readonly verdict: Verdict }
+type Assessment = CopyStatus & { readonly verdict: Verdict }
 
-/** A thing to do, and the command that does it. */
+/** A piece of advice for the operator, and the command that carries it out. */
 interface Step {
   readonly step: string
   readonly command?: string
@@ -57,32 +58,32 @@ const VERDICTS: Readonly<Record<Verdict, string>> = {
   foreign: 'it belongs to another store',
 }
 
-/** Returns the journal for a command, with calls that end in time or with a signal. */
+/** Runs `work` with the journal that the options name. Its calls time out, and a signal closes it. */
 export async function withJournal<T>(
   { values, signal }: Call<typeof JOURNAL>,
   work: (journal: Journal) => Promise<T>,
 ): Promise<T> {
-  const journal = new TimeoutJournal(await neededJournal(values), JOURNAL_TIMEOUT_MS)
+  const journal = new TimeoutJournal(await requiredJournal(values), JOURNAL_TIMEOUT_MS)
   const close = (): Promise<void> => journal.close()
   onAbort(signal, close)
   try {
     return await work(journal)
   } catch (error) {
-    throw ofCommand(error)
+    throw withJournalAdvice(error)
   } finally {
     offAbort(signal, close)
     await close()
   }
 }
 
-export function check(call: CheckCall, words: readonly string[]): Promise<number | undefined> {
+export function check(call: CheckCall, names: readonly string[]): Promise<number | undefined> {
   const { terminal, signal, values } = call
-  terminal.endWithReader()
+  terminal.stopWhenOutputCloses()
   return withJournal(call, async (journal) => {
     const keys = itemKeysOf(await readKeys(values, undefined))
-    const found: Found[] = []
+    const found: CopyStatus[] = []
     const unread: { name: string; error: string }[] = []
-    for (const name of words.flatMap((word) => (isServerUrl(word) ? word.split(',') : word))) {
+    for (const name of names.flatMap((word) => (isServerUrl(word) ? word.split(',') : word))) {
       try {
         found.push(await readCopy(call, name))
       } catch (error) {
@@ -104,35 +105,35 @@ export function check(call: CheckCall, words: readonly string[]): Promise<number
         : []),
       ...stepsOf(checked, copies, furthest, values),
     ]
-    const isWhole = fault === undefined && copies.every(isFit)
+    const isHealthy = fault === undefined && copies.every(isFit)
     if (terminal.isTable) {
       const name = journal.label === undefined ? 'The journal' : `The journal ${journal.label}`
       const pruned = first > 1 ? '; those before are pruned' : ''
       const whole = fault === undefined && last > 0 ? ', and is intact' : ''
-      await terminal.say(
+      await terminal.text(
         last === 0
           ? `${name} is empty`
           : `${name} has ${first === last ? `entry ${last}` : `entries ${first} to ${last}`}${whole}${pruned}`,
       )
       if (fault !== undefined)
-        await terminal.say(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
+        await terminal.text(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
         const status = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
         const mark =
           copy === furthest && copies.length > 1
             ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further ahead`
             : ''
-        await terminal.say(
-          `${copy.name} ${status}: ${VERDICTS[copy.verdict]}${flawOf(copy)}${mark}`,
+        await terminal.text(
+          `${copy.name} ${status}: ${VERDICTS[copy.verdict]}${damageClauseOf(copy)}${mark}`,
         )
       }
-      for (const { name, error } of unread) await terminal.say(`${name} cannot be read: ${error}`)
+      for (const { name, error } of unread) await terminal.text(`${name} cannot be read: ${error}`)
       for (const { step, command } of next) {
-        await terminal.say(command === undefined ? step : `${step}:`)
-        if (command !== undefined) await terminal.say(`  ${command}`)
+        await terminal.text(command === undefined ? step : `${step}:`)
+        if (command !== undefined) await terminal.text(`  ${command}`)
       }
     } else {
-      const told = copies.map(
+      const rows = copies.map(
         ({ name, running, item, events, forgettings, verdict, damage, hasLosses }) => ({
           name,
           running,
@@ -144,20 +145,20 @@ export function check(call: CheckCall, words: readonly string[]): Promise<number
           ...(hasLosses && { hasLosses }),
         }),
       )
-      const ok = isWhole && unread.length === 0
-      const all = { ok, journal: journal.label, store, first, last, fault, copies: told, unread }
+      const ok = isHealthy && unread.length === 0
+      const all = { ok, journal: journal.label, store, first, last, fault, copies: rows, unread }
       await terminal.line(stringifyJson({ ...all, furthest: furthest?.name, next }))
     }
     if (fault?.kind === 'newer') return FAILED
-    if (!isWhole) return DAMAGED
+    if (!isHealthy) return DAMAGED
     return unread.length > 0 ? FAILED : undefined
   })
 }
 
-function readCopy(call: CheckCall, name: string): Promise<Found> {
+function readCopy(call: CheckCall, name: string): Promise<CopyStatus> {
   const others = isServerUrl(name) ? KEYS : SERVER
   const values = Object.fromEntries(Object.entries(call.values).filter(([one]) => !(one in others)))
-  const own = { ...call, words: [name], values }
+  const own = { ...call, args: [name], values }
   return withReader(own, async (store) => {
     const appliedIndex = await savedIndexOf(store)
     if (appliedIndex === undefined) throw new Error('it is not a cluster node or a backup of one')
@@ -185,18 +186,19 @@ function readCopy(call: CheckCall, name: string): Promise<Found> {
   })
 }
 
-const isIntact = ({ damage, hasLosses }: Found): boolean => damage === undefined && !hasLosses
+const isIntact = ({ damage, hasLosses }: CopyStatus): boolean => damage === undefined && !hasLosses
 
 const isFit = (copy: Assessment): boolean => copy.verdict === 'fits' && isIntact(copy)
 
-function flawOf({ damage, hasLosses }: Found): string {
+function damageClauseOf({ damage, hasLosses }: CopyStatus): string {
   if (damage !== undefined) return `, but it is damaged (${damage})`
   return hasLosses ? ', but it has lost values or events to damage' : ''
 }
 
 /**
- * A saved applied index may lag behind the log, so the log counts first. Of copies with the same log an intact one comes first,
- * although it may lack a few newer values. A journal that was replaced has no say.
+ * Returns the copy that is furthest ahead. Logs are compared first, because a saved applied index may lag behind its log.
+ * Among copies with the same log, an intact one wins, although it may lack a few newer values. Copies of another store or
+ * journal do not count.
  */
 function furthestOf(copies: readonly Assessment[]): Assessment | undefined {
   const own = copies.filter(({ verdict }) => verdict !== 'foreign' && verdict !== 'elsewhere')
@@ -209,8 +211,8 @@ function furthestOf(copies: readonly Assessment[]): Assessment | undefined {
   )[0]
 }
 
-/** Returns the step that replaces a copy which cannot go on. A backup is never replaced: it may be the last good copy. */
-function replacing(copy: Assessment, source: string): Step {
+/** Returns the step that replaces a copy which cannot continue. A backup is never replaced: it may be the last good copy. */
+function replacementStep(copy: Assessment, source: string): Step {
   const { name, running, isBackup } = copy
   if (isBackup) {
     return {
@@ -223,6 +225,10 @@ function replacing(copy: Assessment, source: string): Step {
   }
 }
 
+/**
+ * Returns what the operator should do next. If the journal is intact, that is to clone again the copies that do not fit.
+ * Otherwise it is to begin a new journal from the furthest copy.
+ */
 function stepsOf(
   { fault, last }: CheckResult,
   copies: readonly Assessment[],
@@ -241,7 +247,9 @@ function stepsOf(
     const stuck = others.filter((copy) => !isFit(copy))
     return [
       ...steps,
-      ...stuck.map((copy) => replacing(copy, source ? shellWord(source.name) : 'URL_OF_A_NODE')),
+      ...stuck.map((copy) =>
+        replacementStep(copy, source ? shellWord(source.name) : 'URL_OF_A_NODE'),
+      ),
     ]
   }
   if (furthest === undefined) {
@@ -291,10 +299,10 @@ function stepsOf(
     steps.push(
       isSame
         ? { step: `Start ${copy.name} with the new journal: it is at the same entry` }
-        : replacing(copy, furthest.isBackup ? 'URL_OF_A_NODE' : shellWord(furthest.name)),
+        : replacementStep(copy, furthest.isBackup ? 'URL_OF_A_NODE' : shellWord(furthest.name)),
     )
   }
   return steps
 }
 
-const directoryOf = ({ name }: Found): string => (isServerUrl(name) ? 'DIR' : shellWord(name))
+const directoryOf = ({ name }: CopyStatus): string => (isServerUrl(name) ? 'DIR' : shellWord(name))

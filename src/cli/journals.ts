@@ -1,4 +1,4 @@
-// The journal argument of a command. No message here shows its address, which may have a password.
+// The options that name a cluster's journal. No message here shows the address, which may contain a password.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
@@ -13,16 +13,16 @@ export const JOURNAL = {
   journal: {
     type: 'string',
     value: 'URL',
-    help: 'postgres://…, nats://…, tls://…, or the path of a module; default: TETRALOG_JOURNAL',
+    help: "the cluster's journal: a PostgreSQL or NATS URL, or the path of a module; default: TETRALOG_JOURNAL",
   },
   'journal-name': {
     type: 'string',
     value: 'NAME',
-    help: 'its name in PostgreSQL or NATS; default: TETRALOG_JOURNAL_NAME',
+    help: "the journal's name, which is the same on all nodes; default: TETRALOG_JOURNAL_NAME",
   },
 } as const satisfies Options
 
-type Given = Values<typeof JOURNAL>
+type JournalValues = Values<typeof JOURNAL>
 
 const KINDS = [
   {
@@ -44,18 +44,19 @@ const KINDS = [
 ] as const
 
 const kindOf = (word: string) => KINDS.find(({ schemes }) => schemes.test(word))
-const addressOf = (values: Given) => values.journal ?? variable('TETRALOG_JOURNAL')
-const nameOf = (values: Given) => values['journal-name'] ?? (env.TETRALOG_JOURNAL_NAME || undefined)
+const addressOf = (values: JournalValues) => values.journal ?? variable('TETRALOG_JOURNAL')
+const nameOf = (values: JournalValues) =>
+  values['journal-name'] ?? (env.TETRALOG_JOURNAL_NAME || undefined)
 
 export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
 
-/** Returns undefined if none is named. */
-export async function journalOf(values: Given): Promise<Journal | undefined> {
+/** Returns the journal from the flags or the environment, or undefined if neither names one. */
+export async function journalOf(values: JournalValues): Promise<Journal | undefined> {
   const [address, name] = [addressOf(values), nameOf(values)]
   if (address === undefined) {
     if (name === undefined) return undefined
     throw new UsageError(
-      'the journal has a name, but no address: give --journal URL, or set TETRALOG_JOURNAL',
+      'the journal has a name, but no address: pass --journal URL, or set TETRALOG_JOURNAL',
     )
   }
   const source = values.journal === undefined ? 'TETRALOG_JOURNAL' : '--journal'
@@ -63,13 +64,13 @@ export async function journalOf(values: Given): Promise<Journal | undefined> {
   if (kind === undefined) return journalIn(address, source)
   if (name === undefined) {
     throw new UsageError(
-      'the name of the journal is missing: give --journal-name NAME, or set TETRALOG_JOURNAL_NAME. All nodes of a store have the same',
+      'the name of the journal is missing: pass --journal-name NAME, or set TETRALOG_JOURNAL_NAME. All nodes of a store use the same name',
     )
   }
   return kind.make(address, name).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ERR_MODULE_NOT_FOUND') {
       throw new Error(
-        `the client of this journal is not installed: run 'npm install ${kind.packages.join(' ')}' where tetralog is installed, with --global if that is`,
+        `the client of this journal is not installed: run 'npm install ${kind.packages.join(' ')}' where tetralog is installed, with --global if it is installed globally`,
       )
     }
     if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
@@ -82,10 +83,10 @@ export async function journalOf(values: Given): Promise<Journal | undefined> {
   })
 }
 
-export async function neededJournal(values: Given): Promise<Journal> {
+export async function requiredJournal(values: JournalValues): Promise<Journal> {
   const journal = await journalOf(values)
   if (journal !== undefined) return journal
-  throw new UsageError('the journal is missing: give --journal URL, or set TETRALOG_JOURNAL')
+  throw new UsageError('the journal is missing: pass --journal URL, or set TETRALOG_JOURNAL')
 }
 
 async function journalIn(path: string, source: string): Promise<Journal> {
@@ -101,15 +102,18 @@ async function journalIn(path: string, source: string): Promise<Journal> {
   return checkedJournal(module.default, `the default export of ${path}`)
 }
 
-/** Words the error of an unavailable journal, for a command that ends with it. */
-export function ofCommand(error: unknown): unknown {
+/** Adds advice to the error of an unavailable journal. Other errors are returned unchanged. */
+export function withJournalAdvice(error: unknown): unknown {
   if (!isUnavailable(error)) return error
   const advice = 'Check its address, and run this again when it is back.'
   return new Error(withAdvice(error, advice).message, { cause: error })
 }
 
-/** Returns the options that name the journal in another command, or with `isNew` one that may follow it. */
-export function journalWords(values: Given, isNew = false): string {
+/**
+ * Returns the flags that name this journal in a suggested command, without any password. With `isNew` they name a successor:
+ * `shop-2` for `shop`.
+ */
+export function journalWords(values: JournalValues, isNew = false): string {
   const [address = '', name = ''] = [addressOf(values), nameOf(values)]
   if (!isJournalUrl(address)) return `--journal ${isNew ? 'NEW_MODULE' : shellWord(address)}`
   const isShown = values.journal !== undefined && !/@|password/i.test(address)

@@ -1,4 +1,5 @@
-// The keys of protected stores, for commands. They come from files and variables, because others can see command lines.
+// The options for the keys of protected stores. Keys come from files and variables, because other users can see a command
+// line.
 
 import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
@@ -17,9 +18,12 @@ export const KEYS = {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: 'the keys of a protected store; default: those in TETRALOG_KEYS',
+    help: 'the keys of a protected store; default: the key ring in TETRALOG_KEYS',
   },
-  legacy: { type: 'boolean', help: "accept the events that 'protect --no-history' has left" },
+  legacy: {
+    type: 'boolean',
+    help: "accept the events that 'protect --no-history' left without MACs",
+  },
 } as const satisfies Options
 
 /** The option of the commands that sign. */
@@ -28,7 +32,7 @@ export const SIGNER = {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: 'the key that signs heads; default: that in TETRALOG_SIGNER',
+    help: 'the key that signs heads; default: the signer in TETRALOG_SIGNER',
   },
 } as const satisfies Options
 
@@ -56,14 +60,14 @@ function secretOf(file: string | undefined, variable: string): Secret | undefine
   return env[variable] ? { env: variable } : undefined
 }
 
-/** Returns undefined if no keys are given. Only a command that `signs` reads the signer. */
+/** Returns the `integrity` option, or undefined without keys. Only a command that `signs` reads the signer. */
 export function integrityOf(values: KeyValues, signs = false): IntegrityOptions | undefined {
   const keys = secretOf(values.keys, 'TETRALOG_KEYS')
   const signer = signs ? secretOf(values.signer, 'TETRALOG_SIGNER') : undefined
   if (keys !== undefined) return { keys, legacy: values.legacy, signer }
   if (signer === undefined && values.legacy === undefined) return undefined
   throw new UsageError(
-    `${signer === undefined ? '--legacy' : 'a signer'} is for a protected store: give its keys too, with --keys or TETRALOG_KEYS`,
+    `${signer === undefined ? '--legacy' : 'a signer'} is for a protected store: pass its keys too, with --keys or TETRALOG_KEYS`,
   )
 }
 
@@ -71,29 +75,29 @@ export async function readKeys(
   values: KeyValues,
   directory: string | undefined,
 ): Promise<Integrity | undefined> {
-  const given = checkIntegrity(integrityOf(values))
-  return given && (await readIntegrity(given, directory))
+  const option = checkIntegrity(integrityOf(values))
+  return option && (await readIntegrity(option, directory))
 }
 
-/** Notes what a command could not do, if it has read the files of a protected store without its keys. */
-export async function noteWithoutKeys(
+/** Warns that a protected store was read without its keys. `omission` says what the command could therefore not do. */
+export async function warnWithoutKeys(
   store: Store,
   terminal: Terminal,
-  lack: string,
+  omission: string,
 ): Promise<void> {
   const { integrity, session } = contextOf(store, 'stats')
   if (integrity !== undefined || session.isRemote) return
   if ((await store.stats()).integrity === undefined) return
-  terminal.note(`${lack}: that takes the store's keys, in --keys or TETRALOG_KEYS.`)
+  terminal.note(`${omission}: that needs the store's keys, in --keys or TETRALOG_KEYS.`)
 }
 
 export function refuseKeyOptions(values: KeyValues): void {
-  const given = Object.keys({ ...KEYS, ...SIGNER }).find((name) => name in values)
-  if (given === undefined) return
-  throw new UsageError(`--${given} is for a directory: a server has its own keys, so leave it out`)
+  const option = Object.keys({ ...KEYS, ...SIGNER }).find((name) => name in values)
+  if (option === undefined) return
+  throw new UsageError(`--${option} is for a directory: a server has its own keys, so leave it out`)
 }
 
-/** Returns the error of the library that an error of a command represents. */
+/** Finds the `TetralogError` in an error's chain of causes. */
 export function causeOf(error: unknown): TetralogError | undefined {
   if (error instanceof TetralogError) return error
   return error instanceof Error ? causeOf(error.cause) : undefined
@@ -103,10 +107,10 @@ const ADVICE: Readonly<Record<string, string>> = {
   missing:
     'Commands take keys from --keys or TETRALOG_KEYS, and a signer from --signer or TETRALOG_SIGNER.',
   unprotected:
-    "If the store was protected before, its MACs were stripped: restore a backup. Otherwise 'tetralog protect' adds them, and --legacy accepts older events without.",
+    "If the store was protected before, its MACs were stripped: restore a backup. Otherwise 'tetralog protect' adds them, and --legacy accepts older events that have none.",
 }
 
-/** Says an error about keys in the words of a command. */
+/** Rewrites an error message about keys, so that its advice names flags and variables instead of the API's options. */
 export function withKeyAdvice(message: string, error: unknown): string {
   const cause = causeOf(error)
   if (cause?.code === 'ERR_KEY' && message.includes(ENCRYPTION_ADVICE))

@@ -1,10 +1,14 @@
 #!/usr/bin/env node
-// The command `tetralog`.
+// The `tetralog` command, with which operators inspect, copy, repair and serve a store without writing a program.
+//
+// Each file in commands/ declares a command: its arguments, options, help text and `run()`. The argument parser, the help, the
+// shell completions and docs/reference/commands.md are all generated from these declarations. run.ts picks the command,
+// stores.ts opens its store (a directory or a server), and terminal.ts prints tables for people or JSON for programs.
 import process from 'node:process'
 import { Interrupted, run } from './run.js'
 
 const stop = new AbortController()
-// A second signal of the same kind ends the process at once, as if nobody listened.
+// The first signal stops the command cleanly. A second one of the same kind has no listener, so it kills the process.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.once(signal, () => stop.abort(new Interrupted(signal)))
 }

@@ -6,16 +6,16 @@ import { openDirectory } from '../open/embedded.js'
 import type { OpenOptions } from '../open/options.js'
 import { type Store, storeOf } from '../store.js'
 
-interface Made {
+interface NewStore {
   readonly store: Store
   removeIfUnused(): Promise<void>
 }
 
-/** Returns undefined if another process was faster. */
-export async function makeStore(
+/** Creates a store that other processes can join. Returns undefined if another process took the lock first. */
+export async function createStore(
   path: string,
   { shared: _, ...options }: OpenOptions,
-): Promise<Made | undefined> {
+): Promise<NewStore | undefined> {
   const { listenLocally } = await import('../open/shared/listener.js')
   const before = await readdir(path).catch(() => undefined)
   const open = await openDirectory(path, options).catch((error: unknown) =>
@@ -29,21 +29,22 @@ export async function makeStore(
     return open
   }
   const invitation = { directory: resolve(path), open: admit, isShared: true }
-  // Without a listener the command works as well, and others find the store locked.
+  // If listening fails, the command still works. Other processes then find the store locked.
   const listening = await listenLocally(invitation).catch(() => undefined)
   let closing: Promise<void> | undefined
-  const shutOut = async (): Promise<void> => {
+  const stopListening = async (): Promise<void> => {
     closing ??= listening?.close()
     await closing
   }
-  open.shutdown.last = shutOut
+  open.shutdown.last = stopListening
   return {
     store,
     async removeIfUnused() {
-      await shutOut()
-      // The lock is still held, so nobody can come in any more. Who has joined goes on with the store, empty or not.
+      await stopListening()
+      // The lock is still held, so no other process can join now. One that has joined keeps using the store, even if it is
+      // empty.
       if (wasJoined || before?.includes('MANIFEST') || (await store.head()) >= 0) return
-      // Its bucket may have it by now.
+      // The store may already have been uploaded to its bucket.
       if (open.bucket !== undefined) return
       await removeNew(path, before)
     },
@@ -53,7 +54,7 @@ export async function makeStore(
 /** Removes what was not in a directory before, and the directory itself if it was missing. */
 async function removeNew(directory: string, before: readonly string[] | undefined): Promise<void> {
   const names = (await readdir(directory)).filter((name) => !before?.includes(name))
-  // The lock goes last: from then on a process that waits for it makes its own store here, which stays.
+  // Remove the lock last. A process that waits for it then creates its own store here, which must not be removed.
   names.sort((a, b) => Number(a === 'LOCK') - Number(b === 'LOCK'))
   for (const name of names) await rm(join(directory, name), { recursive: true })
   if (before === undefined) await rmdir(directory).catch(() => {})

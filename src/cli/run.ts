@@ -5,7 +5,7 @@ import { printable } from '../base/printable.js'
 import { suggest } from '../base/validate/suggestion.js'
 import { version } from '../native/binding.js'
 import { isServerUrl } from '../rpc/address.js'
-import { type Command, FAILED, readWords, UsageError } from './command.js'
+import { type Command, FAILED, parseCommandLine, UsageError } from './command.js'
 import { append } from './commands/append.js'
 import { backup } from './commands/backup.js'
 import { browse } from './commands/browse.js'
@@ -40,7 +40,8 @@ import { withKeyAdvice } from './keys.js'
 import { OutputClosed, type Streams, Terminal } from './terminal.js'
 import { withoutPasswords } from './text.js'
 
-const COMMANDS: Readonly<Record<string, Command>> = {
+/** All commands, in the order of the help and the reference. */
+export const COMMANDS: Readonly<Record<string, Command>> = {
   info,
   read,
   follow,
@@ -76,7 +77,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   completion: completionOf(() => COMMANDS),
 }
 
-/** Flags whose URL is not that of a store. */
+/** Flags whose value may be a URL that does not name a store. */
 const URL_FLAGS = [
   '--node-url',
   '--journal',
@@ -99,16 +100,16 @@ export class Interrupted extends Error {
   }
 }
 
-/** Runs the command in some words, and returns its exit code. `stop` ends it early. */
+/** Runs a command line, and returns its exit code. Aborting `stop` ends the command early. */
 export async function run(
-  words: readonly string[],
+  args: readonly string[],
   streams: Streams,
   stop: AbortController,
 ): Promise<number> {
-  // Nobody is left to notify.
+  // If stderr itself fails, there is nowhere to report that.
   streams.stderr.on('error', () => {})
   try {
-    return await runCommand(words, streams, stop)
+    return await runCommand(args, streams, stop)
   } catch (thrown) {
     const { aborted, reason } = stop.signal
     if (reason instanceof OutputClosed) return 0
@@ -119,19 +120,21 @@ export async function run(
       `tetralog: ${printable(withoutPasswords(message).replaceAll(/\s*\n\s*/g, ' '))}\n`,
     )
     if (!(error instanceof UsageError)) return FAILED
-    streams.stderr.write("'tetralog help' shows the commands, 'tetralog help read' one of them\n")
+    streams.stderr.write(
+      "'tetralog help' lists the commands, and 'tetralog help COMMAND' explains one\n",
+    )
     return WRONG_USAGE
   }
 }
 
 async function runCommand(
-  [name, ...given]: readonly string[],
+  [name, ...argv]: readonly string[],
   streams: Streams,
   stop: AbortController,
 ): Promise<number> {
   if (name === undefined || name === 'help' || name === '--help' || name === '-h') {
-    const [asked] = given
-    const text = asked === undefined ? overview(COMMANDS) : helpOf(asked, commandOf(asked))
+    const [topic] = argv
+    const text = topic === undefined ? overview(COMMANDS) : helpOf(topic, commandOf(topic))
     await print(text, streams, stop)
     return name === undefined ? WRONG_USAGE : 0
   }
@@ -140,28 +143,28 @@ async function runCommand(
     return 0
   }
   const command = commandOf(name)
-  const options = given.includes('--') ? given.slice(0, given.indexOf('--')) : given
+  const options = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
   if (options.includes('--help') || options.includes('-h')) {
     await print(helpOf(name, command), streams, stop)
     return 0
   }
   const isServer = (word: string, nth: number): boolean =>
-    isServerUrl(word) && !URL_FLAGS.includes(given[nth - 1] ?? '')
-  if (command.needsFiles && given.some(isServer)) {
+    isServerUrl(word) && !URL_FLAGS.includes(argv[nth - 1] ?? '')
+  if (command.needsFiles && argv.some(isServer)) {
     throw new UsageError(
       `'tetralog ${name}' works on files, and takes no URL: run it on the machine that has the store, with its directory`,
     )
   }
-  const { words, values } = readWords(command, given)
-  // Elsewhere the later words are names and payloads.
-  const locations = command.needsFiles || 'journal' in command.options ? words : words.slice(0, 1)
+  const { args, values } = parseCommandLine(command, argv)
+  // In other commands, only the first argument is a location. The rest are names or payloads, which may look like URLs.
+  const locations = command.needsFiles || 'journal' in command.options ? args : args.slice(0, 1)
   if (locations.some(isJournalUrl)) {
     throw new UsageError('the address of a journal is not a directory: put it after --journal')
   }
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })
-  const code = await command.run({ words, values, terminal, signal })
-  // A signal is how a server ends, so it is no failure there. Flushing would throw it.
+  const code = await command.run({ args, values, terminal, signal })
+  // A signal is the normal way to stop a server, but `flush()` would throw it as an error.
   if (command !== serve) await terminal.flush()
   return code ?? 0
 }
@@ -175,8 +178,8 @@ async function print(text: string, streams: Streams, stop: AbortController): Pro
 function commandOf(name: string): Command {
   const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined
   if (command !== undefined) return command
-  const meant = suggest(name, Object.keys(COMMANDS))
-  const hint = meant === undefined ? '' : `; did you mean '${meant}'?`
+  const suggestion = suggest(name, Object.keys(COMMANDS))
+  const hint = suggestion === undefined ? '' : `; did you mean '${suggestion}'?`
   // What follows '=' may be a token.
   throw new UsageError(`there is no command '${name.split('=')[0]}'${hint}`)
 }

@@ -1,4 +1,4 @@
-// What `serve` logs of its process and its store. The server's thread logs the requests.
+// Logs events of the process and the store for `serve`. Requests are logged by the server's thread.
 import process from 'node:process'
 import type { Logger } from '../base/logger.js'
 import { within } from '../base/loop/time.js'
@@ -14,7 +14,10 @@ const PAUSE_FACTOR = 4
 const MAX_POLL_MS = 5000
 const LAST_POLL_MS = 5000
 
-/** Logs warnings, which Node.js would print as text, and cloning. Returns the function that ends this. */
+/**
+ * Logs process warnings, which Node.js would print as plain text, and the start of a clone. Returns a function that stops
+ * this.
+ */
 export function logProcess(logger: Logger): () => void {
   const printers = process.listeners('warning')
   const onWarning = ({ code, name, message }: NodeJS.ErrnoException): void =>
@@ -33,12 +36,12 @@ export function logProcess(logger: Logger): () => void {
 }
 
 /**
- * Logs deletions and changes of the cluster, until the returned function is called. It polls, because they may be the work of
- * another thread, process or node.
+ * Logs deletions and changes in the cluster until the returned function is called. It polls, because another thread, process
+ * or node may make them.
  */
 export async function logStore(store: Store, logger: Logger): Promise<() => Promise<void>> {
   const checks = [deletionCheck(store, logger), clusterCheck(store, logger)]
-  // What a failed check has missed is found by the next.
+  // Errors are ignored, because the next check finds whatever this one missed.
   const check = () => Promise.allSettled(checks.map((one) => one()))
   let timer: NodeJS.Timeout | undefined
   let isStopped = false
@@ -65,7 +68,7 @@ function deletionCheck(store: Store, logger: Logger): () => Promise<void> {
   let known: { readonly epoch: number; readonly ids: ReadonlySet<string> } | undefined
   return async () => {
     if (!logger.isEnabled('info')) return
-    // A reader of the files updates its epoch with this.
+    // This call makes a read-only store refresh its deletion epoch.
     await store.head()
     const epoch = session.native.deletionEpoch
     if (epoch === known?.epoch) return

@@ -1,4 +1,4 @@
-// The node mode of `serve`: reads the node's options.
+// The options with which `serve` runs as a node of a cluster.
 
 import { plainLine } from '../base/plain-text.js'
 import { checkedAddress } from '../rpc/address.js'
@@ -16,12 +16,16 @@ export const NODE = {
     value: 'MS',
     help: 'how long a write waits for an unavailable journal; default: 10000',
   },
-  'node-url': { type: 'string', value: 'URL', help: 'where the other nodes reach this one' },
+  'node-url': {
+    type: 'string',
+    value: 'URL',
+    help: 'the address at which other nodes forward appends to this one, and clone it',
+  },
   'node-token': {
     type: 'string',
     once: true,
     value: 'TOKEN',
-    help: 'the token for admin that all nodes have; default: TETRALOG_NODE_TOKEN',
+    help: 'the admin token that all nodes share; default: TETRALOG_NODE_TOKEN',
   },
 } as const satisfies Options
 
@@ -33,9 +37,9 @@ export async function nodeOptionsOf(
 ): Promise<NodeOptions> {
   const journal = await journalOf(values)
   if (journal === undefined) {
-    const given = Object.keys(NODE).find((name) => name in values)
-    if (given === undefined) return {}
-    throw new UsageError(`--${given} is for a node of a cluster: give --journal too`)
+    const passed = Object.keys(NODE).find((name) => name in values)
+    if (passed === undefined) return {}
+    throw new UsageError(`--${passed} is for a node of a cluster: pass --journal too`)
   }
   const journalTimeoutMs = wholeNumber(values['journal-timeout'], 'journal-timeout', 2 ** 31 - 1)
   const link = linkOf(values)
@@ -47,11 +51,11 @@ export async function nodeOptionsOf(
 
 function linkOf({
   'node-url': url,
-  'node-token': given,
+  'node-token': passed,
 }: Values<typeof NODE>): NodeLink | undefined {
   if (url === undefined) {
-    if (given === undefined) return undefined
-    throw new UsageError('--node-token goes with --node-url: give the address of this node too')
+    if (passed === undefined) return undefined
+    throw new UsageError('--node-token goes with --node-url: pass the address of this node too')
   }
   try {
     checkedAddress(url, '--node-url', '')
@@ -60,25 +64,25 @@ function linkOf({
       '--node-url must be the one address of this node, like http://10.0.0.1:2113, with no more than a host and a path',
     )
   }
-  const token = given === undefined ? variable('TETRALOG_NODE_TOKEN') : plainLine(given)
+  const token = passed === undefined ? variable('TETRALOG_NODE_TOKEN') : plainLine(passed)
   if (token === undefined || TOKEN.test(token)) return { url, token }
   throw new UsageError(
-    `${given === undefined ? 'TETRALOG_NODE_TOKEN' : '--node-token'} must be 16 to 512 letters, digits or ._~+/=-: 'openssl rand -hex 24' makes one`,
+    `${passed === undefined ? 'TETRALOG_NODE_TOKEN' : '--node-token'} must be 16 to 512 letters, digits or ._~+/=-: 'openssl rand -hex 24' makes one`,
   )
 }
 
-/** Says why nodes with these options cannot pass appends to each other, if that is so. */
-export async function peerProblem(
+/** Returns a warning if nodes with these options cannot forward appends to each other. */
+export async function forwardingProblem(
   { token }: NodeLink,
   tokens: string | undefined,
 ): Promise<string | undefined> {
-  const result =
-    'Until then nodes cannot clone each other, and compete to write to the journal, which is slower.'
+  const consequence =
+    'Until then nodes cannot clone each other, and compete to write to the journal.'
   if (token === undefined) {
-    return `This node has no token for the others: give all the same --node-token or TETRALOG_NODE_TOKEN. ${result}`
+    return `This node has no token for the others: set the same --node-token or TETRALOG_NODE_TOKEN on all nodes. ${consequence}`
   }
   if (tokens === undefined) return undefined
   const { entries } = entriesOf((await readTexts([tokens])).join())
   if (entries.get(token) === 'admin') return undefined
-  return `${tokens} does not give the nodes' token the permission 'admin': add a line for it. ${result}`
+  return `${tokens} does not give the nodes' token the permission 'admin': add a line for it. ${consequence}`
 }

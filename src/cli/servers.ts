@@ -13,13 +13,13 @@ export const SERVER = {
     type: 'string',
     once: true,
     value: 'TOKEN',
-    help: 'if DIR is the URL of a server: its token; default: TETRALOG_TOKEN',
+    help: 'if DIR is a URL: the token for the server; default: TETRALOG_TOKEN',
   },
   ca: {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: "if DIR is a URL: the certificate that the server's is signed with, in PEM",
+    help: 'if DIR is a URL: the certificate authority to trust, in PEM',
   },
   cert: {
     type: 'string',
@@ -33,24 +33,24 @@ export const SERVER = {
 type ServerCall = Call<typeof SERVER>
 
 export function refuseServerOptions({ values }: ServerCall): void {
-  const given = Object.keys(SERVER).find((name) => name in values)
-  if (given === undefined) return
-  if (given === 'key')
+  const option = Object.keys(SERVER).find((name) => name in values)
+  if (option === undefined) return
+  if (option === 'key')
     throw new UsageError('--key goes with --cert and a URL. Did you mean --keys?')
   throw new UsageError(
-    `--${given} is for a server: give its URL for DIR, like http://localhost:2113, or leave --${given} out`,
+    `--${option} is for a server: pass its URL as DIR, like http://localhost:2113, or leave --${option} out`,
   )
 }
 
-/** The servers that the first word names, and what it takes to call them. */
+/** The servers that the first argument names, and the credentials for them. */
 export interface Servers extends TlsSettings {
   readonly urls: readonly URL[]
   readonly token: string | undefined
 }
 
 export async function serversOf(call: ServerCall): Promise<Servers> {
-  const { words, values } = call
-  const urls = (words[0] as string).split(',').map(urlOf)
+  const { args, values } = call
+  const urls = (args[0] as string).split(',').map(urlOf)
   const { token, source } = tokenOf(call)
   if (token !== undefined && !/^[!-~]+$/.test(token)) {
     throw new UsageError(`${source} must be the token alone: text without spaces, and not empty`)
@@ -66,12 +66,12 @@ export async function serversOf(call: ServerCall): Promise<Servers> {
   try {
     return { urls, ...checkedCredentials({ token, ...pems }, 'options') }
   } catch (error) {
-    throw new UsageError(inFlags((error as Error).message))
+    throw new UsageError(withTlsFlags((error as Error).message))
   }
 }
 
-/** Rewords a message about the options for TLS. */
-export const inFlags = (message: string): string =>
+/** Rewrites an error message about TLS, so that it names the command's flags instead of the API's options. */
+export const withTlsFlags = (message: string): string =>
   message
     .replace('the options cert and key', '--cert FILE and --key FILE')
     .replace(/options\.(ca|cert|key)\b/g, '--$1')
@@ -81,7 +81,7 @@ export async function connect(call: ServerCall): Promise<Store> {
   const { urls, ...credentials } = await serversOf(call)
   return Store.connect(urls, { ...credentials, signal: call.signal }).catch((error: unknown) => {
     if (!(error instanceof TetralogError)) throw error
-    throw new Error(problemOfServer(call, error), { cause: error })
+    throw new Error(explainServerError(call, error), { cause: error })
   })
 }
 
@@ -114,22 +114,22 @@ async function pemIn(file: string, option: keyof TlsSettings): Promise<string> {
   throw new Error(`the file of --${option} has no ${kind} in PEM: ${file}`)
 }
 
-/** Says an error of a connection in the words of this command. */
-export function problemOfServer(call: ServerCall, error: TetralogError): string {
-  const url = call.words[0] as string
-  if (isAboutCertificate(error.message)) return inFlags(error.message)
+/** Returns the message for an error of a connection, with advice that names the command's flags. */
+export function explainServerError(call: ServerCall, error: TetralogError): string {
+  const url = call.args[0] as string
+  if (isAboutCertificate(error.message)) return withTlsFlags(error.message)
   if (error.code === 'ERR_FORBIDDEN') {
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`
     if (token === undefined)
-      return `${needs}: give a token that has it with --token or TETRALOG_TOKEN`
-    // The server has said why it refuses a signed token, or what that is limited to.
+      return `${needs}: pass a token that has it with --token or TETRALOG_TOKEN`
+    // For a signed token, the server's own message says why it was refused, or what it is limited to.
     if (/^ey[\w-]+\.[\w-]+\.[\w-]*$/.test(token)) return error.message
-    // Every other token that a server knows may read.
-    const lack = error.needed === 'read' ? 'is not known there' : 'does not have it'
-    return `${needs}, and the token in ${source} ${lack}: give another one with --token`
+    // Any other token that the server knows has at least the permission to read.
+    const fault = error.needed === 'read' ? 'is not known there' : 'does not have it'
+    return `${needs}, and the token in ${source} ${fault}: pass another one with --token`
   }
-  // The reason is only there as text, that of Node.js.
+  // The cause is available only as the text of a Node.js error within the message.
   const [, reason] = /cannot be reached: ([\s\S]*)\. Check that/.exec(error.message) ?? []
   if (error.code !== 'ERR_UNREACHABLE' || reason === undefined) return error.message
   if (/wrong version number|packet length too long/.test(reason)) {
@@ -140,10 +140,10 @@ export function problemOfServer(call: ServerCall, error: TetralogError): string 
   }
   if (/certificate/.test(reason)) {
     const [short] = reason.split(';')
-    const cure = /expired|not yet valid/.test(reason)
-      ? 'the server needs another one'
-      : 'give the certificate that it is signed with by --ca FILE'
-    return `the certificate of ${url} is not trusted (${short}): ${cure}`
+    const advice = /expired|not yet valid/.test(reason)
+      ? 'the server needs a valid one'
+      : 'pass the certificate of its authority with --ca FILE'
+    return `the certificate of ${url} is not trusted (${short}): ${advice}`
   }
   const mayHaveTls = /^http:/i.test(url) && /answers 400|socket hang up|ECONNRESET/.test(reason)
   return mayHaveTls

@@ -1,4 +1,5 @@
-// Opens stores for commands. A mistyped path creates no store.
+// Opens the store that a command names, runs the command's work, and closes the store. Errors are rewritten in terms of the
+// command line. A mistyped path never creates a store.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { bucketReason, TetralogError } from '../base/errors.js'
@@ -14,11 +15,11 @@ import { isUnfinishedClone, isVacant } from '../open/staging.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
 import type { BucketOptions } from '../types/index.js'
-import { BUCKET, bucketOf, inBucketFlags } from './buckets.js'
+import { BUCKET, bucketOf, withBucketFlags } from './buckets.js'
 import { type Call, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
-import { makeStore } from './new-store.js'
-import { connect, problemOfServer, refuseServerOptions, SERVER } from './servers.js'
+import { createStore } from './new-store.js'
+import { connect, explainServerError, refuseServerOptions, SERVER } from './servers.js'
 
 /** Options of all commands that take a directory or a URL for DIR. */
 export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
@@ -28,11 +29,11 @@ type Work<T> = (store: Store) => Promise<T>
 
 export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
 
-/** Opens the store that the first word names beside its writer, if it has one. */
+/** Runs `work` on the store that the first argument names. A directory is opened read-only, so a writer can keep running. */
 export const withReader = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
   withStore(call, (directory) => openReader(call, directory, false), work)
 
-/** The same for a command that signs. */
+/** Like `withReader()`, but also loads the signer. */
 export const withSigner = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
   withStore(call, (directory) => openReader(call, directory, true), work)
 
@@ -43,19 +44,22 @@ async function openReader(call: StoreCall, directory: string, signs: boolean): P
   return Store.open(directory, { readOnly: true, integrity, bucket, signal, onProgress })
 }
 
-/** Opens a store for changing it, through its writer if it has one. It must be there, unless `create` is set. */
+/**
+ * Runs `work` on a writable store. If another process is the writer, changes go through it. The store must exist, unless
+ * `create` is set.
+ */
 export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): Promise<T> {
   const { signal, terminal } = call
   const onProgress = terminal.progress
-  const given = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
+  const defaults = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
   let removeIfUnused: (() => Promise<void>) | undefined
   const open = async (directory: string): Promise<Store> => {
     const path = directoryOf(directory)
     const bucket = bucketOf(call.values)
     const options = {
-      ...given,
+      ...defaults,
       integrity: await readKeys(call.values, path),
-      // A command does not know how much history the service keeps, so it ends none by age.
+      // A command does not know how much history the service keeps, so it never expires restore points.
       bucket: bucket && {
         ...bucketSettings(bucket, 'options.bucket'),
         historyMs: Number.POSITIVE_INFINITY,
@@ -66,9 +70,9 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       await refuseImplicitRestore(path, bucket, signal)
     // Without --create the path may be mistyped.
     if (create) await restoreIfVacant(path, options)
-    const made = create && !isStore(path) ? await makeStore(path, options) : undefined
-    removeIfUnused = made?.removeIfUnused
-    return made?.store ?? storeOf(await openForCommand(path, options))
+    const created = create && !isStore(path) ? await createStore(path, options) : undefined
+    removeIfUnused = created?.removeIfUnused
+    return created?.store ?? storeOf(await openForCommand(path, options))
   }
   return withStore(call, open, (store) =>
     work(store).catch(async (error: unknown) => {
@@ -78,7 +82,7 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
   )
 }
 
-/** A variable that was set for the service must not turn a scratch directory into its store. */
+/** Prevents a `TETRALOG_BUCKET` that was set for the service from restoring the service's store into a scratch directory. */
 async function refuseImplicitRestore(
   path: string,
   bucket: BucketOptions,
@@ -99,7 +103,7 @@ export function isStore(directory: string): boolean {
 }
 
 /** Whether opening failed because the directory is that of a node. */
-export function isWithoutJournal(error: unknown): boolean {
+export function isJournalMissing(error: unknown): boolean {
   return (
     error instanceof TetralogError && error.code === 'ERR_JOURNAL' && error.reason === 'missing'
   )
@@ -110,7 +114,7 @@ async function withStore<T>(
   open: (directory: string) => Promise<Store>,
   work: Work<T>,
 ): Promise<T> {
-  const location = call.words[0] as string
+  const location = call.args[0] as string
   const isServer = isServerUrl(location)
   if (isServer && call.values.bucket !== undefined)
     throw new UsageError('--bucket is for a directory: a server has its own, so leave it out')
@@ -120,10 +124,10 @@ async function withStore<T>(
     ? await connect(call)
     : await open(location).catch(async (error: unknown) => {
         if (error instanceof UsageError) throw error
-        throw new Error(await problemOf(location, error), { cause: error })
+        throw new Error(await explainOpenError(location, error), { cause: error })
       })
   call.terminal.clearProgress()
-  // Not every call takes a signal, and closing ends the wait for a writer that does not answer.
+  // Not every call takes a signal. Closing the store also ends the wait for a writer that does not answer.
   const close = (): Promise<void> => store.close().catch(() => {})
   const signal = contextOf(store, 'close').writer.isOverRpc ? call.signal : undefined
   onAbort(signal, close)
@@ -132,30 +136,30 @@ async function withStore<T>(
     await store.close()
     return result
   } catch (error) {
-    // An error of closing only follows from this one.
+    // An error from closing would only be a consequence of this one, so it is ignored.
     await close()
     if (!(error instanceof TetralogError)) throw error
-    const here = isWithoutJournal(error) ? stoppedNode(location) : error.message
-    const problem = isServer ? problemOfServer(call, error) : here
-    const isLost = ['ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code)
-    const doubt = isLost && error.written === 'unknown' ? ` ${DOUBT}` : ''
-    throw new Error(problem + doubt, { cause: error })
+    const here = isJournalMissing(error) ? stoppedNode(location) : error.message
+    const problem = isServer ? explainServerError(call, error) : here
+    const isDisconnected = ['ERR_LOCKED', 'ERR_UNREACHABLE'].includes(error.code)
+    const warning = isDisconnected && error.written === 'unknown' ? ` ${MAY_BE_STORED}` : ''
+    throw new Error(problem + warning, { cause: error })
   } finally {
     offAbort(signal, close)
   }
 }
 
 const stoppedNode = (directory: string): string =>
-  `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or give the URL of a node that runs. 'tetralog journal leave' makes it an ordinary store for good`
+  `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or pass the URL of a running node. 'tetralog journal leave' makes it an ordinary store permanently`
 
 export const unfinishedClone = (directory: string): string =>
-  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again, or 'tetralog restore' if that made it`
+  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again, or 'tetralog restore' if that created it`
 
-const DOUBT = 'The change may have been stored anyway: check before you retry.'
+const MAY_BE_STORED = 'The change may have been stored anyway: check before you retry.'
 
-/** Says why a store cannot be opened, in the words of this command. */
-async function problemOf(directory: string, error: unknown): Promise<string> {
-  if (isWithoutJournal(error)) return stoppedNode(directory)
+/** Returns the message for a store that could not be opened, with advice that fits the command line. */
+async function explainOpenError(directory: string, error: unknown): Promise<string> {
+  if (isJournalMissing(error)) return stoppedNode(directory)
   if (isUnfinishedClone(directory)) return unfinishedClone(directory)
   if (error instanceof TetralogError) {
     const mayBeMissing = error.code === 'ERR_IO' || error.code === 'ERR_FORMAT'
@@ -169,10 +173,10 @@ async function problemOf(directory: string, error: unknown): Promise<string> {
       const found = await readDiscoveryFile(directory).catch(() => undefined)
       const reason =
         found === undefined
-          ? 'takes no commands: it has an older release of Tetralog, repairs the store, or is still busy with its start. Try again later, or end it first'
-          : 'does not answer: it is stopped, busy, or in another container. Try again later, or where it runs'
+          ? 'takes no commands: it has an older release of Tetralog, repairs the store, or is still starting. Try again later, or stop it first'
+          : 'does not answer: it is stopped, busy, or in another container. Try again later, or run the command in its container'
       return `${directory} is open for writing in ${holder}, which ${reason}`
     }
   }
-  return error instanceof Error ? inBucketFlags(error.message) : String(error)
+  return error instanceof Error ? withBucketFlags(error.message) : String(error)
 }

@@ -6,37 +6,36 @@ import { cut, pad, widthOf } from './text.js'
 
 const FIRST_ROWS = 50
 const GAP = '  '
-/** Columns of text that is cut, at least. */
-const LEAST = 4
+/** The smallest width to which a text cell is truncated. */
+const MIN_TEXT_WIDTH = 4
 
 /** Numbers and times are never cut. Numbers are right-aligned. */
 export type Cell = string | number | Date
 
-/** Shows a cell in one line. */
+/** Returns a cell as one line of printable text. */
 export function textOf(cell: Cell): string {
   return cell instanceof Date ? cell.toISOString() : printable(String(cell))
 }
 
 /** The widths of the columns of a table. */
 class Columns {
-  readonly #room: number
-  /** What the cells so far need. */
+  readonly #terminalWidth: number
+  /** The width of the widest cell in each column so far. */
   readonly #needed: number[] = []
-  /** The columns that have numbers and times. */
-  readonly #whole = new Set<number>()
+  /** The columns with numbers or times, which are never truncated. */
+  readonly #unbreakable = new Set<number>()
   #widths: readonly number[] = []
 
-  /** `room` is the width of the terminal. */
-  constructor(room: number) {
-    this.#room = room
+  constructor(terminalWidth: number) {
+    this.#terminalWidth = terminalWidth
   }
 
-  /** Makes room for the cells of some rows. */
+  /** Widens the columns to fit more rows. */
   add(rows: readonly (readonly Cell[])[]): void {
     let isWider = false
     for (const row of rows) {
       row.forEach((cell, nth) => {
-        if (typeof cell !== 'string') this.#whole.add(nth)
+        if (typeof cell !== 'string') this.#unbreakable.add(nth)
         const width = widthOf(textOf(cell))
         if (width <= (this.#needed[nth] ?? -1)) return
         this.#needed[nth] = width
@@ -46,30 +45,32 @@ class Columns {
     if (isWider) this.#widths = this.#fit()
   }
 
-  /** Shares the room that numbers and times leave among the texts. Those that need less than their share get it all. */
+  /**
+   * Divides the width that numbers and times leave among the text columns. What a narrow column does not need goes to the
+   * wider ones.
+   */
   #fit(): number[] {
     const widths = [...this.#needed]
-    const isText = (nth: number): boolean => !this.#whole.has(nth)
-    let left = this.#room - GAP.length * (widths.length - 1)
+    const isText = (nth: number): boolean => !this.#unbreakable.has(nth)
+    let left = this.#terminalWidth - GAP.length * (widths.length - 1)
     for (const [nth, width] of widths.entries()) if (!isText(nth)) left -= width
     const texts = [...widths.keys()].filter(isText)
     texts.sort((a, b) => (widths[a] as number) - (widths[b] as number))
     texts.forEach((nth, before) => {
       const share = Math.floor(left / (texts.length - before))
-      widths[nth] = Math.min(widths[nth] as number, Math.max(share, LEAST))
+      widths[nth] = Math.min(widths[nth] as number, Math.max(share, MIN_TEXT_WIDTH))
       left -= widths[nth] as number
     })
     return widths
   }
 
-  /** Returns a row as a line. */
   line(row: readonly Cell[]): string {
     const cells = row.map((cell, nth) => {
       const [text, width] = [textOf(cell), this.#widths[nth] as number]
       if (typeof cell === 'number') return text.padStart(width)
       return pad(cell instanceof Date ? text : cut(text, width), width)
     })
-    return cut(cells.join(GAP).trimEnd(), this.#room)
+    return cut(cells.join(GAP).trimEnd(), this.#terminalWidth)
   }
 }
 
@@ -80,11 +81,11 @@ export function aligned(rows: readonly (readonly Cell[])[], width: number): stri
   return rows.map((row) => columns.line(row))
 }
 
-/** Rows below their headings, written as they come. */
+/** A table that is printed as its rows arrive, so that a long list needs little memory. */
 export class Table {
   readonly #terminal: Terminal
   readonly #columns: Columns
-  /** The rows that come before the widths are known. */
+  /** The first rows, which are held back to choose the column widths. */
   #first: (readonly Cell[])[] | undefined
 
   constructor(terminal: Terminal, headings: readonly string[]) {
@@ -98,7 +99,7 @@ export class Table {
     if (this.#first.push(row) > FIRST_ROWS) await this.flush()
   }
 
-  /** Writes the rows that wait. */
+  /** Prints the rows that were held back. */
   async flush(): Promise<void> {
     const first = this.#first ?? []
     this.#first = undefined
@@ -112,7 +113,7 @@ export class Table {
   }
 }
 
-/** Writes a list: as a table for people, as a line of JSON for each item for programs. */
+/** Prints a list as a table, or as one line of JSON per item. */
 export async function writeList<T>(
   terminal: Terminal,
   headings: readonly string[],

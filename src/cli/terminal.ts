@@ -1,4 +1,5 @@
-// The terminal or the pipe that a command writes to.
+// A command's output. It chooses between text and JSON, escapes control characters on a terminal, and stops the command when
+// its output is closed.
 import { Writable } from 'node:stream'
 import { now, setInterval, stringifyJson } from '../base/platform.js'
 import { printable, printableLines } from '../base/printable.js'
@@ -8,7 +9,7 @@ import type { Progress } from '../types/index.js'
 /** The reader of the output has closed it, as `head` does. */
 export class OutputClosed extends Error {}
 
-/** The output cannot be written, because a disk is full, say. */
+/** The output cannot be written, for example because the disk is full. */
 export class OutputFailed extends Error {}
 
 /** The streams of a process. */
@@ -18,38 +19,38 @@ export interface Streams {
   readonly stderr: NodeJS.WriteStream
 }
 
-// Characters that are written at once.
-const CHUNK = 64 * 1024
+// Output is buffered up to this many characters.
+const BUFFER_LENGTH = 64 * 1024
 const REPORT_MS = 200
 const POLL_MS = 200
 
 export class Terminal {
-  /** Whether a person reads the output. */
+  /** Whether to print text for people, rather than JSON. */
   readonly isTable: boolean
   readonly width: number
   readonly streams: Streams
   readonly #stop: AbortController
-  #waiting = ''
+  #buffer = ''
   #reportedAt = 0
   #hasProgress = false
 
-  constructor(streams: Streams, stop: AbortController, given: { json?: boolean; table?: boolean }) {
+  constructor(streams: Streams, stop: AbortController, flags: { json?: boolean; table?: boolean }) {
     const { stdout } = streams
     this.streams = streams
     this.#stop = stop
-    this.isTable = given.table ?? (given.json === true ? false : stdout.isTTY === true)
-    // Some terminals say that they have no columns.
+    this.isTable = flags.table ?? (flags.json === true ? false : stdout.isTTY === true)
+    // Some terminals report a width of 0.
     this.width = stdout.columns || (stdout.isTTY ? 80 : 120)
     stdout.on('error', (error) => this.#fail(error))
   }
 
-  /** Returns a stream to the output, for a command that only writes there. */
+  /** Returns stdout as a stream, for a command whose only effect is its output. */
   output(): NodeJS.WritableStream {
-    this.endWithReader()
+    this.stopWhenOutputCloses()
     const { stdout } = this.streams
     if (!stdout.isTTY) return stdout
     const write = async (chunk: Buffer): Promise<void> => {
-      this.#waiting += printableLines(chunk.toString())
+      this.#buffer += printableLines(chunk.toString())
       await this.flush()
     }
     return new Writable({
@@ -58,16 +59,16 @@ export class Terminal {
   }
 
   /**
-   * Ends the command when the reader of its output has closed it, also while there is nothing to write. It is for commands
-   * that do nothing else.
+   * Stops the command when its output is closed, as by `| head`, even while it has nothing to print. Only commands that change
+   * nothing may call this.
    */
-  endWithReader(): void {
-    // A stream that a test substitutes has no number.
+  stopWhenOutputCloses(): void {
+    // A stream that a test substitutes has no file descriptor.
     if ((this.streams.stdout as { fd?: number }).fd !== 1) return
-    const look = (): void => {
+    const check = (): void => {
       if (outputIsClosed()) this.#stop.abort(new OutputClosed())
     }
-    setInterval(look, POLL_MS).unref()
+    setInterval(check, POLL_MS).unref()
   }
 
   #fail(error: NodeJS.ErrnoException): void {
@@ -76,27 +77,27 @@ export class Terminal {
     this.#stop.abort(isClosed ? new OutputClosed() : new OutputFailed(message, { cause: error }))
   }
 
-  /** Writes lines that are for programs, or are printable. Those of a long output are written together. */
+  /** Prints JSON, or text that is already escaped. The output is buffered until `flush()`, or until the buffer is full. */
   async line(text: string): Promise<void> {
-    this.#waiting += `${this.streams.stdout.isTTY ? printableLines(text) : text}\n`
-    if (this.#waiting.length >= CHUNK) await this.flush()
+    this.#buffer += `${this.streams.stdout.isTTY ? printableLines(text) : text}\n`
+    if (this.#buffer.length >= BUFFER_LENGTH) await this.flush()
   }
 
-  /** Writes a sentence for people. It may have names and values from anywhere. */
-  say(text: string): Promise<void> {
+  /** Prints a line for people. Control characters are escaped, because it may quote stored names and values. */
+  text(text: string): Promise<void> {
     return this.line(printable(text))
   }
 
-  /** Writes a result: in words for people, as JSON for programs. */
-  tell(text: string, result: unknown): Promise<void> {
-    return this.isTable ? this.say(text) : this.line(stringifyJson(result))
+  /** Prints a result: `text` for people, or `result` as JSON for programs. */
+  result(text: string, result: unknown): Promise<void> {
+    return this.isTable ? this.text(text) : this.line(stringifyJson(result))
   }
 
   async flush(): Promise<void> {
     const { signal } = this.#stop
     signal.throwIfAborted()
-    const text = this.#waiting
-    this.#waiting = ''
+    const text = this.#buffer
+    this.#buffer = ''
     if (text === '') return
     this.clearProgress()
     await new Promise<void>((resolve) => {
@@ -113,13 +114,13 @@ export class Terminal {
     signal.throwIfAborted()
   }
 
-  /** Writes a message for people beside the output. */
+  /** Prints a message on stderr, so that it does not mix with the data on stdout. */
   note(text: string): void {
     this.clearProgress()
     this.streams.stderr.write(`${printable(text)}\n`)
   }
 
-  /** Shows the progress of long work, to people only. */
+  /** Shows the progress of long work, if stderr is a terminal. */
   readonly progress = ({ events, bytes, share }: Progress): void => {
     if (this.streams.stderr.isTTY !== true || now() - this.#reportedAt < REPORT_MS) return
     this.#reportedAt = now()
@@ -129,19 +130,18 @@ export class Terminal {
     this.streams.stderr.write(`\r\x1b[K${done}${count}${size(bytes)}`)
   }
 
-  /** Removes the line with the progress. */
   clearProgress(): void {
     if (this.#hasProgress) this.streams.stderr.write('\r\x1b[K')
     this.#hasProgress = false
   }
 }
 
-/** Writes a number with its thousands apart. */
+/** Formats a number with thousands separators. */
 export function grouped(count: number): string {
   return count.toLocaleString('en')
 }
 
-/** Writes a number with what it counts, as in `1 event is` and `2 events are`. */
+/** Formats a number with its noun, as in `1 event is` and `2 events are`. */
 export function counted(count: number, one: string, several: string): string {
   return `${grouped(count)} ${count === 1 ? one : several}`
 }

@@ -1,4 +1,5 @@
-// The terminal browser: a stack of views, and its key bindings.
+// `tetralog browse` lets an operator explore a store without composing filters. The browser is a stack of views (entities,
+// events, one event): Enter pushes a view, and Esc pops it. This file has the stack and the key bindings.
 
 import { printable } from '../../base/printable.js'
 import type { Store } from '../../store.js'
@@ -21,7 +22,8 @@ export interface Key {
   readonly ctrl?: boolean | undefined
 }
 
-const LINES: Readonly<Record<string, number>> = {
+/** The keys that move the selection, and by how many lines. */
+const MOVES: Readonly<Record<string, number>> = {
   up: -1,
   k: -1,
   down: 1,
@@ -58,25 +60,25 @@ export class Browser {
     const { lines, selected } = this.#view.show(rows - 2, columns)
     const space = Array.from({ length: Math.max(0, rows - 2 - lines.length) }, () => '')
     const title = cut(printable(this.#view.title), columns)
-    const last = cut(this.#lastLine(), columns)
+    const last = cut(this.#statusLine(), columns)
     this.#screen.draw(
       [title, ...lines, ...space, last],
       selected === undefined ? undefined : selected + 1,
     )
   }
 
-  #lastLine(): string {
+  #statusLine(): string {
     if (this.#typed !== undefined) return `/${printable(this.#typed)}`
     return this.#message || [this.#view.help, 'Esc: back  q: quit'].filter(Boolean).join('  ')
   }
 
-  /** Does what a key asks for. Returns whether to go on. */
+  /** Handles a key press. Returns false if the user quits. */
   async press(key: Key): Promise<boolean> {
     this.#message = ''
     try {
-      if (this.#typed !== undefined) await this.#type(key, this.#typed)
+      if (this.#typed !== undefined) await this.#editFilter(key, this.#typed)
       else if (key.name === 'q') return false
-      else await this.#command(key)
+      else await this.#runKey(key)
     } catch (error) {
       this.#message = printable(error instanceof Error ? error.message : String(error))
     }
@@ -84,10 +86,10 @@ export class Browser {
     return true
   }
 
-  async #command({ name = '', sequence }: Key): Promise<void> {
+  async #runKey({ name = '', sequence }: Key): Promise<void> {
     const page = this.#screen.rows - 3
     const lines =
-      name === 'pageup' ? -page : name === 'pagedown' || name === 'space' ? page : LINES[name]
+      name === 'pageup' ? -page : name === 'pagedown' || name === 'space' ? page : MOVES[name]
     if (lines !== undefined) await this.#view.move(lines)
     else if (name === 'return' || name === 'right') await this.#push(await this.#view.open())
     else if (name === 'escape' || name === 'left' || name === 'backspace') this.#pop()
@@ -95,7 +97,7 @@ export class Browser {
     else if (sequence === '/') this.#typed = this.#view.filter
   }
 
-  async #type({ name, sequence = '', ctrl }: Key, text: string): Promise<void> {
+  async #editFilter({ name, sequence = '', ctrl }: Key, text: string): Promise<void> {
     if (name === 'escape') this.#typed = undefined
     else if (name === 'backspace') this.#typed = [...text].slice(0, -1).join('')
     else if (name !== 'return') this.#typed = ctrl ? text : text + sequence

@@ -10,7 +10,7 @@ interface Entity extends Item {
 
 export class Entities extends List<Entity> implements View {
   readonly title: string
-  readonly help = 'Enter: its events  a: all events  /: names that start with'
+  readonly help = 'Enter: its events  a: all events  /: filter by prefix'
   readonly filter: string
   /** Entities are read forwards only. */
   protected override readonly canBeginAtEnd = false

@@ -1,7 +1,7 @@
 // The list view of events that match a filter, including new ones.
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
-import { command, readWords } from '../command.js'
+import { command, parseCommandLine } from '../command.js'
 import { EVENT_HEADINGS, rowOf } from '../events.js'
 import { FILTERS, filterOf } from '../filters.js'
 import { Detail } from './detail.js'
@@ -12,10 +12,10 @@ interface Row extends Item {
   readonly position: number
 }
 
-/** Reads the options of a filter line. */
-const line = command({
+/** A stand-in command, with which the filter line is parsed like the options of `tetralog read`. */
+const FILTER_LINE = command({
   summary: '',
-  words: '',
+  usage: '',
   options: FILTERS,
   examples: [],
   run: async () => undefined,
@@ -29,7 +29,7 @@ export class Events extends List<Row> implements View {
   readonly #match: Filter
   readonly #stop = new AbortController()
 
-  /** `entity` is the one that the filter is for, if it is for one. */
+  /** `entity` is set if the view shows a single entity. `filter` is the text of the filter line. */
   constructor(store: Store, match: Filter = {}, entity?: string, filter = '') {
     super(EVENT_HEADINGS)
     this.#store = store
@@ -55,8 +55,8 @@ export class Events extends List<Row> implements View {
   /** Calls back whenever there are new events, until the view is closed. */
   async follow(changed: () => void): Promise<void> {
     const { signal } = this.#stop
-    const news = this.#store.subscribe(this.#match, { from: 'now', signal })
-    for await (const _ of news.batches()) {
+    const subscription = this.#store.subscribe(this.#match, { from: 'now', signal })
+    for await (const _ of subscription.batches()) {
       await this.refresh()
       changed()
     }
@@ -68,7 +68,7 @@ export class Events extends List<Row> implements View {
   }
 
   async filtered(text: string): Promise<View> {
-    const { values } = readWords(line, text.split(/\s+/).filter(Boolean))
+    const { values } = parseCommandLine(FILTER_LINE, text.split(/\s+/).filter(Boolean))
     const { entity } = this.#match
     const match = { ...filterOf(values), ...(entity && { entity }) }
     const [only] = (entity ?? []) as readonly { readonly exact: string }[]

@@ -2,7 +2,7 @@
 import { Mutex } from '../../base/loop/mutex.js'
 import { aligned, type Cell } from '../table.js'
 
-/** Items that are loaded at once. */
+/** The number of items that are loaded at a time. */
 const PAGE = 200
 
 export interface Item {
@@ -27,7 +27,7 @@ export abstract class List<T extends Item> {
   /** Whether the last items can be loaded without those before them. */
   protected readonly canBeginAtEnd: boolean = true
 
-  /** Loads up to `count` items before or after one, or the first or last ones, in their order. */
+  /** Loads up to `count` items before or after `of`, in list order. Without `of`, it loads the last or the first items. */
   protected abstract load(
     direction: 'before' | 'after',
     of: T | undefined,
@@ -48,7 +48,7 @@ export abstract class List<T extends Item> {
   }
 
   move(by: number): Promise<void> {
-    return this.#alone(async () => {
+    return this.#exclusively(async () => {
       if (Number.isFinite(by)) this.#selected += by
       else if (by < 0 && this.#hasBefore) await this.#jump('after')
       else if (by > 0 && this.#hasAfter && this.canBeginAtEnd) await this.#jump('before')
@@ -60,9 +60,9 @@ export abstract class List<T extends Item> {
     })
   }
 
-  /** Loads what is new after the end, if the end is loaded. A selected last item stays the last one. */
+  /** Loads new items, if the end of the list is loaded. If the last item was selected, the selection follows the end. */
   refresh(): Promise<void> {
-    return this.#alone(async () => {
+    return this.#exclusively(async () => {
       if (this.#hasAfter) return
       const isLast = this.#selected >= this.#items.length - 1
       await this.#extend('after')
@@ -70,12 +70,12 @@ export abstract class List<T extends Item> {
     })
   }
 
-  /** Runs one change after the other. */
-  #alone(change: () => Promise<void>): Promise<void> {
+  /** Runs changes one at a time, because key presses and new events arrive concurrently. */
+  #exclusively(change: () => Promise<void>): Promise<void> {
     return this.#loading.run(change)
   }
 
-  /** Begins anew at the start (`after` nothing) or at the end. */
+  /** Replaces the loaded items with the first page (`after`) or the last (`before`). */
   async #jump(direction: 'before' | 'after'): Promise<void> {
     this.#items = await this.load(direction, undefined, PAGE)
     this.#hasBefore = direction === 'before' && this.#items.length === PAGE

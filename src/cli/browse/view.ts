@@ -5,16 +5,16 @@ export type Key = string
 
 export interface View {
   readonly title: string
-  /** The keys that do something here, beside those that move. */
+  /** A hint about this view's own keys, for the status line. */
   readonly help: string
-  /** The beginning of the filter line; undefined if there is nothing to filter. */
+  /** The initial text of the filter line, or undefined if the view cannot be filtered. */
   readonly filter: string | undefined
   /** Returns at most `height` lines, and the index of the one that is selected. */
   show(
     height: number,
     width: number,
   ): { readonly lines: readonly string[]; readonly selected?: number }
-  /** Moves by a number of lines; infinities are the ends. */
+  /** Moves by a number of lines. An infinite number moves to the start or the end. */
   move(by: number): Promise<void>
   /** Returns the view of what is selected. */
   open(): Promise<View | undefined>

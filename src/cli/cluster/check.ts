@@ -1,4 +1,6 @@
-// Reads a whole journal, and compares copies of its store with it. It writes nothing.
+// Finds out whether a cluster's journal is intact, and which copies of the store can continue with it. A journal that was
+// truncated or rewritten can be consistent in itself, so the check follows its hash chain and also compares it with the nodes
+// and backups that the operator names. It writes nothing.
 import { crc32 } from 'node:zlib'
 import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
@@ -22,26 +24,26 @@ import { decodeItem, hashOf } from '../../cluster/items.js'
 import { FIRST_ITEM } from '../../cluster/timeout-journal.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
 
-/** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
+/** How many reads in a row may be empty although the journal has more entries, as happens with a lagging replica. */
 const MAX_EMPTY_READS = 20
-/** Offsets in a change; docs/format.md has its layout. */
+/** Byte offsets within an encoded change. docs/format.md has the layout. */
 const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
 /**
- * How far a log has come. Events count whether they are hidden or not, and `forgettings` (the deletion epoch) counts deletions
- * by people and by rules.
+ * How far a log has come. `events` includes hidden events. `forgettings` counts deletions and retention runs, under the name that the
+ * journal stores it with.
  */
 export interface Extent {
   readonly events: number
   readonly forgettings: number
 }
 
-/** The facts about a copy. They are read before the journal, so that a node that runs cannot seem to be ahead. */
+/** The state of a node or backup. It is read before the journal, so that a running node cannot appear to be ahead of it. */
 export interface Copy extends Extent {
   readonly store: string
   readonly appliedIndex: AppliedIndex
-  /** The last item that it is known to have applied, which a node that runs may not have saved. */
+  /** The last entry that it is known to have applied. For a running node this can be later than the saved `appliedIndex`. */
   readonly item: number
   /** Its newest event that is not hidden, with the first 8 bytes of its link in hex. */
   readonly newest: { readonly position: number; readonly link: string } | undefined
@@ -54,10 +56,13 @@ export interface Fault {
 }
 
 /**
- * - `fits`: it can go on with the journal, as far as that is intact.
- * - `ahead`, `differs`: it has applied what the journal lacks, or has otherwise.
- * - `behind`: the items that it needs are pruned.
- * - `elsewhere`: its applied index is in another journal of the store. `foreign`: it is of another store.
+ * How a copy relates to the journal:
+ * - `fits`: it can continue with the journal, as far as that is intact.
+ * - `ahead`: it applied entries that the journal has lost.
+ * - `differs`: it applied entries that differ from the journal's.
+ * - `behind`: the entries that it needs are pruned.
+ * - `elsewhere`: it follows another journal of the same store.
+ * - `foreign`: it belongs to another store.
  */
 export type Verdict = 'fits' | 'ahead' | 'differs' | 'behind' | 'elsewhere' | 'foreign'
 
@@ -80,36 +85,36 @@ export async function checkJournal(
 ): Promise<CheckResult> {
   const { journal } = keyed
   const last = await journal.last()
-  let walk = new Walk(keyed, copies)
-  for (let empty = 0, bytes = 0; walk.n < last && walk.fault === undefined; ) {
+  let scan = new JournalScan(keyed, copies)
+  for (let empty = 0, bytes = 0; scan.n < last && scan.fault === undefined; ) {
     signal.throwIfAborted()
-    const items = await journal.read(walk.n)
+    const items = await journal.read(scan.n)
     empty = items.length === 0 ? empty + 1 : 0
     if (empty >= MAX_EMPTY_READS)
       throw unavailable(
         journal,
-        `its last entry is ${last}, but it does not return entry ${walk.n + 1}`,
+        `its last entry is ${last}, but it does not return entry ${scan.n + 1}`,
       )
     if (empty > 0) await wait(empty)
-    if (await isOvertaken(journal, walk.n, items)) {
-      walk = new Walk(keyed, copies)
+    if (await wasPrunedMeanwhile(journal, scan.n, items)) {
+      scan = new JournalScan(keyed, copies)
       continue
     }
     for (const one of items) {
-      if (walk.n < last && walk.fault === undefined) walk.take(one)
+      if (scan.n < last && scan.fault === undefined) scan.take(one)
       bytes += one.item.length
     }
-    const share = (walk.n - walk.first) / Math.max(last - walk.first + 1, 1)
+    const share = (scan.n - scan.first) / Math.max(last - scan.first + 1, 1)
     onProgress({ bytes, share: Math.min(share, 1) })
   }
-  const verdicts = copies.map((copy) => walk.verdictOf(copy))
-  const fault = walk.fault ?? walk.faultBy(copies, verdicts)
-  const { first, n, beginning } = walk
+  const verdicts = copies.map((copy) => scan.verdictOf(copy))
+  const fault = scan.fault ?? scan.faultBy(copies, verdicts)
+  const { first, n, beginning } = scan
   return { first, last: Math.max(last, n), store: beginning?.store, fault, verdicts }
 }
 
-/** Whether a gap after item `n` comes from a node that has pruned meanwhile. */
-async function isOvertaken(
+/** Whether the gap after entry `n` exists only because a node pruned the journal during the check. */
+async function wasPrunedMeanwhile(
   journal: Journal,
   n: number,
   [next]: readonly JournalItem[],
@@ -119,7 +124,8 @@ async function isOvertaken(
   return first !== undefined && first.n > n
 }
 
-class Walk {
+/** Follows the journal entry by entry up to the first fault, and records where each copy departs from it. */
+class JournalScan {
   first = 0
   /** The last item that was found intact. */
   n = 0
@@ -128,11 +134,11 @@ class Walk {
   readonly #journal: KeyedJournal
   readonly #copies: readonly Copy[]
   #chain: Chain | undefined
-  /** Whether the first parts of the present change are pruned. */
-  #isCut = false
+  /** Whether the first parts of the current change are pruned, so that its checksum cannot be verified. */
+  #isChangeIncomplete = false
   /** The log after the last change, if one was seen. */
   #extent: Extent | undefined
-  /** The first item at which a copy has something else. */
+  /** For each copy that differs from the journal, the first entry at which that showed. */
   readonly #differences = new Map<Copy, number>()
 
   constructor(journal: KeyedJournal, copies: readonly Copy[]) {
@@ -171,9 +177,9 @@ class Walk {
         return { kind: 'changed', item: n, message: describeMacFault(n, item) }
       }
       const before = this.#chain ?? this.#anchor(n, item)
-      if (typeof item !== 'string' && item.part === 0) this.#isCut = false
+      if (typeof item !== 'string' && item.part === 0) this.#isChangeIncomplete = false
       const { chain, change } = follow(this.#journal, before, one)
-      if (change !== undefined && !this.#isCut) {
+      if (change !== undefined && !this.#isChangeIncomplete) {
         const end = endOf(change.bytes)
         if (end === undefined) {
           const from = typeof item === 'string' ? n : n - item.part
@@ -199,7 +205,7 @@ class Walk {
   /** Returns the chain before the first item of a pruned journal, as that item records it. */
   #anchor(n: number, item: ReturnType<typeof decodeItem>): Chain {
     const { journal = '', chain = '', part = 0 } = typeof item === 'string' ? {} : item
-    this.#isCut = part > 0
+    this.#isChangeIncomplete = part > 0
     for (const copy of this.#copies) {
       if (copy.appliedIndex.n === n - 1 && copy.appliedIndex.chain !== chain)
         this.#differ(copy, n - 1)
@@ -233,7 +239,7 @@ class Walk {
       : 'fits'
   }
 
-  /** Returns the fault that only copies show: a journal that was cut off, or went on otherwise, is consistent in itself. */
+  /** Returns a fault that only the copies reveal: a journal that was truncated or rewritten is consistent in itself. */
   faultBy(copies: readonly Copy[], verdicts: readonly Verdict[]): Fault | undefined {
     const differing = copies.filter((_, nth) => verdicts[nth] === 'differs')
     if (differing.length > 0) {
@@ -257,8 +263,8 @@ class Walk {
 export const isSameExtent = (one: Extent, other: Extent): boolean =>
   one.events === other.events && one.forgettings === other.forgettings
 
-/** Whether a copy ends with other events than a change has. No log ends in the middle of one. */
-function differs({ events, newest }: Copy, end: End): boolean {
+/** Whether a copy's log contradicts a change: it ends within the change, which no log does, or with another last event. */
+function differs({ events, newest }: Copy, end: ChangeEnd): boolean {
   if (end.firstPosition < events && events < end.events) return true
   return end.link !== undefined && newest?.position === end.events - 1 && newest.link !== end.link
 }
@@ -279,13 +285,13 @@ function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault 
 }
 
 /** The log after a change, with the position of the change's first event, and the link of its last one if it has any. */
-interface End extends Extent {
+interface ChangeEnd extends Extent {
   readonly firstPosition: number
   readonly link: string | undefined
 }
 
-/** Returns undefined if the change is damaged. */
-function endOf(change: Uint8Array): End | undefined {
+/** Decodes where a change leaves the log. Returns undefined if its checksum is wrong. */
+function endOf(change: Uint8Array): ChangeEnd | undefined {
   const bytes = Buffer.from(change.buffer, change.byteOffset, change.length)
   const end = bytes.length - 4
   if (end < STRINGS_AT || crc32(bytes.subarray(0, end)) !== bytes.readUInt32LE(end))

@@ -33,15 +33,15 @@ export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
   return members.list()
 }
 
-/** Returns the figures of the node that a store is connected to, or reads beside; undefined if none answers. */
+/** Returns the statistics of the node that runs at the store's URL or in its directory, or undefined if none answers. */
 export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
   if (contextOf(store, 'stats').session.isRemote) return (await store.stats()).cluster
   return askWriter(store, (writer) => writer.call(CLUSTER_STATS, undefined))
 }
 
 /**
- * Calls the process that writes the directory of a store. Returns undefined if there is none that answers this user. Unlike a shared
- * opening, this never tries for the lock, which would be in the way of a node that starts.
+ * Calls the process that writes the store's directory. Returns undefined if there is none, or it does not answer this user.
+ * Unlike opening with `shared`, this never takes the lock, which could block a node that is starting.
  */
 export async function askWriter<T>(
   store: Store,
@@ -49,14 +49,14 @@ export async function askWriter<T>(
 ): Promise<T | undefined> {
   const { path, integrity } = contextOf(store, 'stats')
   const directory = path as string
-  // A connection keeps no process alive.
+  // RPC connections are unreferenced, so this timer keeps the process alive.
   const alive = setInterval(() => {}, TIMEOUT_MS)
   try {
-    const found = await readDiscoveryFile(directory)
-    if (found === undefined || found.isOpening) return undefined
-    const handshakeRequest = { secret: found.secret, directory: await identityOf(directory) }
-    const reached = await addressOf(directory, found)
-    const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
+    const discovery = await readDiscoveryFile(directory)
+    if (discovery === undefined || discovery.isOpening) return undefined
+    const handshakeRequest = { secret: discovery.secret, directory: await identityOf(directory) }
+    const endpoint = await addressOf(directory, discovery)
+    const channel = new Channel(overSocket(connect(endpoint.address)), LOCAL_MAX_BYTES)
     try {
       const established = await localHandshake(
         channel,
@@ -64,14 +64,14 @@ export async function askWriter<T>(
         integrity?.keys,
         AbortSignal.timeout(TIMEOUT_MS),
       )
-      if (established?.peer.proof !== found.proof) return undefined
-      const silence = () => writerSilent(directory, found.pid)
+      if (established?.peer.proof !== discovery.proof) return undefined
+      const silence = () => writerSilent(directory, discovery.pid)
       const dialer = singleConnection({ timeoutMs: TIMEOUT_MS, isNetwork: false, silence })
       const writer = remoteWriter(new RpcClient(dialer, established))
       return await ask(writer).finally(() => writer.close())
     } finally {
       channel.destroy()
-      await reached.close()
+      await endpoint.close()
     }
   } catch {
     return undefined

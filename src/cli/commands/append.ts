@@ -6,19 +6,23 @@ import { STORE, withWriter } from '../stores.js'
 
 export const append = command({
   summary: 'append an event',
-  words: 'DIR ENTITY FACT [PAYLOAD]',
+  usage: 'DIR ENTITY FACT [PAYLOAD]',
   options: {
-    text: { type: 'boolean', help: 'the payload is text, not JSON' },
+    text: { type: 'boolean', help: 'store PAYLOAD as text, instead of parsing it as JSON' },
     scope: { type: 'string', short: 's', value: 'PATH', help: "the event's scope" },
-    tag: { type: 'string', multiple: true, short: 't', value: 'TAG', help: 'a tag' },
-    time: { type: 'string', value: 'TIME', help: "the event's clock; default: now" },
+    tag: { type: 'string', multiple: true, short: 't', value: 'TAG', help: 'a tag for the event' },
+    time: { type: 'string', value: 'TIME', help: 'when the event occurred; default: now' },
     metadata: { type: 'string', short: 'm', value: 'JSON', help: "the event's metadata" },
     expect: {
       type: 'string',
       value: 'VERSION',
-      help: "the version that the entity must have, or 'none'",
+      help: "the version that the entity must have, or 'none' or 'exists'",
     },
-    id: { type: 'string', value: 'UUID', help: 'makes it safe to run the command again' },
+    id: {
+      type: 'string',
+      value: 'UUID',
+      help: "the event's id, which makes it safe to run the command again",
+    },
     ...OUTPUT,
     ...STORE,
   },
@@ -26,10 +30,12 @@ export const append = command({
     'tetralog append data order:1 cancelled',
     `tetralog append data order:1 refunded '{"cents":500}' --expect 4 --metadata '{"by":"ada"}'`,
   ],
-  notes: 'The schemas of a service that has the store open do not check this event.',
+  notes: `If a service has the store open, its schemas do not check this event. Commands cannot encrypt, so
+the payload is stored as plaintext.`,
+  manual: ['docs/operating/command-line.md'],
   async run(call) {
-    const { words, values, terminal } = call
-    const [, entity = '', fact = '', payload] = words
+    const { args, values, terminal } = call
+    const [, entity = '', fact = '', payload] = args
     const { text, scope, tag, time, metadata, id } = values
     const event: NewEvent = {
       entity,
@@ -45,9 +51,9 @@ export const append = command({
     await withWriter(call, false, async (store) => {
       const { position, version, duplicate, deleted } = await store.append(event, { expect })
       const location = `position ${position}, version ${version} of ${entity}`
-      const text = `${duplicate ? 'Stored before' : 'Stored'} at ${location}`
+      const text = `${duplicate ? 'Already stored' : 'Stored'} at ${location}`
       const since = deleted ? ', and deleted since: nothing is stored, because the id is taken' : ''
-      await terminal.tell(text + since, { position, version, duplicate, deleted })
+      await terminal.result(text + since, { position, version, duplicate, deleted })
     })
     return undefined
   },

@@ -9,7 +9,7 @@ import { pad } from '../text.js'
 const REVERSED = '\x1b[7m'
 const PLAIN = '\x1b[0m'
 
-/** The whole terminal, which is as it was after `leave`. */
+/** The terminal's alternate screen. `leave()` restores what was shown before. */
 class FullScreen implements Screen {
   readonly #stdin: NodeJS.ReadStream
   readonly #stdout: NodeJS.WriteStream
@@ -47,12 +47,15 @@ class FullScreen implements Screen {
 }
 
 export const browse = command({
-  summary: 'look around in a store, in the terminal',
-  words: 'DIR',
+  summary: 'explore a store interactively, in the terminal',
+  usage: 'DIR',
   options: STORE,
   examples: ['tetralog browse data'],
-  notes: `It shows the entities, the events of each, and an event in full. Event lists grow as events are stored.
-Arrows, Enter and Esc move, '/' filters, 'a' shows all events, 'q' ends it.`,
+  notes: `The browser shows the entities, the events of each entity, and single events in full. Event lists
+grow as new events are stored.
+
+Move with the arrow keys, Enter and Esc. Press '/' to filter, 'a' to show all events, and 'q' to
+quit.`,
   async run(call) {
     const { streams } = call.terminal
     const { stdin, stdout } = streams

@@ -14,60 +14,71 @@ import { counted } from '../terminal.js'
 
 export const checkProof = command({
   summary: 'verify a proof or a head, without the store',
-  words: 'FILE VERIFIER',
+  usage: 'FILE VERIFIER',
   options: {
-    since: { ...SINCE.since, help: 'an earlier head, which that in FILE must extend' },
+    since: { ...SINCE.since, help: 'an earlier head, which the head in FILE must extend' },
     ...OUTPUT,
   },
   examples: [
     'tetralog check-proof 17.tlog-proof "$(cat verifier)"',
     'tetralog check-proof friday.proof "$(cat verifier)" --since monday.head',
   ],
-  notes: `FILE is from 'tetralog prove' or 'tetralog head', or - for the standard input. VERIFIER is the second line of
-'tetralog keygen NAME'. In the JSON, hashes and clocks are in hex, and payloads that are neither JSON nor text in base64.
-The exit code is ${DAMAGED} if the proof is refused.`,
-  async run({ words, values, terminal }) {
-    const [file, verifier] = words as [string, string]
+  notes: `FILE is the output of 'tetralog prove' or 'tetralog head', or '-' for standard input. VERIFIER is
+the second line that 'tetralog keygen NAME' printed. The exit code is ${DAMAGED} if the proof is
+refused.
+
+With --since, it verifies that the log has only grown since that head. Two heads of the same size
+need no proof: pass the newer head as FILE.
+
+In the JSON output, hashes and clocks are in hexadecimal. JSON and text payloads appear as they are,
+and others in base64. The fields 'payloadBase64' and 'metadataBase64' always have the exact bytes.`,
+  manual: ['docs/guides/tamper-evidence.md'],
+  async run({ args, values, terminal }) {
+    const [file, verifier] = args as [string, string]
     const text = plainText(await (file === '-' ? buffer(terminal.streams.stdin) : readFile(file)))
-    let checked: Checked
+    let checked: ProofResult
     try {
       checked = await check(text.trimStart(), verifier, await readSince(values))
     } catch (error) {
       if (!hasCode(error, 'ERR_PROOF')) throw error
       const { message } = error as Error
-      await terminal.tell(`refused: ${message}`, { ok: false, reason: message })
+      await terminal.result(`refused: ${message}`, { ok: false, reason: message })
       return DAMAGED
     }
-    if (terminal.isTable) await terminal.say(sentencesOf(checked))
+    if (terminal.isTable) await terminal.text(sentencesOf(checked))
     else await terminal.line(jsonOf(checked))
     return undefined
   },
 })
 
-interface Checked {
+interface ProofResult {
   readonly head: VerifiedHead
-  /** The size of the earlier head, which it extends. */
+  /** The size of the earlier head that `head` extends. */
   readonly since: number | undefined
   readonly proved: VerifiedEvent | undefined
 }
 
 /** What `tetralog prove --since` prints: the earlier size, hashes, and the head. */
-const GROWTH = /^old (\d+)\n((?:.+\n)*)\n([\s\S]*)/
+const CONSISTENCY_PROOF = /^old (\d+)\n((?:.+\n)*)\n([\s\S]*)/
 
-async function check(text: string, verifier: string, older: string | undefined): Promise<Checked> {
+async function check(
+  text: string,
+  verifier: string,
+  older: string | undefined,
+): Promise<ProofResult> {
   const { verifyConsistency, verifyEvent, verifyHead } = await import('../../proof/index.js')
   const proved = text.startsWith(PROOF_FORMAT) ? verifyEvent(text, verifier) : undefined
-  const [, from, hashes = '', newer = proved?.head ?? text] = GROWTH.exec(text) ?? []
+  const [, from, hashes = '', newer = proved?.head ?? text] = CONSISTENCY_PROOF.exec(text) ?? []
   const head = verifyHead(newer, verifier)
   if (older === undefined) {
     if (from === undefined) return { head, since: undefined, proved }
-    throw new UsageError(`--since is missing: give the head of ${from} events that FILE extends`)
+    throw new UsageError(`--since is missing: pass the head of ${from} events that FILE extends`)
   }
   const { size: since } = verifyHead(older, verifier)
-  // The lack of a proof is no sign of a forgery.
+  // A missing proof is a usage error, not evidence of a forgery.
   if (since > 0 && since < head.size && from !== `${since}`) {
     throw new UsageError(
-      `heads of ${since} and ${head.size} events can be compared only with a proof: as FILE, give the output of 'tetralog prove DIR --since' for the earlier one`,
+      `heads of ${since} and ${head.size} events can be compared only with a proof: as FILE, pass the output of 'tetralog prove DIR --since' for the earlier one`,
     )
   }
   verifyConsistency(
@@ -82,7 +93,7 @@ async function check(text: string, verifier: string, older: string | undefined):
 const encoded = (bytes: Uint8Array, form: 'hex' | 'base64' | 'utf8'): string =>
   Buffer.from(bytes).toString(form)
 
-function sentencesOf({ head, since, proved }: Checked): string {
+function sentencesOf({ head, since, proved }: ProofResult): string {
   const sentences = [`${head.origin} has signed ${counted(head.size, 'event', 'events')}`]
   if (since !== undefined) sentences.push(`They extend the earlier head of ${since}`)
   if (proved !== undefined) {
@@ -96,7 +107,7 @@ function sentencesOf({ head, since, proved }: Checked): string {
   return sentences.join('. ')
 }
 
-function jsonOf({ head: { origin, size }, since, proved }: Checked): string {
+function jsonOf({ head: { origin, size }, since, proved }: ProofResult): string {
   const { position, link, event } = proved ?? {}
   const all = { ok: true, origin, size, since, position, link: link && encoded(link, 'hex') }
   const json = stringifyJson(all)

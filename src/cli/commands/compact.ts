@@ -4,23 +4,29 @@ import { counted, size } from '../terminal.js'
 
 export const compact = command({
   summary: 'remove deleted events from the files',
-  words: 'DIR',
+  usage: 'DIR',
   options: {
     'dry-run': { type: 'boolean', short: 'n', help: 'only show what would be removed' },
-    rekey: { type: 'boolean', help: 'also rewrite the files of older keys under the first one' },
+    rekey: {
+      type: 'boolean',
+      help: 'complete a key rotation: also rewrite files of older keys with the first key',
+    },
     ...OUTPUT,
     ...STORE,
   },
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
-  notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so are the files
-that recovery and repair have kept in torn/ and damaged/.
-What is removed cannot be restored, and the store's bucket loses all earlier restore points, even if nothing is removed.
-A service that has the store open can keep running.`,
+  notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so
+are the files that recovery and repair kept in 'torn/' and 'damaged/'. A service that has the store
+open can keep running.
+
+What is removed cannot be restored. The store's bucket loses all earlier restore points, even if
+nothing is removed.`,
+  manual: ['docs/concepts/deletion.md', 'docs/operating/disk-space.md'],
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values['dry-run'] === true
     const { rekey } = values
-    if (dryRun) terminal.endWithReader()
+    if (dryRun) terminal.stopWhenOutputCloses()
     const open: typeof withReader = dryRun
       ? withReader
       : (opening, work) => withWriter(opening, false, work)
@@ -39,7 +45,7 @@ A service that has the store open can keep running.`,
           ? ''
           : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
       const keys = rekey && !dryRun && left === '' ? '; all files have the first key now' : ''
-      await terminal.tell(text + left + keys, compacted)
+      await terminal.result(text + left + keys, compacted)
     })
     return undefined
   },

@@ -12,32 +12,52 @@ const CHANGES = {
   retry: {
     type: 'string',
     value: 'KEY',
-    help: "deliver the parked events of KEY again; '*' is all",
+    help: "deliver the dead letter of KEY again; '*' retries all keys",
   },
   skip: {
     type: 'string',
     value: 'KEY',
-    help: 'skip the parked event of KEY, and continue after it',
+    help: 'skip the dead letter of KEY, and continue after it',
   },
   reset: { type: 'string', value: 'POSITION', help: "continue from 'start', 'now' or a position" },
   delete: { type: 'boolean', help: 'delete the consumer' },
 } as const satisfies Options
 
 export const consumers = command({
-  summary: 'show consumers, their timers and workers, and what one has parked',
-  words: 'DIR [NAME]',
+  summary: 'list consumers, or show and change one with its dead letters',
+  usage: 'DIR [NAME]',
   options: { ...CHANGES, ...OUTPUT, ...STORE },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
     'tetralog consumers data mails --retry order:1',
   ],
-  notes: `With NAME it shows that consumer's filter, timers and workers, and the entities or scopes that it has parked; as JSON, only
-the parked ones. Workers are shown if DIR is the URL of a server that writes the store. --retry and --skip reach a consumer
-that runs; --reset and --delete are for one that does not.`,
+  notes: `Without NAME it lists all consumers with their lag. If a consumer has timers, the columns 'timers'
+and 'next' show how many are scheduled and when the first is due, such as 'in 14d', or '5m ago' if
+it is overdue. The column 'workers' appears if a consumer has any.
+
+With NAME it shows that consumer's filter, timers and workers, and its dead letters (parked events).
+A dead letter with 0 attempts was never delivered, for example because its event has no valid due
+time.
+
+Only the process that writes the store knows which consumers are running, and on which workers. To
+see that, pass the URL of its server as DIR. With a directory or a read-only server, both are left
+out, and the figures are those that each consumer last saved.
+
+--retry and --skip reach a running consumer, and exit with code 2 if KEY is not parked. If you pass
+both, the retry comes first, and stands even if the skip fails. For --reset and --delete the
+consumer must be stopped, unless it is a pull consumer.
+
+The JSON output has one line per item:
+
+- Without NAME, per consumer: 'name', 'position', 'lag', 'unfinished', 'parked', 'error', 'filters'
+  and 'scheduled'. It also has 'due' and 'nextDueAt' if they are set, and 'running' and 'workers' if
+  they are known.
+- With NAME, per dead letter: 'key', 'position', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
+  manual: ['docs/concepts/consumers.md'],
   async run(call) {
-    const { words, values, terminal } = call
-    const [, name] = words
+    const { args, values, terminal } = call
+    const [, name] = args
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined)
         throw new UsageError('NAME is missing: a change applies to one consumer')
@@ -76,7 +96,7 @@ async function change(
 function explainRunning(error: unknown): never {
   if (!(error instanceof TetralogError) || error.code !== 'ERR_CONSUMER_RUNNING') throw error
   const where = error.pid === undefined ? 'another process' : `process ${error.pid}`
-  throw new Error(`the consumer '${error.consumer}' runs in ${where}: end it there first`)
+  throw new Error(`the consumer '${error.consumer}' runs in ${where}: stop it there first`)
 }
 
 function startOf(text: string): 'start' | 'now' | number {
@@ -85,8 +105,8 @@ function startOf(text: string): 'start' | 'now' | number {
   throw new UsageError(`--reset must be 'start', 'now' or a position, not '${text}'`)
 }
 
-/** Only the writer knows what runs. A reader of the files reports every consumer as stopped and without workers. */
-const knowsWhatRuns = (store: Store): boolean => !store.readOnly
+/** Only the writer knows which consumers are running. A read-only store reports all as stopped and without workers. */
+const hasLiveStatus = (store: Store): boolean => !store.readOnly
 
 type Column = readonly [heading: string, cellOf: (consumer: ConsumerInfo) => Cell]
 
@@ -107,11 +127,11 @@ const ERROR: Column = ['error', ({ error }) => error ?? '']
 async function list(store: Store, terminal: Terminal): Promise<void> {
   if (!terminal.isTable) {
     for await (const consumer of store.consumers.list())
-      await terminal.line(stringifyJson(fieldsOf(consumer, knowsWhatRuns(store))))
+      await terminal.line(stringifyJson(fieldsOf(consumer, hasLiveStatus(store))))
     return
   }
   const all = await store.consumers.list().toArray()
-  // Empty columns would take the room of names and errors.
+  // Empty columns are left out, to leave room for names and errors.
   const columns = [
     ...FIGURES,
     ...(all.some(({ due }) => due) ? TIMERS : []),
@@ -137,10 +157,10 @@ function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
 }
 
 async function show(store: Store, name: string, { terminal }: Call<Options>): Promise<void> {
-  // Programs get a list of parked events and nothing else. An unknown name fails there, with a suggestion.
+  // The JSON output has only the dead letters. For an unknown name, `parked()` below throws and suggests a similar one.
   const consumer = terminal.isTable ? await store.consumers.get(name) : undefined
   if (consumer !== undefined) {
-    for (const line of detailsOf(consumer, knowsWhatRuns(store), terminal.width))
+    for (const line of detailsOf(consumer, hasLiveStatus(store), terminal.width))
       await terminal.line(line)
     await terminal.line('')
   }

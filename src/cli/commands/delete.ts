@@ -1,17 +1,21 @@
 import { command, OUTPUT } from '../command.js'
+import { runDeletionCommand } from '../deletion-command.js'
 import { FILTERS } from '../filters.js'
-import { runHiding } from '../hiding.js'
 import { STORE } from '../stores.js'
 
 export const deleteCommand = command({
-  summary: 'show what a deletion would hide, or hide it',
-  words: 'DIR',
+  summary: 'delete events, or preview a deletion',
+  usage: 'DIR',
   options: {
     ...FILTERS,
-    archive: { type: 'string', value: 'FILE', help: 'export the events before they are hidden' },
-    yes: { type: 'boolean', short: 'y', help: 'hide the events, instead of counting them' },
-    list: { type: 'boolean', help: 'list the deletions that are in force' },
-    undo: { type: 'string', value: 'ID', help: 'undo a deletion' },
+    archive: {
+      type: 'string',
+      value: 'FILE',
+      help: 'export the events to FILE before deleting them',
+    },
+    yes: { type: 'boolean', short: 'y', help: 'delete the events, instead of only counting them' },
+    list: { type: 'boolean', help: 'list the deletions in force, and who made them' },
+    undo: { type: 'string', value: 'ID', help: 'undo a deletion that is not yet compacted' },
     ...OUTPUT,
     ...STORE,
   },
@@ -21,10 +25,13 @@ export const deleteCommand = command({
     'tetralog delete data --id 019aa56e-8c00-7b3a-9f41-5d2c7e0a1b64 --yes',
     'tetralog delete data --list',
   ],
-  notes: `Events that match are hidden from every reader. The files have them until 'tetralog compact', and a read model that
-runs keeps the state derived from them until its next start.`,
+  notes: `At least one filter is required. Without --yes, the command only counts the matching events.
+
+Deleted events are hidden from every reader, but stay in the files until 'tetralog compact'. A
+running projection keeps the state that it derived from them until its next start.`,
+  manual: ['docs/concepts/deletion.md', 'docs/guides/erase-a-person.md'],
   run: (call) =>
-    runHiding(call, {
+    runDeletionCommand(call, {
       hide: (store, match, options) => store.delete(match, options),
       noun: 'deletion',
       isListed: () => true,

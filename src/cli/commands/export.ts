@@ -4,19 +4,20 @@ import { STORE, withReader } from '../stores.js'
 import { counted } from '../terminal.js'
 
 export const exportCommand = command({
-  summary: 'write events to a file, or to the output',
-  words: 'DIR [FILE]',
+  summary: 'write events to a file, or to standard output',
+  usage: 'DIR [FILE]',
   options: { ...FILTERS, format: FORMAT, ...STORE },
   examples: [
     'tetralog export data events.ndjson',
     "tetralog export data acme.ndjson.zst --scope 'org:acme/*'",
     'tetralog export data events.json --format cloudevents',
   ],
-  notes: `Events are written as NDJSON, so a name such as events.csv is refused. A file is replaced when the export is complete,
-and compressed if its name ends in .zst or .gz.`,
+  notes: `Events are written as NDJSON, so a file name such as 'events.csv' is refused. The file is compressed
+if its name ends in '.zst' or '.gz'. An existing file is replaced only when the export is complete.`,
+  manual: ['docs/guides/import-export.md'],
   async run(call) {
-    const { words, values, terminal, signal } = call
-    const [, file = '-'] = words
+    const { args, values, terminal, signal } = call
+    const [, file = '-'] = args
     const target = file === '-' ? terminal.output() : file
     const options = { match: filterOf(values), format: formatOf(values.format), signal }
     await withReader(call, async (store) => {

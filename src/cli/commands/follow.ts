@@ -4,8 +4,8 @@ import { AFTER, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 
 export const follow = command({
-  summary: 'show events as they are stored, until ^C',
-  words: 'DIR',
+  summary: 'print new events as they are stored, until ^C',
+  usage: 'DIR',
   options: {
     ...FILTERS,
     after: AFTER,
@@ -16,12 +16,14 @@ export const follow = command({
     'tetralog follow data',
     "tetralog follow data --fact placed --after start | jq '.payload.total'",
   ],
+  notes: `It begins at the end of the log, unless you pass --after. If DIR is a URL, it reconnects for as long
+as it takes, and misses no event.`,
   async run(call) {
     const { values, terminal, signal } = call
     const start =
       values.after === undefined ? { from: 'now' as const } : { after: resumePointOf(values.after) }
     const filter = filterOf(values)
-    terminal.endWithReader()
+    terminal.stopWhenOutputCloses()
     await withReader(call, async (store) => {
       const writer = new EventWriter(terminal)
       for await (const events of store.subscribe(filter, { ...start, signal }).batches()) {

@@ -5,17 +5,17 @@ import { isStore, STORE, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
 export const importCommand = command({
-  summary: 'append the events of files, the input, or KurrentDB',
-  words: 'DIR [FILE...]',
+  summary: 'append events from files, standard input or KurrentDB',
+  usage: 'DIR [FILE...]',
   options: {
-    create: { type: 'boolean', short: 'c', help: 'make the store, if there is none' },
+    create: { type: 'boolean', short: 'c', help: 'create the store if it does not exist' },
     format: FORMAT,
     from: {
       type: 'string',
       value: 'URL',
-      help: 'copy a KurrentDB server, by its connection string',
+      help: 'copy the KurrentDB server with this connection string',
     },
-    follow: { type: 'boolean', help: 'with --from: go on copying new events, until ^C' },
+    follow: { type: 'boolean', help: 'with --from: keep copying new events, until ^C' },
     'skip-refused': {
       type: 'boolean',
       help: 'with --from: leave out events that cannot be stored',
@@ -29,20 +29,29 @@ export const importCommand = command({
     'curl -sN https://example.com/feed | tetralog import data',
     "tetralog import data --create --from 'kurrentdb://old.example.com:2113?tls=false'",
   ],
-  notes: `Events that are stored already are skipped, so run an import that was interrupted again. Deleted ones stay
-deleted. It makes no difference whether a file has one event on each line or a JSON array, whether it is UTF-8 or UTF-16, and
-whether it is compressed with zstd or gzip. Events of a live feed are stored as they come.
+  notes: `Without FILE it reads standard input, and stores the events of a live feed as they arrive. The input
+may have one event per line or a JSON array, in UTF-8 or UTF-16, and may be compressed with zstd or
+gzip.
 
-An event without an 'id' is identified by its content. Without a time, its number in the file counts too: if two files have the
-same event at the same number, the second one is skipped. So give events an 'id' or a time.`,
+Events that are already stored are skipped, so you can run an interrupted import again. Deleted
+events stay deleted.
+
+An event without an 'id' is identified by its content. If it has no time either, its number in the
+file counts too: when two files have the same event at the same number, the second is skipped. To
+avoid that, give each event an 'id' or a time.
+
+If an import with --create fails before its first event, it removes the new store again, unless
+another process has joined it. With --create and --bucket, an empty DIR is first restored from the
+bucket. TETRALOG_BUCKET alone never causes that.`,
+  manual: ['docs/guides/import-export.md', 'docs/guides/from-kurrentdb.md'],
   async run(call) {
-    const { words, values, terminal, signal } = call
-    const directory = words[0] as string
+    const { args, values, terminal, signal } = call
+    const directory = args[0] as string
     if (values.create !== true && !isServerUrl(directory) && !isStore(directory)) {
       throw new Error(`there is no store in ${directory}; --create makes one`)
     }
     if (values.from !== undefined) {
-      if (words.length > 1 || values.format !== undefined)
+      if (args.length > 1 || values.format !== undefined)
         throw new UsageError('--from takes neither files nor --format')
       const { Source } = await import('../kurrent/source.js')
       const { KurrentImport } = await import('../kurrent/import.js')
@@ -57,7 +66,7 @@ same event at the same number, the second one is skipped. So give events an 'id'
     }
     for (const flag of ['follow', 'skip-refused'] as const)
       if (values[flag]) throw new UsageError(`--${flag} goes only with --from`)
-    const files = words.length > 1 ? words.slice(1) : ['-']
+    const files = args.length > 1 ? args.slice(1) : ['-']
     const format = formatOf(values.format)
     await withWriter(call, values.create === true, async (store) => {
       for (const file of files) {

@@ -6,13 +6,13 @@ import { type Cell, writeList } from '../table.js'
 import { size } from '../terminal.js'
 
 export const indexes = command({
-  summary: 'show, create and delete indexes',
-  words: 'DIR [NAME]',
+  summary: 'list, create and delete indexes',
+  usage: 'DIR [NAME]',
   options: {
     on: {
       type: 'string',
       value: 'PATH',
-      help: "create the index NAME on 'payload.MEMBER', 'metadata.MEMBER' or 'id'",
+      help: "create the index NAME on 'payload.FIELD', 'metadata.FIELD' or 'id'",
     },
     fact: {
       type: 'string',
@@ -30,15 +30,16 @@ export const indexes = command({
     'tetralog indexes data customer --on payload.customer.id --fact placed',
     'tetralog indexes data customer --delete',
   ],
-  notes: `For a member with a dot in its name, give PATH as a JSON list: '["payload","a.b"]'.`,
+  notes: `If a field has a dot in its name, pass PATH as a JSON array: '["payload","a.b"]'.`,
+  manual: ['docs/guides/querying.md'],
   async run(call) {
-    const { words, values, terminal, signal } = call
-    const [, name] = words
+    const { args, values, terminal, signal } = call
+    const [, name] = args
     const { on, fact, delete: deletes } = values
     if (fact !== undefined && on === undefined) throw new UsageError('--fact goes with --on')
     const changes = [on, deletes].filter((one) => one !== undefined).length
     if (changes > 0 && name === undefined)
-      throw new UsageError('NAME is missing: give the name of the index')
+      throw new UsageError('NAME is missing: pass the name of the index')
     if (changes !== (name === undefined ? 0 : 1))
       throw new UsageError('NAME goes with one of --on and --delete')
     if (name !== undefined) {

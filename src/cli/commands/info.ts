@@ -9,38 +9,42 @@ import type { ClusterStats } from '../../types/index.js'
 import { askWriter, reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
-import { noteWithoutKeys } from '../keys.js'
+import { warnWithoutKeys } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { textOf } from '../table.js'
 import { counted, grouped, size } from '../terminal.js'
 
 export const info = command({
   summary: 'show what a store holds, and its status',
-  words: 'DIR',
+  usage: 'DIR',
   options: { ...OUTPUT, ...STORE },
   examples: [
     'tetralog info data',
     'tetralog info data | jq .events',
     'tetralog info http://localhost:2113',
   ],
+  notes: `For a node of a cluster it also shows the replication status. For a stopped node or a backup, that
+is the status as last saved. In the JSON output it is the field 'cluster', whose 'running' says
+which of the two you see.`,
+  manual: ['docs/operating/monitoring.md'],
   async run(call) {
-    const { words, terminal } = call
-    terminal.endWithReader()
+    const { args, terminal } = call
+    terminal.stopWhenOutputCloses()
     await withReader(call, async (store) => {
       const { events, entities, head, bytes, diskBytes, coldBytes, segments, integrity } =
         await store.stats()
       // The event at the head may be deleted.
       const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
-      const location = words[0] as string
+      const location = args[0] as string
       const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
       const [cluster, bucket] = [await clusterOf(store), await bucketStatsOf(store)]
       if (cluster?.running === false)
-        await noteWithoutKeys(store, terminal, 'The node was not asked whether it runs')
+        await warnWithoutKeys(store, terminal, 'The node was not asked whether it runs')
       const { integrity: keys, session } = contextOf(store, 'stats')
       const isUnchecked = integrity !== undefined && keys === undefined && !session.isRemote
       if (!terminal.isTable) {
-        if (isUnchecked) await noteWithoutKeys(store, terminal, 'No MAC was checked')
+        if (isUnchecked) await warnWithoutKeys(store, terminal, 'No MAC was checked')
         const checkpoint = newest?.checkpoint ?? ''
         const all = {
           path,
@@ -59,7 +63,7 @@ export const info = command({
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
       const compressed =
         diskBytes === bytes || coldBytes > 0 ? '' : `, compressed to ${size(diskBytes)}`
-      const localBytes = (await recordOf(store))?.localBytes
+      const localBytes = (await bucketRecordOf(store))?.localBytes
       const lines = {
         path,
         id,
@@ -85,16 +89,16 @@ export const info = command({
       for (const [name, value] of [
         ...Object.entries(lines),
         ...(bucket ? bucketLines(bucket) : await idleBucketLines(store)),
-        ...(cluster ? linesOf(cluster) : []),
+        ...(cluster ? clusterLines(cluster) : []),
       ]) {
-        await terminal.say(`${name.padEnd(10)}${value}`)
+        await terminal.text(`${name.padEnd(10)}${value}`)
       }
     })
     return undefined
   },
 })
 
-async function recordOf(store: Store): Promise<BucketRecord | undefined> {
+async function bucketRecordOf(store: Store): Promise<BucketRecord | undefined> {
   const { path } = contextOf(store, 'stats')
   return path === undefined ? undefined : readBucketRecord(path).catch(() => undefined)
 }
@@ -103,7 +107,7 @@ async function recordOf(store: Store): Promise<BucketRecord | undefined> {
 async function bucketStatsOf(store: Store): Promise<UploadStats | undefined> {
   const { path } = contextOf(store, 'stats')
   if (path === undefined) return (await store.stats()).bucket
-  if ((await recordOf(store)) === undefined) return undefined
+  if ((await bucketRecordOf(store)) === undefined) return undefined
   return (await askWriter(store, (writer) => writer.call(WRITER_STATS, undefined)))?.bucket
 }
 
@@ -114,7 +118,7 @@ const bucketLines = ({ url, position, lagMs, problem }: UploadStats) => [
 ]
 
 async function idleBucketLines(store: Store): Promise<(readonly [string, string])[]> {
-  const record = await recordOf(store)
+  const record = await bucketRecordOf(store)
   if (record === undefined) return []
   return [
     ['bucket', record.url],
@@ -125,12 +129,12 @@ async function idleBucketLines(store: Store): Promise<(readonly [string, string]
   ]
 }
 
-type Cluster =
+type ClusterStatus =
   | ({ readonly running: true } & ClusterStats)
   | ({ readonly running: false } & Pick<ClusterStats, 'item' | 'nodes'>)
 
-/** Returns undefined if the store is no node. */
-async function clusterOf(store: Store): Promise<Cluster | undefined> {
+/** Returns the replication status, or undefined if the store is not a node. */
+async function clusterOf(store: Store): Promise<ClusterStatus | undefined> {
   // The state log may be damaged, which must not hide the rest.
   const appliedIndex = await savedIndexOf(store).catch(() => undefined)
   if (appliedIndex === undefined) return undefined
@@ -139,12 +143,12 @@ async function clusterOf(store: Store): Promise<Cluster | undefined> {
   return { running: false, item: appliedIndex.n, nodes: await reportedNodes(store) }
 }
 
-function linesOf(cluster: Cluster): (readonly [name: string, value: string])[] {
+function clusterLines(cluster: ClusterStatus): (readonly [name: string, value: string])[] {
   const live = cluster.running ? cluster : undefined
   const others = cluster.nodes
     .filter(({ id }) => id !== live?.node)
     .map(({ id, host, url, item, reportedAt, away }) => {
-      // Reports come through the journal.
+      // Reports arrive through the journal, so only a node that follows it can tell whether the others are up.
       const state = live === undefined || live.problem ? '' : away ? 'unavailable, ' : 'up, '
       const wrote = id === live?.writer ? 'wrote last, ' : ''
       return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had entry ${item} at ${textOf(new Date(reportedAt))}`

@@ -17,7 +17,7 @@ const ACTIONS = ['check', 'restore', 'leave']
 
 const OPTIONS = {
   ...JOURNAL,
-  yes: { type: 'boolean', short: 'y', help: 'restore or leave, instead of showing what that does' },
+  yes: { type: 'boolean', short: 'y', help: 'restore or leave, instead of only previewing it' },
   ...OUTPUT,
   ...STORE,
 } as const satisfies Options
@@ -26,7 +26,7 @@ type JournalCall = Call<typeof OPTIONS>
 
 export const journal = command({
   summary: "check a cluster's journal, begin a new one, or leave it",
-  words: 'check|restore|leave [DIR...]',
+  usage: 'check|restore|leave [DIR...]',
   actions: ACTIONS,
   options: OPTIONS,
   examples: [
@@ -34,29 +34,53 @@ export const journal = command({
     'tetralog journal restore data --journal postgres://db/events --journal-name shop-2 --yes',
     'tetralog journal leave data --yes',
   ],
-  notes: `check [DIR...]  reads the whole journal, verifies nodes and backups, compares them with it, and says what to run next.
-                The exit code is ${DAMAGED} if an entry is missing or changed, or a copy is damaged or does not fit.
-restore DIR     begins an empty journal with a stopped node or a backup.
-leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
+  notes: `'journal check' reads all unpruned entries, verifies the named nodes and backups, and compares them
+with the journal. It changes nothing. It reports the journal's range, the first missing or changed
+entry, each copy's status, the furthest copy, and what to run next. Name all nodes, because only a
+copy that is further ahead reveals a truncated journal. Each copy gets one of these verdicts:
+
+- 'fits': it can continue with the journal, as far as that is intact.
+- 'ahead': it applied entries that the journal has lost.
+- 'differs': it applied entries that differ from those in the journal.
+- 'behind': it needs entries that are pruned.
+- 'elsewhere': it follows another journal of this store, as after a restore.
+- 'foreign': it belongs to another store.
+
+The exit code is ${DAMAGED} if an entry is missing or changed, or a copy is damaged or does not fit.
+Otherwise it is 1 if something could not be read.
+
+The JSON output has 'ok', 'first', 'last', 'fault', 'copies', 'unread', 'furthest' and 'next'. A
+killed node may hold events beyond its saved entry, so each copy also lists its 'events' and
+'deletions' (which include redactions, undeletions and retention runs). 'damage' marks a copy with
+damaged files, and 'hasLosses' one that has lost values or events. Among copies with the same log,
+an intact one counts as the furthest.
+
+The suggested commands never modify a backup. In them, '"$TETRALOG_JOURNAL"' stands for an address
+that may contain a password, and DIR for the directory of a node that you named by its URL.
+
+'journal restore DIR' begins a new, empty journal from one copy. 'journal leave DIR' turns a copy
+into an ordinary store, which can never rejoin. Both take the directory of a stopped node or a
+backup, and only preview their effect without --yes.`,
+  manual: ['docs/operating/cluster.md'],
   async run(call) {
-    const [action = '', ...words] = call.words
+    const [action = '', ...locations] = call.args
     if (!ACTIONS.includes(action)) {
-      const meant = suggest(action, ACTIONS)
-      const hint = meant === undefined ? '' : `; did you mean '${meant}'?`
+      const suggestion = suggest(action, ACTIONS)
+      const hint = suggestion === undefined ? '' : `; did you mean '${suggestion}'?`
       throw new UsageError(
         `'tetralog journal' must be followed by check, restore or leave, not '${action}'${hint}`,
       )
     }
-    if (action === 'check') return check(call, words)
-    const [directory, more] = words
+    if (action === 'check') return check(call, locations)
+    const [directory, more] = locations
     if (directory === undefined) throw new UsageError('DIR is missing')
-    if (more !== undefined) throw new UsageError(`'${more}' is one word too many`)
+    if (more !== undefined) throw new UsageError(`'${more}' is one argument too many`)
     if (isServerUrl(directory)) {
       throw new UsageError(
         `'tetralog journal ${action}' works on files, and takes no URL: stop the node, and run it on its machine, with its directory`,
       )
     }
-    await (action === 'restore' ? restore : leave)({ ...call, words }, directory).catch(
+    await (action === 'restore' ? restore : leave)({ ...call, args: locations }, directory).catch(
       (error: unknown) => {
         if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw error
         const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
@@ -69,8 +93,8 @@ leave DIR       makes a stopped node or a backup an ordinary store, for good.`,
   },
 })
 
-/** Returns what the files of a copy say. `item` is undefined if it is no node. */
-function look(
+/** Reads the status of a copy. `item` is undefined if it is not a node. */
+function statusOf(
   call: JournalCall,
 ): Promise<{ events: number; item: number | undefined; running: boolean }> {
   return withReader(call, async (store) => ({
@@ -80,12 +104,16 @@ function look(
   }))
 }
 
-async function tell(terminal: Terminal, lines: readonly string[], result: object): Promise<void> {
+async function printResult(
+  terminal: Terminal,
+  lines: readonly string[],
+  result: object,
+): Promise<void> {
   if (!terminal.isTable) return terminal.line(stringifyJson(result))
-  for (const line of lines) await terminal.say(line)
+  for (const line of lines) await terminal.text(line)
 }
 
-const confirming = (isRunning: boolean): string =>
+const confirmationHint = (isRunning: boolean): string =>
   `${isRunning ? 'Stop the node, and run' : 'Run'} this with '--yes' to do it`
 
 /** Every node of a new journal is made from this copy, so all its bytes are verified. */
@@ -104,11 +132,11 @@ function restore(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
   return withJournal(call, async (journal) => {
-    const { events, item, running } = await look(call)
+    const { events, item, running } = await statusOf(call)
     const name = journal.label === undefined ? 'the journal' : `the journal ${journal.label}`
     if ((await journal.last()) > 0) {
       throw new Error(
-        `${name} is not empty, and stays as it is: give one that was never used, as in ${journalWords(values, true)}`,
+        `${name} is not empty, and stays as it is: pass one that was never used, as in ${journalWords(values, true)}`,
       )
     }
     await refuseDamaged(call, directory)
@@ -119,34 +147,34 @@ function restore(call: JournalCall, directory: string): Promise<void> {
         JOURNAL_TIMEOUT_MS,
         await readKeys(values, directory),
       )
-    const stood = item === undefined ? '' : `, as of entry ${item} of the old one`
+    const asOf = item === undefined ? '' : `, as of entry ${item} of the old one`
     const lines = [
-      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${stood}. Events, deletions and values that only other copies have are not included`,
+      `${directory} ${dryRun ? 'would begin' : 'has begun'} ${name} with ${counted(events, 'event', 'events')}${asOf}. Events, deletions and values that only other copies have are not included`,
       "Nodes at the same entry continue when they are started with the new journal. All others refuse to write until they are replaced with 'tetralog clone'",
       'A node that still runs with the old journal does not learn of the new one: stop them all',
       dryRun
-        ? confirming(running)
+        ? confirmationHint(running)
         : `Start this one first: tetralog serve ${shellWord(directory)} ${journalWords(values)}`,
     ]
-    await tell(terminal, lines, { dryRun, journal: journal.label, events, item })
+    await printResult(terminal, lines, { dryRun, journal: journal.label, events, item })
   })
 }
 
 async function leave(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
-  const { events, item, running } = await look(call)
-  // A node that has lost its applied index with damage is one all the same.
+  const { events, item, running } = await statusOf(call)
+  // A node whose applied index was lost to damage is still a node, which only the real run can detect.
   const wasNode = dryRun
     ? item !== undefined
     : await leaveCluster(directory, await readKeys(values, directory))
   const lines = [
-    `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, for good. It gets nothing more from the journal, and cannot join it again`,
+    `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, permanently. It receives nothing more from the journal, and cannot join it again`,
     'The other nodes continue without it, and do not get what is written here. They keep the entries that it has not seen for 30 days after its last report',
-    ...(dryRun ? [confirming(running)] : []),
+    ...(dryRun ? [confirmationHint(running)] : []),
   ]
   const plain = dryRun
     ? `${directory} has no applied index in a journal. If it still asks for a journal, '--yes' makes it an ordinary store`
     : `${directory} is an ordinary store already`
-  await tell(terminal, wasNode ? lines : [plain], { dryRun, wasNode, events, item })
+  await printResult(terminal, wasNode ? lines : [plain], { dryRun, wasNode, events, item })
 }

@@ -6,7 +6,7 @@ import { countOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 
-interface List<T> {
+interface NameListing<T> {
   /** What is listed, in the plural. */
   readonly names: string
   readonly headings: readonly string[]
@@ -16,15 +16,15 @@ interface List<T> {
   cells(item: T): readonly Cell[]
 }
 
-function nameCommand<T>(list: List<T>): Command {
+function nameCommand<T>(list: NameListing<T>): Command {
   const { names, headings, examples, notes } = list
   return command({
-    summary: `list the ${names} in a store, by name, with their numbers of events`,
-    words: 'DIR',
+    summary: `list the ${names} of a store, with their event counts`,
+    usage: 'DIR',
     options: {
-      prefix: { type: 'string', short: 'p', value: 'TEXT', help: `${names} with this prefix` },
-      after: { type: 'string', value: 'NAME', help: `${names} after this one` },
-      limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of them' },
+      prefix: { type: 'string', short: 'p', value: 'TEXT', help: `only ${names} with this prefix` },
+      after: { type: 'string', value: 'NAME', help: `only ${names} that sort after this one` },
+      limit: { type: 'string', short: 'n', value: 'COUNT', help: 'only the first COUNT of them' },
       ...OUTPUT,
       ...STORE,
     },
@@ -34,7 +34,7 @@ function nameCommand<T>(list: List<T>): Command {
       const { terminal, signal, values } = call
       const { prefix, after } = values
       const limit = countOf(values.limit, 'limit')
-      terminal.endWithReader()
+      terminal.stopWhenOutputCloses()
       await withReader(call, (store) => {
         const found = list.read(store, { prefix, after, limit, signal })
         return writeList(terminal, headings, found, list.cells)
@@ -67,7 +67,7 @@ export const scopes = nameCommand({
   names: 'scopes',
   headings: ['scope', 'events'],
   examples: ['tetralog scopes data --prefix org:acme'],
-  notes: 'The number is that of the events in the scope itself, without those in scopes below it.',
+  notes: 'Each count covers the events in the scope itself, not those in the scopes below it.',
   read: (store, options) => store.scopes(options),
   cells: ({ scope, events }) => [scope, events],
 })

@@ -8,7 +8,7 @@ import { type Cell, writeList } from '../table.js'
 
 export const nodes = command({
   summary: 'list the nodes of a cluster, or remove a dead one',
-  words: 'DIR',
+  usage: 'DIR',
   options: {
     remove: {
       type: 'string',
@@ -22,16 +22,18 @@ export const nodes = command({
     'tetralog nodes data',
     'tetralog nodes https://one.example.com:2113 --remove 3fa85f64',
   ],
-  notes: `The journal is no longer kept for a removed node. Delete its directory too, because no erasure reaches it.`,
+  notes: `The cluster no longer keeps journal entries for a removed node. Delete its directory too, because
+later erasures do not reach it.`,
+  manual: ['docs/operating/cluster.md'],
   async run(call) {
-    const { words, values, terminal } = call
+    const { args, values, terminal } = call
     const { remove } = values
-    if (remove === '') throw new UsageError('--remove is empty: give the id of a node')
+    if (remove === '') throw new UsageError('--remove is empty: pass the id of a node')
     const nodesOf = async (store: Store): Promise<readonly NodeInfo[]> => {
       const running = await runningNode(store)
       if (running !== undefined) return running.nodes
       if ((await savedIndexOf(store)) !== undefined) return reportedNodes(store)
-      throw new Error(`${words[0]} is not a cluster node`)
+      throw new Error(`${args[0]} is not a cluster node`)
     }
     if (remove === undefined) {
       const headings = ['node', 'state', 'entry', 'reported', 'address']
@@ -45,7 +47,7 @@ export const nodes = command({
         throw new Error(`${found} an id that starts with '${remove}': 'tetralog nodes' lists them`)
       }
       await store.removeNode(node.id)
-      await terminal.tell(`The node ${node.id} is removed`, { removed: node.id })
+      await terminal.result(`The node ${node.id} was removed`, { removed: node.id })
     })
     return undefined
   },

@@ -8,39 +8,45 @@ import { STORE, withSigner } from '../stores.js'
 const OPTIONS = { ...STORE, ...SIGNER }
 
 async function print(call: Call<typeof OPTIONS>, make: (store: Store) => Promise<string>) {
-  call.terminal.endWithReader()
-  // The line break at its end belongs to the text.
+  call.terminal.stopWhenOutputCloses()
+  // The text ends with a line break, and `line()` adds one.
   await call.terminal.line((await withSigner(call, make)).slice(0, -1))
   return undefined
 }
 
 export const head = command({
   summary: 'sign the head of a protected store',
-  words: 'DIR',
+  usage: 'DIR',
   options: OPTIONS,
   examples: [
     'tetralog head data --keys keys --signer signer > monday.head',
     'tetralog head http://localhost:2113',
   ],
-  notes: `It covers the events that are synced. Keep it where the store's writers cannot change it: 'tetralog verify --since'
-then notices if one of them is changed or lost.`,
+  notes: `The head covers the events that are synced. Keep it where the store's writers cannot change it.
+'tetralog verify --since' can then detect if one of these events is changed or lost.`,
+  manual: ['docs/guides/tamper-evidence.md'],
   run: (call) => print(call, (store) => store.signHead()),
 })
 
 export const prove = command({
-  summary: 'prove an event, or that the log has only grown, to somebody who has only the verifier',
-  words: 'DIR [POSITION]',
+  summary: 'prove that an event is in the log, or that the log has only grown',
+  usage: 'DIR [POSITION]',
   options: { ...SINCE, ...OPTIONS },
   examples: [
     'tetralog prove data 17 --keys keys --signer signer > 17.tlog-proof',
     'tetralog prove data --since monday.head --keys keys --signer signer > friday.proof',
   ],
-  notes: `The proof of a POSITION contains the whole event, unless that is deleted, expired or redacted. With --since instead, it
-contains the present head, and shows that this extends the earlier one.`,
+  notes: `An auditor checks the proof with 'tetralog check-proof', and needs only the public verifier for
+that.
+
+The proof of a POSITION contains the whole event, unless that is deleted, expired or redacted. With
+--since instead of POSITION, the proof contains the current head, and shows that it extends the
+earlier one.`,
+  manual: ['docs/guides/tamper-evidence.md'],
   async run(call) {
-    const [, word] = call.words
+    const [, word] = call.args
     if (word !== undefined && call.values.since !== undefined)
-      throw new UsageError('POSITION and --since make different proofs: give one of them')
+      throw new UsageError('POSITION and --since make different proofs: pass only one of them')
     const since = await readSince(call.values)
     if (since !== undefined) return print(call, (store) => proveGrowth(store, since))
     if (word === undefined) throw new UsageError('POSITION is missing')
@@ -52,7 +58,7 @@ contains the present head, and shows that this extends the earlier one.`,
   },
 })
 
-/** The form is that of a request to a witness: https://c2sp.org/tlog-witness */
+/** Returns a consistency proof in the format of a request to a witness: https://c2sp.org/tlog-witness */
 async function proveGrowth(store: Store, since: string): Promise<string> {
   const head = await store.signHead()
   const [from = 0, to = 0] = [since, head].map((one) => trustedHead(one, 'head')?.size)

@@ -5,13 +5,14 @@ import { command, OUTPUT, UsageError } from '../command.js'
 import { integrityOf, KEYS } from '../keys.js'
 
 export const keygen = command({
-  summary: 'make a key, or a signer and its verifier',
-  words: '[NAME]',
+  summary: 'generate a key, or a signer and its verifier',
+  usage: '[NAME]',
   options: {},
   examples: ['(umask 077; tetralog keygen > keys)', 'tetralog keygen example.com/shop'],
-  notes: `Without NAME it prints a key for --keys. With the NAME of a store it prints two lines: the secret signer for --signer,
-and the public verifier.`,
-  async run({ words: [name], terminal }) {
+  notes: `Without NAME it prints a key for --keys. With the NAME of a store it prints two lines: the secret
+signer for --signer, and the public verifier.`,
+  manual: ['docs/guides/tamper-evidence.md'],
+  async run({ args: [name], terminal }) {
     if (name === undefined) await terminal.line(generateKey())
     else {
       const { signer, verifier } = generateSigner(name)
@@ -22,19 +23,25 @@ and the public verifier.`,
 })
 
 export const protect = command({
-  summary: 'give a store MACs, so that only who has its keys can change it',
-  words: 'DIR',
+  summary: 'add MACs to a store, so that changes made without its keys are detected',
+  usage: 'DIR',
   needsFiles: true,
   options: {
     keys: KEYS.keys,
-    'no-history': { type: 'boolean', help: 'leave the events so far without MACs' },
+    'no-history': {
+      type: 'boolean',
+      help: 'protect only new events, and leave the existing ones without MACs',
+    },
     ...OUTPUT,
   },
   examples: ['tetralog protect data --keys /etc/shop/keys'],
-  notes: `Nobody may have the store open for writing. It cannot be undone, and older versions cannot open the store afterwards.
-Run it again after an interruption, or to protect the history later.`,
-  async run({ words, values, terminal, signal }) {
-    const directory = words[0] as string
+  notes: `No process may have the store open for writing. Protection cannot be undone, and releases that do
+not support it cannot open the store afterwards.
+
+Run the command again after an interruption, or to protect the history later.`,
+  manual: ['docs/guides/tamper-evidence.md'],
+  async run({ args, values, terminal, signal }) {
+    const directory = args[0] as string
     const keys = integrityOf(values)?.keys
     if (keys === undefined) {
       throw new UsageError("--keys or TETRALOG_KEYS is missing: 'tetralog keygen' makes a key")
@@ -50,7 +57,7 @@ Run it again after an interruption, or to protect the history later.`,
       },
     )
     const part = result.from === 0 ? '' : ` from position ${result.from} on; open it with --legacy`
-    await terminal.tell(`${directory} is protected${part}`, result)
+    await terminal.result(`${directory} is protected${part}`, result)
     return undefined
   },
 })

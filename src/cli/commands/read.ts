@@ -1,18 +1,28 @@
 import type { Query } from '../../types/index.js'
 import { command, OUTPUT } from '../command.js'
 import { EventWriter } from '../events.js'
-import { AFTER, AS_OF, countOf, endOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
+import { AFTER, AS_OF, asOfPointOf, countOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 
 export const read = command({
-  summary: 'show events',
-  words: 'DIR',
+  summary: 'print stored events',
+  usage: 'DIR',
   options: {
     ...FILTERS,
     after: AFTER,
     'as-of': AS_OF,
-    limit: { type: 'string', short: 'n', value: 'COUNT', help: 'the first COUNT of these events' },
-    last: { type: 'string', short: 'l', value: 'COUNT', help: 'the newest COUNT of these events' },
+    limit: {
+      type: 'string',
+      short: 'n',
+      value: 'COUNT',
+      help: 'only the first COUNT matching events',
+    },
+    last: {
+      type: 'string',
+      short: 'l',
+      value: 'COUNT',
+      help: 'only the newest COUNT matching events',
+    },
     ...OUTPUT,
     ...STORE,
   },
@@ -21,12 +31,15 @@ export const read = command({
     "tetralog read data --entity 'order:*' --fact placed --since 7d",
     `tetralog read data --payload '{"customer":"ada"}' | jq .payload`,
   ],
+  notes: `Times are in UTC unless they name a zone. A duration such as '90m' or '7d' means that long ago.
+--since and --until are exact to the nanosecond.`,
+  manual: ['docs/guides/querying.md'],
   async run(call) {
     const { values, terminal, signal } = call
     const [limit, last] = [countOf(values.limit, 'limit'), countOf(values.last, 'last')]
     const filter = filterOf(values)
-    const asOf = endOf(values['as-of'])
-    terminal.endWithReader()
+    const asOf = asOfPointOf(values['as-of'])
+    terminal.stopWhenOutputCloses()
     await withReader(call, async (store) => {
       let events: Query = store.query(filter, { asOf, signal })
       if (values.after !== undefined) events = events.after(resumePointOf(values.after))

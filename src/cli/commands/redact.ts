@@ -1,18 +1,18 @@
 import { command, OUTPUT } from '../command.js'
+import { runDeletionCommand } from '../deletion-command.js'
 import { FILTERS } from '../filters.js'
-import { runHiding } from '../hiding.js'
 import { STORE } from '../stores.js'
 
 export const redact = command({
-  summary: 'show what a redaction would take out of events, or take it out',
-  words: 'DIR',
+  summary: 'hide fields or tags of events, or preview that',
+  usage: 'DIR',
   options: {
     ...FILTERS,
     member: {
       type: 'string',
       multiple: true,
       value: 'NAME',
-      help: 'hide this member at the top of payload and metadata; default: both as a whole',
+      help: 'hide only this top-level field of the payload and the metadata',
     },
     'remove-tag': {
       type: 'string',
@@ -20,11 +20,18 @@ export const redact = command({
       value: 'TAG',
       help: 'hide this tag, instead of the whole payload and metadata',
     },
-    'remove-all-tags': { type: 'boolean', help: 'the same for every tag' },
-    archive: { type: 'string', value: 'FILE', help: 'export the events before they are redacted' },
-    yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of counting them' },
-    list: { type: 'boolean', help: 'list the redactions that are in force' },
-    undo: { type: 'string', value: 'ID', help: 'undo a redaction' },
+    'remove-all-tags': {
+      type: 'boolean',
+      help: 'hide all tags, instead of the whole payload and metadata',
+    },
+    archive: {
+      type: 'string',
+      value: 'FILE',
+      help: 'export the events to FILE before redacting them',
+    },
+    yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of only counting them' },
+    list: { type: 'boolean', help: 'list the redactions in force, and who made them' },
+    undo: { type: 'string', value: 'ID', help: 'undo a redaction that is not yet compacted' },
     ...OUTPUT,
     ...STORE,
   },
@@ -34,8 +41,13 @@ export const redact = command({
     'tetralog redact data --tag email:ada@example.org --remove-tag email:ada@example.org --yes',
     'tetralog redact data --list',
   ],
-  notes: `The events stay, and no reader sees what is taken out. Only events that lose something count. The files have it until
-'tetralog compact'. --id, --tag, --payload and --metadata choose events; --member and --remove-tag say what they lose.`,
+  notes: `The filters select the events, and at least one is required. By default the whole payload and
+metadata are hidden. --member, --remove-tag and --remove-all-tags name the parts to hide instead.
+Without --yes, the command only counts the events that would lose something.
+
+The events stay in the log, and no reader sees the hidden parts. Those stay in the files until
+'tetralog compact'.`,
+  manual: ['docs/concepts/deletion.md', 'docs/guides/erase-a-person.md'],
   run(call) {
     const members = call.values.member
     const tags = call.values['remove-all-tags'] || call.values['remove-tag']
@@ -43,7 +55,7 @@ export const redact = command({
     const what =
       [...(members ?? []).map((name) => `'${name}'`), ...ofTags].join(', ') ||
       'payload and metadata'
-    return runHiding(call, {
+    return runDeletionCommand(call, {
       hide: (store, match, options) => store.redact(match, { ...options, members, tags }),
       noun: 'redaction',
       isListed: ({ kind }) => kind === 'redact',
@@ -52,7 +64,7 @@ export const redact = command({
         `have something to redact. Run this with '--yes' to hide ${what} in them`,
       ],
       done: ['is redacted', 'are redacted'],
-      undone: ['has back what was hidden', 'have back what was hidden'],
+      undone: ['has its hidden parts again', 'have their hidden parts again'],
     })
   },
 })

@@ -10,11 +10,11 @@ import { counted, grouped, type Terminal } from '../terminal.js'
 import { positionsOf, writeDamage, writeLostEvents } from './verify.js'
 
 export const repair = command({
-  summary: 'show what a repair would do, or do it',
-  words: 'DIR',
+  summary: 'repair a damaged store, or preview the repair',
+  usage: 'DIR',
   needsFiles: true,
   options: {
-    yes: { type: 'boolean', short: 'y', help: 'repair the store, instead of showing how' },
+    yes: { type: 'boolean', short: 'y', help: 'repair the store, instead of only previewing it' },
     cut: {
       type: 'boolean',
       help: 'end the log at the first damage, and drop the intact events after it',
@@ -24,22 +24,25 @@ export const repair = command({
     ...KEYS,
   },
   examples: ['tetralog repair data', 'tetralog repair data --bucket s3://acme/shop --yes'],
-  notes: `Nobody may have the store open for writing. Intact events keep their positions, and stubs replace the lost ones.
-With --bucket, damaged segments are fetched from there first.
-Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED} if there is something to repair.`,
-  async run({ words, values, terminal, signal }) {
+  notes: `No process may have the store open for writing. Intact events keep their positions, and stubs
+replace the lost ones. With --bucket, damaged segments are first fetched from the bucket. The
+originals of all changed files are kept in 'damaged/'.
+
+Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
+  manual: ['docs/operating/repair.md'],
+  async run({ args, values, terminal, signal }) {
     const dryRun = values.yes !== true
-    if (dryRun) terminal.endWithReader()
+    if (dryRun) terminal.stopWhenOutputCloses()
     const { keys, legacy } = integrityOf(values) ?? {}
     const options = { dryRun, cut: values.cut, signal, onProgress: terminal.progress }
-    const [directory, bucket] = [words[0] as string, bucketOf(values)]
+    const [directory, bucket] = [args[0] as string, bucketOf(values)]
     const report = await Store.repair(directory, { ...options, bucket, keys, legacy })
     const { damage, steps, lost, kept } = report
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')
     else {
       await writeDamage(terminal, damage)
-      for (const { action, file } of steps) await terminal.say(`${action}: ${file}`)
+      for (const { action, file } of steps) await terminal.text(`${action}: ${file}`)
       await writeLosses(terminal, report)
       if (lost.deletionsSince !== undefined) {
         const since = lost.deletionsSince.toISOString()
@@ -52,12 +55,12 @@ Files that change are kept in damaged/. Without --yes the exit code is ${DAMAGED
           `Signed heads that cover position ${lost.signedHeadsFrom} do not verify after the repair: tell their holders, and sign under a new name`,
         )
       }
-      if (kept !== undefined) await terminal.say(`The old files are in ${kept}`)
+      if (kept !== undefined) await terminal.text(`The old files are in ${kept}`)
       if (bucket === undefined && losesData(report))
         await suggestBucket(terminal, directory, dryRun)
       if (dryRun) await terminal.line("Run this with '--yes' to do it")
     }
-    if (terminal.isTable) await writeLost(terminal, lost.values ?? [])
+    if (terminal.isTable) await writeLostValues(terminal, lost.values ?? [])
     return dryRun && steps.length > 0 ? DAMAGED : undefined
   },
 })
@@ -72,7 +75,7 @@ async function suggestBucket(
   const advice = dryRun
     ? "add '--bucket' to fetch the damaged files from it"
     : "'tetralog restore' can get the lost events from there"
-  await terminal.say(`The store has a backup in ${record.url || 'a bucket'}: ${advice}`)
+  await terminal.text(`The store has a backup in ${record.url || 'a bucket'}: ${advice}`)
 }
 
 async function writeLosses(
@@ -100,19 +103,19 @@ async function writeLosses(
   }
 }
 
-const VALUES: Readonly<Record<LostValue['kind'], string>> = {
+const VALUE_NOUNS: Readonly<Record<LostValue['kind'], string>> = {
   meta: 'value',
   snapshot: 'snapshot',
   consumer: 'consumer',
   waiting: 'parked event',
   retention: 'retention rule',
-  model: 'read model',
+  model: 'projection',
 }
 
-async function writeLost(terminal: Terminal, values: readonly LostValue[]): Promise<void> {
+async function writeLostValues(terminal: Terminal, values: readonly LostValue[]): Promise<void> {
   for (const { kind, name } of values) {
-    const what = VALUES[kind]
-    await terminal.say(
+    const what = VALUE_NOUNS[kind]
+    await terminal.text(
       name === undefined ? `lost: perhaps some ${what}s` : `lost: ${what} '${name}'`,
     )
   }

@@ -5,15 +5,16 @@ import { counted, size } from '../terminal.js'
 
 export const scavenge = command({
   summary: 'remove what KurrentDB clients have deleted or truncated',
-  words: 'DIR',
+  usage: 'DIR',
   options: {
     yes: { type: 'boolean', short: 'y', help: 'remove the events, instead of only counting them' },
     ...OUTPUT,
     ...STORE,
   },
   examples: ['tetralog scavenge data', 'tetralog scavenge data --yes'],
-  notes: `Deletes the events of deleted streams, and those that $tb, $maxCount or $maxAge hide. Then it compacts the store,
-after which no earlier deletion can be undone. A server can keep running.`,
+  notes: `It deletes the events of deleted streams, and those that '$tb', '$maxCount' or '$maxAge' hide. Then
+it compacts the store, after which no earlier deletion can be undone. A server can keep running.`,
+  manual: ['docs/guides/from-kurrentdb.md'],
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values.yes !== true
@@ -23,9 +24,10 @@ after which no earlier deletion can be undone. A server can keep running.`,
       if (!dryRun) await store.sync()
       const found = await deleteHidden(store, dryRun, signal)
       const what = `${counted(found.events, 'event', 'events')} of ${counted(found.streams, 'stream', 'streams')}`
-      if (dryRun) return terminal.tell(`${what} would be removed: add --yes`, { ...found, dryRun })
+      if (dryRun)
+        return terminal.result(`${what} would be removed: add --yes`, { ...found, dryRun })
       const { bytes } = await store.compact({ signal, onProgress: terminal.progress })
-      await terminal.tell(`${what} and ${size(bytes)} were removed`, { ...found, bytes })
+      await terminal.result(`${what} and ${size(bytes)} were removed`, { ...found, bytes })
     }
     await (dryRun ? withReader(call, work) : withWriter(call, false, work))
     return undefined

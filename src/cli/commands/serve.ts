@@ -8,7 +8,7 @@ import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { isUnfinishedClone } from '../../open/staging.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
-import { bucketOf, inBucketFlags, UPLOADS, uploadsOf } from '../buckets.js'
+import { bucketOf, UPLOADS, uploadsOf, withBucketFlags } from '../buckets.js'
 import {
   byteCount,
   type Call,
@@ -21,29 +21,47 @@ import {
   variable,
   wholeNumber,
 } from '../command.js'
-import { ofCommand } from '../journals.js'
+import { withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { logProcess, logStore } from '../serve-log.js'
-import { NODE, nodeOptionsOf, peerProblem } from '../serve-node.js'
-import { isStore, isWithoutJournal, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
+import { forwardingProblem, NODE, nodeOptionsOf } from '../serve-node.js'
+import { isJournalMissing, isStore, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
 import { withoutPasswords } from '../text.js'
 
 const OPTIONS = {
-  host: { type: 'string', value: 'ADDRESS', help: 'where to listen; default: both loopbacks' },
-  port: { type: 'string', value: 'PORT', help: 'default: 2113; with 0 the system chooses one' },
+  host: {
+    type: 'string',
+    value: 'ADDRESS',
+    help: "the address to listen on; default: '127.0.0.1' and '::1'",
+  },
+  port: {
+    type: 'string',
+    value: 'PORT',
+    help: 'the port to listen on, or 0 for a free one; default: 2113',
+  },
   tokens: {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: "lines like 'append TOKEN shop'; then every caller needs one",
+    help: "require a token from this file, which has lines like 'append TOKEN shop'",
   },
-  'tls-cert': { type: 'string', once: true, value: 'FILE', help: 'the certificate chain, in PEM' },
-  'tls-key': { type: 'string', once: true, value: 'FILE', help: 'its key' },
+  'tls-cert': {
+    type: 'string',
+    once: true,
+    value: 'FILE',
+    help: "the server's certificate chain, in PEM",
+  },
+  'tls-key': {
+    type: 'string',
+    once: true,
+    value: 'FILE',
+    help: 'the private key of --tls-cert, in PEM',
+  },
   'tls-ca': {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: 'accept only clients with a certificate of this authority',
+    help: 'accept only clients with a certificate from this authority',
   },
   'jwt-secret': {
     type: 'string',
@@ -55,61 +73,76 @@ const OPTIONS = {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: 'accept tokens of the identity provider with these keys; also a URL',
+    help: "accept tokens signed with an identity provider's keys, from this file or URL",
   },
-  'jwt-issuer': { type: 'string', multiple: true, value: 'NAME', help: "the 'iss' of its tokens" },
+  'jwt-issuer': {
+    type: 'string',
+    multiple: true,
+    value: 'NAME',
+    help: "an accepted 'iss' of the provider's tokens",
+  },
   'jwt-audience': {
     type: 'string',
     multiple: true,
     value: 'NAME',
-    help: "their 'aud', or 'client_id' if they have none",
+    help: "an accepted 'aud' of the provider's tokens, or 'client_id' if they have no 'aud'",
   },
   'jwt-claim': {
     type: 'string',
     once: true,
     value: 'NAME',
-    help: "the claim with their permission, like 'app_metadata.tetralog'",
+    help: "the claim that holds a token's permission, such as 'app_metadata.tetralog'",
   },
   'allow-origin': {
     type: 'string',
     multiple: true,
     value: 'URL',
-    help: 'pages of this origin may call with a token (CORS)',
+    help: 'allow web pages of this origin to call with a token (CORS)',
   },
-  name: { type: 'string', value: 'NAME', help: "what the console calls the store, like 'staging'" },
-  insecure: { type: 'boolean', help: 'serve beyond loopback without TLS, or without tokens' },
-  'hide-token': { type: 'boolean', help: 'do not print the token for admin, as into a log' },
-  create: { type: 'boolean', help: 'make the store if there is none' },
+  name: {
+    type: 'string',
+    value: 'NAME',
+    help: "the store's name in the console, such as 'staging'",
+  },
+  insecure: {
+    type: 'boolean',
+    help: 'allow an address other than loopback without TLS or without tokens',
+  },
+  'hide-token': {
+    type: 'boolean',
+    help: 'do not print the admin token, which keeps it out of logs',
+  },
+  create: { type: 'boolean', help: 'create the store if it does not exist' },
   'read-only': {
     type: 'boolean',
-    help: 'change no file: works beside any writer, and on a backup',
+    help: 'change no file, so that it can run beside any writer, or on a backup',
   },
   schemas: {
     type: 'string',
     once: true,
     value: 'MODULE',
-    help: 'its default export has a schema for each fact; they validate all appends',
+    help: "validate all appends with this module's default export, a schema for each fact",
   },
   'log-level': {
     type: 'string',
     value: 'LEVEL',
-    help: 'debug, info, warn or error; default: info',
+    help: "'debug', 'info' (default), 'warn' or 'error'",
   },
   'max-payload-bytes': {
     type: 'string',
     value: 'N',
-    help: 'the largest payload; default: 16777216',
+    help: 'the largest payload, up to 48 MiB; default: 16777216 (16 MiB)',
   },
   'compress-after': {
     type: 'string',
     value: 'BYTES',
-    help: 'compress segments this far behind the head, like 1GB; or TETRALOG_COMPRESS_AFTER',
+    help: "compress segments this far behind the head, such as '0', '500MB' or '2GiB'; default: TETRALOG_COMPRESS_AFTER",
   },
   vault: {
     type: 'string',
     once: true,
     value: 'DIR',
-    help: 'lets the console mark erased events; only read',
+    help: 'read this vault, without master keys, so that the console can mark erased events',
   },
   ...KEYS,
   ...SIGNER,
@@ -121,7 +154,7 @@ const OPTIONS = {
 
 export const serve = command({
   summary: 'serve a store over the network, until ^C',
-  words: 'DIR',
+  usage: 'DIR',
   needsFiles: true,
   options: OPTIONS,
   examples: [
@@ -130,28 +163,50 @@ export const serve = command({
     'tetralog serve data --host :: --tokens tokens --tls-cert fullchain.pem --tls-key privkey.pem',
     'tetralog serve data --create --journal postgres://db/events --journal-name shop --node-url http://localhost:2113',
   ],
-  notes: `One port has the console, the HTTP API, Store.connect(), gRPC, /metrics and /health. Permissions are read, append and admin.
-Tokens and certificates are read again when they change. With --journal the store is a node of a cluster. Logs are JSON lines on stderr.`,
+  notes: `One port serves the console, the HTTP API, 'Store.connect()', gRPC, '/metrics' and '/health'. The
+host '0.0.0.0' means every IPv4 address, and '::' every address. Logs are JSON lines on stderr.
+
+The permissions are 'read', 'append' and 'admin'. Token files and certificates are reloaded when
+they change. With --since, the server refuses to start on a store that was rolled back to before
+that head.
+
+With a bucket, an empty DIR is first restored from it. With --read-only, TETRALOG_COMPRESS_AFTER and
+TETRALOG_LOCAL_BYTES are ignored.
+
+With --journal, the store is a node of a cluster. Prefer TETRALOG_JOURNAL, which keeps passwords out
+of the process list. The journal is one of these, and its client package must be installed:
+
+- PostgreSQL: 'postgres://user:password@one:5432,two:5432/events', or 'postgresql://'.
+- NATS: 'nats://user:password@one:4222,two:4222', or 'tls://'.
+- A module such as './journal.mjs', whose default export is a journal with its name and options.
+
+A --tokens file must list the --node-token with the permission 'admin'. Without such a file, the
+token has that permission anyway.`,
+  manual: [
+    'docs/operating/server.md',
+    'docs/guides/authentication.md',
+    'docs/operating/cluster.md',
+  ],
   async run(call) {
     const { values, terminal, signal } = call
     const level = LOG_LEVELS.find((one) => one === (values['log-level'] ?? 'info'))
     if (level === undefined) throw new UsageError('--log-level must be debug, info, warn or error')
-    const settings = optionsOf(values)
-    const opening = await openingOf(call, settings)
+    const settings = serveSettingsOf(values)
+    const storeOptions = await storeOptionsOf(call, settings)
     const logger = new Logger(level, (line) => {
       terminal.clearProgress()
       terminal.streams.stderr.write(`${line}\n`)
     })
     const stopLogging = logProcess(logger)
     try {
-      const store = await open(call, opening, settings)
-      await serveStore(call, store, opening, settings, logger).finally(() => store.close())
+      const store = await open(call, storeOptions, settings)
+      await serveStore(call, store, storeOptions, settings, logger).finally(() => store.close())
       logger.flush()
       logger.log('info', 'stopped')
       return undefined
     } catch (error) {
       if (signal.aborted) throw error
-      const message = withoutPasswords(withKeyAdvice(inBucketFlags(messageOf(error)), error))
+      const message = withoutPasswords(withKeyAdvice(withBucketFlags(messageOf(error)), error))
       logger.log('error', 'failed', { message })
       return FAILED
     } finally {
@@ -163,7 +218,7 @@ Tokens and certificates are read again when they change. With --journal the stor
 
 type ServeCall = Call<typeof OPTIONS>
 
-const FOR_WRITERS = [
+const WRITER_OPTIONS = [
   'create',
   'schemas',
   'max-payload-bytes',
@@ -172,18 +227,19 @@ const FOR_WRITERS = [
   ...Object.keys(NODE),
 ]
 
-async function openingOf(
-  { words, values }: ServeCall,
+async function storeOptionsOf(
+  { args, values }: ServeCall,
   { tls }: ServeSettings,
 ): Promise<StoreOptions> {
-  const directory = words[0] as string
+  const directory = args[0] as string
   const { create = false, 'read-only': readOnly = false } = values
-  const needless = readOnly && FOR_WRITERS.find((name) => name in values)
-  if (needless) throw new UsageError(`--${needless} is for writing: leave it out with --read-only`)
+  const conflicting = readOnly && WRITER_OPTIONS.find((name) => name in values)
+  if (conflicting)
+    throw new UsageError(`--${conflicting} is for writing: leave it out with --read-only`)
   const keys = integrityOf(values, true)
   if (values.since !== undefined && keys === undefined) {
     throw new UsageError(
-      '--since is for a protected store: give its keys too, with --keys or TETRALOG_KEYS',
+      '--since is for a protected store: pass its keys too, with --keys or TETRALOG_KEYS',
     )
   }
   const integrity = keys && { ...keys, since: await readSince(values) }
@@ -222,22 +278,22 @@ async function openingOf(
 
 /** A store may need hours to be cloned or restored, so the server answers probes meanwhile. */
 async function open(
-  { words, signal, terminal }: ServeCall,
-  opening: StoreOptions,
+  { args, signal, terminal }: ServeCall,
+  storeOptions: StoreOptions,
   settings: ServeSettings,
 ): Promise<Store> {
-  const directory = words[0] as string
-  const isNode = opening.journal !== undefined
-  const mayTakeLong = isNode || opening.bucket !== undefined
+  const directory = args[0] as string
+  const isNode = storeOptions.journal !== undefined
+  const mayTakeLong = isNode || storeOptions.bucket !== undefined
   const starting =
     mayTakeLong && settings.port !== 0 ? await import('../../server/starting.js') : undefined
-  const freePort = await starting?.listenWhileStarting(settings).catch(throwInFlags)
-  return Store.open(directory, { ...opening, signal, onProgress: terminal.progress })
+  const freePort = await starting?.listenWhileStarting(settings).catch(throwWithFlags)
+  return Store.open(directory, { ...storeOptions, signal, onProgress: terminal.progress })
     .catch((error) => explain(directory, error, isNode))
     .finally(freePort)
 }
 
-/** Serves until a signal comes. */
+/** Serves until a signal arrives or the server fails. */
 async function serveStore(
   call: ServeCall,
   store: Store,
@@ -245,7 +301,7 @@ async function serveStore(
   settings: ServeSettings,
   logger: Logger,
 ): Promise<void> {
-  const { words, values, signal } = call
+  const { args, values, signal } = call
   const stopLogging = await logStore(store, logger)
   let vault: Store | undefined
   try {
@@ -255,13 +311,13 @@ async function serveStore(
       { ...settings, nodeToken: link?.token },
       vault && contextOf(vault, 'serve'),
       logger,
-    ).catch(throwInFlags)
+    ).catch(throwWithFlags)
     try {
       const { cluster, bucket, head } = await store.stats()
       const { id, readOnly } = store
       logger.log('info', 'started', {
         url: serving.url,
-        path: words[0],
+        path: args[0],
         store: id,
         node: cluster?.node,
         bucket: bucket?.url,
@@ -270,8 +326,8 @@ async function serveStore(
         pid,
       })
       await announce(call, serving, cluster)
-      const lack = link && (await peerProblem(link, values.tokens))
-      if (lack !== undefined) logger.log('warn', 'warning', { message: lack })
+      const problem = link && (await forwardingProblem(link, values.tokens))
+      if (problem !== undefined) logger.log('warn', 'warning', { message: problem })
       if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])
       logger.log('info', 'stopping', { message: messageOf(signal.reason) })
     } finally {
@@ -284,46 +340,47 @@ async function serveStore(
 }
 
 async function announce(
-  { words, values, terminal }: ServeCall,
+  { args, values, terminal }: ServeCall,
   { url, token: own }: Serving,
   cluster: ClusterStats | undefined,
 ): Promise<void> {
   const token = values['hide-token'] ? undefined : own
-  await terminal.tell(`Serving ${words[0]} at ${url}`, { url, token, cluster })
+  await terminal.result(`Serving ${args[0]} at ${url}`, { url, token, cluster })
   if (terminal.isTable && cluster !== undefined) {
-    await terminal.say(
+    await terminal.text(
       `It is the node ${cluster.node}, at entry ${cluster.item} of the journal ${cluster.journal}`,
     )
     const address = cluster.nodes.find(({ id }) => id === cluster.node)?.url ?? values['node-url']
-    await terminal.say(
+    await terminal.text(
       address === undefined
         ? 'Without --node-url, it and the other nodes compete to write to the journal'
         : `The other nodes reach it at ${address}`,
     )
   }
-  if (terminal.isTable && token) await terminal.say(`Token for admin, until it stops: ${token}`)
+  if (terminal.isTable && token) await terminal.text(`Token for admin, until it stops: ${token}`)
   await terminal.flush()
 }
 
-function throwInFlags(error: unknown): never {
-  throw new Error(problemOf(error), { cause: error })
+function throwWithFlags(error: unknown): never {
+  throw new Error(withServeFlags(error), { cause: error })
 }
 
 function explain(directory: string, error: unknown, hasJournal: boolean): never {
-  if (isWithoutJournal(error) && !hasJournal) {
+  if (isJournalMissing(error) && !hasJournal) {
     throw new Error(
-      `${directory} is a node of a cluster: give its --journal and --journal-name, add --read-only, or make it an ordinary store with 'tetralog journal leave'`,
+      `${directory} is a node of a cluster: pass its --journal and --journal-name, add --read-only, or make it an ordinary store with 'tetralog journal leave'`,
     )
   }
-  if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED') throw ofCommand(error)
+  if (!(error instanceof TetralogError) || error.code !== 'ERR_LOCKED')
+    throw withJournalAdvice(error)
   const holder = error.pid === undefined ? 'another process' : `process ${error.pid}`
   throw new Error(
     `${error.path} is open for writing in ${holder}, which does not share it or does not answer: add --read-only, open it there with 'shared: true', or serve it from there with store.serve()`,
   )
 }
 
-/** Checks the options before a store is made. */
-function optionsOf(values: Values<typeof OPTIONS>): ServeSettings {
+/** Validates the server's options first, so that a mistake does not leave a new, empty store behind. */
+function serveSettingsOf(values: Values<typeof OPTIONS>): ServeSettings {
   const { host, port, tokens, schemas, name, insecure, 'allow-origin': origins } = values
   const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
   const {
@@ -334,10 +391,10 @@ function optionsOf(values: Values<typeof OPTIONS>): ServeSettings {
     'jwt-claim': claim,
   } = values
   if (ca !== undefined && cert === undefined) {
-    throw new UsageError('--tls-ca needs TLS: give --tls-cert and --tls-key too')
+    throw new UsageError('--tls-ca needs TLS: pass --tls-cert and --tls-key too')
   }
   if ((cert === undefined) !== (key === undefined)) {
-    throw new UsageError('--tls-cert and --tls-key go together: give both')
+    throw new UsageError('--tls-cert and --tls-key go together: pass both')
   }
   if (port !== undefined && !/^\d+$/.test(port)) {
     throw new UsageError(`--port must be a number, not '${port}'`)
@@ -361,12 +418,12 @@ function optionsOf(values: Values<typeof OPTIONS>): ServeSettings {
   try {
     return serveOptions(options)
   } catch (error) {
-    throw new UsageError(problemOf(error))
+    throw new UsageError(withServeFlags(error))
   }
 }
 
-/** Says an error of the options in the words of this command. */
-function problemOf(error: unknown): string {
+/** Rewrites an error message about `serve()`'s options, so that it names the command's flags instead. */
+function withServeFlags(error: unknown): string {
   const { message } = error as Error
   if (!(error instanceof TetralogError) || error.code !== 'ERR_INVALID_ARGUMENT') return message
   return message

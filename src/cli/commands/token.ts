@@ -9,20 +9,20 @@ import { FILTERS, filterOf, secondsOf } from '../filters.js'
 
 export const token = command({
   summary: 'print a signed token (JWT) for a server',
-  words: '',
+  usage: '',
   options: {
     'jwt-secret': {
       type: 'string',
       once: true,
       value: 'FILE',
-      help: 'the secret that the server has',
+      help: 'the secret to sign with, which the server must have too',
     },
     right: {
       type: 'string',
       once: true,
       value: 'PERMISSION',
       help: "'read' (default), 'append' or 'admin'",
-      words: PERMISSIONS,
+      choices: PERMISSIONS,
     },
     entity: FILTERS.entity,
     scope: FILTERS.scope,
@@ -32,22 +32,24 @@ export const token = command({
       type: 'string',
       once: true,
       value: 'DURATION',
-      help: "like '90s', '15m' or '7d'; default: 1h",
+      help: "how long the token is valid, such as '90s', '15m' or '7d'; default: 1h",
     },
     subject: {
       type: 'string',
       once: true,
       value: 'NAME',
-      help: "whom it is for; default: 'tetralog'",
+      help: "the token's holder ('sub'); default: 'tetralog'",
     },
     json: { type: 'boolean', help: 'also print its expiry, and its id for revoking it' },
   },
   examples: ["tetralog token --jwt-secret secret --right read --entity 'acme/*' --expires 1h"],
-  notes: `--entity and --scope limit the token to these events. A line 'revoked JTI' in the server's token file revokes it.`,
+  notes: `The filters limit the token to the matching events. To revoke it, add the line 'revoked JTI' to the
+server's token file, where JTI is the id that --json prints.`,
+  manual: ['docs/guides/authentication.md'],
   async run({ values, terminal }) {
     const { 'jwt-secret': path, right = 'read', expires = '1h', subject = 'tetralog' } = values
     if (path === undefined)
-      throw new UsageError('--jwt-secret is missing: give the file of the secret')
+      throw new UsageError('--jwt-secret is missing: pass the file with the secret')
     const seconds = secondsOf(expires) ?? 0
     const expiresAt = new Date((Math.ceil(Date.now() / 1000) + seconds) * 1000)
     if (seconds === 0 || Number.isNaN(expiresAt.getTime()))

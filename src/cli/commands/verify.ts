@@ -7,8 +7,8 @@ import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.j
 import { vaultNote } from '../vault-note.js'
 
 export const verify = command({
-  summary: 'read every byte, and look for damage',
-  words: 'DIR',
+  summary: 'check every byte of a store for damage',
+  usage: 'DIR',
   options: {
     entity: {
       type: 'string',
@@ -25,12 +25,18 @@ export const verify = command({
     'tetralog verify backup && echo intact',
     'tetralog verify data --keys keys --since monday.head',
   ],
-  notes: `The exit code is ${DAMAGED} if something is damaged, forged or without its MAC, or the log does not extend --since.`,
+  notes: `The exit code is ${DAMAGED} if something is damaged, forged or without its MAC, or if the log does
+not extend the head in --since.
+
+Without the keys of a protected store, no MAC is checked. A note on stderr says so. Another note
+reminds you to back up the vault, if the store has encrypted events (with --entity: if that entity
+has).`,
+  manual: ['docs/operating/repair.md', 'docs/guides/tamper-evidence.md'],
   async run(call) {
     const { terminal, signal, values } = call
     const { entity } = values
     const since = await readSince(values)
-    terminal.endWithReader()
+    terminal.stopWhenOutputCloses()
     const result = await withReader(call, async (store) => {
       const report = await store.verify({ entity, since, signal, onProgress: terminal.progress })
       return { report, note: report.ok ? await vaultNote(store, entity) : undefined }
@@ -41,7 +47,7 @@ export const verify = command({
     else await writeReport(terminal, report, since !== undefined)
     if (note !== undefined) terminal.note(note)
     if (report.authenticated === 0 && report.events > 0 && integrityOf(values) === undefined)
-      terminal.note("No MAC was checked: that takes the store's keys, in --keys or TETRALOG_KEYS.")
+      terminal.note("No MAC was checked: that needs the store's keys, in --keys or TETRALOG_KEYS.")
     return report.ok ? undefined : DAMAGED
   },
 })
@@ -58,13 +64,13 @@ async function writeReport(terminal: Terminal, report: VerifyReport, hasHead: bo
   if (lost !== undefined) await writeLostEvents(terminal, lost)
 }
 
-/** The checks of an opening with keys, and that of the head, fail without a report. */
+/** Reports the failures that come without a report: those of opening the store with keys, and of comparing it with the head. */
 async function writeRefusal(terminal: Terminal, error: unknown): Promise<undefined> {
   const cause = causeOf(error)
   if (cause?.code === 'ERR_CHECKPOINT_DIVERGED')
-    await terminal.tell(cause.message, { ok: false, diverged: cause.message })
+    await terminal.result(cause.message, { ok: false, diverged: cause.message })
   else if (cause?.code === 'ERR_KEY' && cause.reason === 'unprotected')
-    await terminal.tell(withKeyAdvice(cause.message, cause), {
+    await terminal.result(withKeyAdvice(cause.message, cause), {
       ok: false,
       unprotected: cause.message,
     })
@@ -73,12 +79,12 @@ async function writeRefusal(terminal: Terminal, error: unknown): Promise<undefin
   else await terminal.line(stringifyJson({ ok: false, damage: cause.damage }))
 }
 
-/** Most damaged stretches, ranges or names that a table lists. The JSON has all. */
-const LISTED_MAX = 50
+/** The text output lists at most this many damaged places, ranges or names. The JSON has all. */
+const MAX_LISTED = 50
 
 function listed(items: readonly string[]): string {
-  const more = items.length - LISTED_MAX
-  return items.slice(0, LISTED_MAX).join(', ') + (more > 0 ? ` and ${grouped(more)} more` : '')
+  const more = items.length - MAX_LISTED
+  return items.slice(0, MAX_LISTED).join(', ') + (more > 0 ? ` and ${grouped(more)} more` : '')
 }
 
 export function positionsOf(ranges: LostEvents['ranges']): string {
@@ -89,10 +95,10 @@ export function positionsOf(ranges: LostEvents['ranges']): string {
 
 export async function writeLostEvents(terminal: Terminal, lost: LostEvents): Promise<void> {
   const { events, ranges, entities, unattributed } = lost
-  await terminal.say(`lost: ${counted(events, 'event', 'events')} at ${positionsOf(ranges)}`)
-  if (entities.length > 0) await terminal.say(`lost: events of ${listed(entities)}`)
+  await terminal.text(`lost: ${counted(events, 'event', 'events')} at ${positionsOf(ranges)}`)
+  if (entities.length > 0) await terminal.text(`lost: events of ${listed(entities)}`)
   if (unattributed > 0) {
-    await terminal.say(
+    await terminal.text(
       `lost: ${counted(unattributed, 'event whose entity is', 'events whose entities are')} unknown`,
     )
   }
@@ -101,14 +107,14 @@ export async function writeLostEvents(terminal: Terminal, lost: LostEvents): Pro
 export async function writeDamage(terminal: Terminal, damage: readonly Damage[]): Promise<void> {
   for (const { file, segment, offset, reason, positions, entities, tampered } of damage.slice(
     0,
-    LISTED_MAX,
+    MAX_LISTED,
   )) {
     const named = file ?? (segment === 0 ? 'MANIFEST' : `segment ${segment}`)
     const where = segment === 0 ? named : `${named}, byte ${offset}`
     const what = positions === undefined ? '' : `, ${positionsOf([positions])}`
     const whose = entities.length === 0 ? '' : `, of ${entities.slice(0, 5).join(', ')}`
-    await terminal.say(`${tampered ? 'tampered' : 'damaged'}: ${where}: ${reason}${what}${whose}`)
+    await terminal.text(`${tampered ? 'tampered' : 'damaged'}: ${where}: ${reason}${what}${whose}`)
   }
-  const more = damage.length - LISTED_MAX
-  if (more > 0) await terminal.say(`damaged: ${counted(more, 'more place', 'more places')}`)
+  const more = damage.length - MAX_LISTED
+  if (more > 0) await terminal.text(`damaged: ${counted(more, 'more place', 'more places')}`)
 }

@@ -1,4 +1,4 @@
-// Compares a stream of the store with a read of it at the source: what a client would see before and after the move.
+// Compares a stream in the store with the same stream at the source, as a client would see it before and after the migration.
 import { NIL_UUID } from '../../log/codec/uuid.js'
 import { createdNs } from '../../server/kurrent/events.js'
 import { END, textOf } from '../../server/kurrent/messages/shared.js'
@@ -12,14 +12,14 @@ import { type Source, SourceError, unlessRefused } from './source.js'
 /** Two clocks may disagree on whether an event has reached `$maxAge`. */
 const CLOCK_TOLERANCE_NS = 60_000_000_000n
 
-export interface Subject {
+export interface StreamCheck {
   readonly stream: string
-  /** Otherwise only its end is compared. */
+  /** Whether to compare all of its events. Otherwise only its end is compared. */
   readonly isWhole: boolean
 }
 
-export interface Comparison extends Subject {
-  /** The store's, from before the source was read. */
+export interface Comparison extends StreamCheck {
+  /** The stream's state in the store, read before the source was. */
   readonly state: StreamState
   /** The last revision at the source, even if that event is hidden or scavenged; -1 if it names none. */
   readonly last: number
@@ -27,20 +27,24 @@ export interface Comparison extends Subject {
   readonly differences: readonly string[] | undefined
 }
 
-export async function compare(store: Store, source: Source, subject: Subject): Promise<Comparison> {
-  const state = await StreamState.of(store, subject.stream)
-  const found = await differencesOf(store, source, subject, state).catch((error: unknown) => {
+export async function compare(
+  store: Store,
+  source: Source,
+  check: StreamCheck,
+): Promise<Comparison> {
+  const state = await StreamState.of(store, check.stream)
+  const found = await differencesOf(store, source, check, state).catch((error: unknown) => {
     if (!(error instanceof SourceError && error.exception === 'stream-deleted'))
       return unlessRefused(error)
     return { last: -1, differences: state.isTombstoned ? [] : ['only the source has a tombstone'] }
   })
-  return { ...subject, state, last: -1, differences: undefined, ...found }
+  return { ...check, state, last: -1, differences: undefined, ...found }
 }
 
 async function differencesOf(
   store: Store,
   source: Source,
-  { stream, isWhole }: Subject,
+  { stream, isWhole }: StreamCheck,
   state: StreamState,
 ): Promise<Pick<Comparison, 'last' | 'differences'>> {
   const from = isWhole ? 0 : Math.max(state.last, 0)
@@ -94,7 +98,7 @@ async function* shownIn(
     if (state.shows(event)) yield event
 }
 
-/** Counts the events that differ, by the way in which they do. */
+/** Counts the events that differ, for each kind of difference. */
 class Tally {
   readonly #oldestNs: bigint | undefined
   readonly #ways = new Map<string, { count: number; readonly first: number }>()

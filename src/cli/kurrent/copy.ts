@@ -1,4 +1,4 @@
-// Turns an event of a KurrentDB server into one of the store.
+// Converts an event of a KurrentDB server into an event for the store.
 import { clock } from '../../log/codec/clock.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { NS_PER_TICK, newEventOf } from '../../server/kurrent/events.js'
@@ -15,22 +15,22 @@ import type { NewEvent } from '../../types/index.js'
 /** Old servers use this revision for a tombstone, newer ones 2^63 − 1. */
 const TOMBSTONE_REVISION = 2 ** 31 - 1
 const MAX_TYPE_BYTES = 256
-/** So many characters and a UUID always fit into a type. */
+/** A prefix of this many characters, followed by a UUID, always fits into a type. */
 const KEPT_CHARACTERS = 64
 
 export interface Copy {
   event: NewEvent
   /** The name of its stream at the source. */
   readonly stream: string
-  /** A tombstone has none: it follows the metadata. */
+  /** Undefined for a tombstone, which is appended to the end of the metadata stream. */
   readonly revision: number | undefined
 }
 
-/** The id of an event whose own is that of an earlier one in its stream. */
+/** Returns a new id for an event that repeats the id of an earlier event in its stream. */
 export const derivedId = (id: string | undefined, revision: number | undefined): string =>
   uuidFrom(`${id}@${revision}`)
 
-/** Replaces a name that the store does not take. The start stays, and with it the category. */
+/** Replaces a name that the store does not allow. The start of the name is kept, and with it the category. */
 const substituteFor = (name: string): string =>
   `${name.slice(0, KEPT_CHARACTERS).toWellFormed().replaceAll('\0', '')}~${uuidFrom(`name ${name}`)}`
 
@@ -56,15 +56,15 @@ export function createdNsOf(record: EventRecord): bigint | undefined {
 export function copyOf(record: EventRecord, onRenamed: (from: string, to: string) => void): Copy {
   const { stream = '', revision = 0 } = record
   const entity = entityOf(stream)
-  const given = newEventOf(entity, record)
-  const fact = factOf(given.fact)
+  const converted = newEventOf(entity, record)
+  const fact = factOf(converted.fact)
   if (entity !== stream) onRenamed(baseOf(stream), baseOf(entity))
-  if (fact !== given.fact) onRenamed(given.fact, fact)
+  if (fact !== converted.fact) onRenamed(converted.fact, fact)
   const endsStream =
     revision >= TOMBSTONE_REVISION && fact === TOMBSTONE_TYPE && !isMetastream(stream)
   const ns = createdNsOf(record)
   const event = {
-    ...given,
+    ...converted,
     entity: endsStream ? metastreamOf(entity) : entity,
     fact,
     clock: ns === undefined ? undefined : clock.fromNs(ns),

@@ -1,4 +1,5 @@
-// What an import has to tell its user: features of the source that Tetralog lacks, and events that it could not copy as they are.
+// Collects the warnings of an import: features of the source that Tetralog lacks, and events that could not be copied
+// unchanged.
 import { NO_BYTES } from '../../server/grpc/protobuf.js'
 import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shared.js'
 import { objectIn } from '../../server/kurrent/metadata.js'
@@ -17,7 +18,7 @@ const FINDINGS = {
   settings: 'Default ACLs and policies are not enforced, so use limited tokens instead of',
   acls: '$acl is not enforced, so use limited tokens for',
   ids: 'Events with the id of an earlier one in their stream have new ids',
-  renamed: 'Stream names and event types that Tetralog does not take are replaced',
+  renamed: 'Stream names and event types that Tetralog does not allow are replaced',
   recovered: "Events that the source's $all lacks were copied from their streams",
   duplicates:
     'Events are left out because their revision is taken, and their stream at the source does not show them',
@@ -42,7 +43,7 @@ export class Findings {
     this.#names.set(kind, (this.#names.get(kind) ?? new Set<string>()).add(name))
   }
 
-  /** Looks for settings in an event of the source's $all. A later event may take an earlier one back. */
+  /** Looks for unsupported settings in an event of the source's $all. A later event may revoke an earlier setting. */
   inspect(record: EventRecord): void {
     const { stream = '', data = NO_BYTES } = record
     if (!stream.startsWith('$')) return

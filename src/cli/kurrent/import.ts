@@ -1,5 +1,8 @@
-// `tetralog import --from`: copies $all of a KurrentDB server, remembers how far it has come, and checks the result against the
-// source's streams.
+// `tetralog import --from` migrates a running KurrentDB server, so that its clients find every event at the same revision
+// afterwards. It copies $all and saves a checkpoint, from which an interrupted import resumes. $all does not always match what
+// a client sees in a stream, so it then compares the doubtful streams with the source.
+//
+// source.ts is the gRPC client, target.ts writes to the store, and compare.ts compares one stream.
 import { unlessAborted } from '../../base/loop/abort.js'
 import { wait } from '../../base/platform.js'
 import {
@@ -21,7 +24,7 @@ import { StreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { EntityInfo } from '../../types/index.js'
 import { counted, type Terminal } from '../terminal.js'
-import { type Comparison, compare, type Subject } from './compare.js'
+import { type Comparison, compare, type StreamCheck } from './compare.js'
 import { isSubstitute } from './copy.js'
 import { Findings } from './findings.js'
 import { callForEach, type Source, SourceError, unlessRefused } from './source.js'
@@ -29,7 +32,7 @@ import { Target, type TargetOptions } from './target.js'
 
 const CHECKPOINT = 'kurrent-import'
 const RETRY_MS = 1000
-/** Comparisons of a stream that changes meanwhile. */
+/** How often a stream that keeps changing is compared before it is reported as unchecked. */
 const MAX_ROUNDS = 4
 /** Older servers can leave the events of a transaction out of $all. */
 const COMPLETE_SINCE = '23.10.2'
@@ -46,7 +49,7 @@ export class KurrentImport {
   readonly #terminal: Terminal
   readonly #signal: AbortSignal
   readonly #findings = new Findings()
-  /** A line for each stream that is not as at the source. */
+  /** A line for each stream that differs from the source. */
   readonly #differing: string[] = []
   #compared = 0
   #checkpoint: Checkpoint | undefined
@@ -65,7 +68,10 @@ export class KurrentImport {
     this.#target = new Target(store, source, { ...options, findings: this.#findings })
   }
 
-  /** Copies what the source has now. It reads, because only newer servers say when a subscription has caught up. */
+  /**
+   * Copies what the source has now. It reads instead of subscribing, because only newer servers report when a subscription has
+   * caught up.
+   */
   async catchUp(): Promise<void> {
     const newest = await this.#source.readOne({ all: { end: true }, backwards: true })
     if (!this.#source.isLeader)
@@ -77,7 +83,7 @@ export class KurrentImport {
     try {
       await this.#copy({ count: END }, newest?.commit)
       for await (const entities of this.#store.entities({ signal: this.#signal }).batches())
-        await this.#check(await this.#subjectsAmong(entities, isAllComplete))
+        await this.#check(await this.#streamsToCheck(entities, isAllComplete))
       await this.#findGroups()
     } finally {
       this.#report()
@@ -87,14 +93,15 @@ export class KurrentImport {
 
   /** Copies new events until it is stopped, also across restarts of the source. */
   async follow(): Promise<never> {
-    this.#terminal.note('Following the source: end with ^C')
-    for (let told: string | undefined; ; ) {
+    this.#terminal.note('Following the source: stop with ^C')
+    for (let lastMessage: string | undefined; ; ) {
       try {
         await this.#copy({ subscription: true })
       } catch (error) {
         if (!(error instanceof SourceError && error.isTransient)) throw error
-        if (error.message !== told) this.#terminal.note(`Trying again, because ${error.message}`)
-        told = error.message
+        if (error.message !== lastMessage)
+          this.#terminal.note(`Trying again, because ${error.message}`)
+        lastMessage = error.message
       } finally {
         this.#report()
       }
@@ -102,7 +109,7 @@ export class KurrentImport {
     }
   }
 
-  /** A checkpoint counts only if the source has its event, because it may be of another server. */
+  /** Returns the saved checkpoint, but only if the source has its event: it may come from an import of another server. */
   async #savedCheckpoint(): Promise<Checkpoint | undefined> {
     const saved = await this.#store.meta.get<Checkpoint>(CHECKPOINT)
     if (saved === undefined) return undefined
@@ -125,7 +132,7 @@ export class KurrentImport {
         this.#bytes += record.data?.length ?? 0
         this.#findings.inspect(record)
       }
-      // System streams have links of projections, statistics, and the hashes of passwords.
+      // System streams are not copied. They hold links of projections, statistics and password hashes.
       await this.#target.write(fresh.filter(({ stream = '' }) => !baseOf(stream).startsWith('$')))
       const { commit = 0, prepare = 0, id } = records.at(-1) as EventRecord
       this.#checkpoint = { commit, prepare, id: textOf(id) }
@@ -156,11 +163,14 @@ export class KurrentImport {
     }
   }
 
-  /** Selects the streams for which $all is not proof enough: those with metadata or a gap. */
-  async #subjectsAmong(
+  /**
+   * Selects the streams whose copy cannot be trusted from $all alone: those with metadata or a gap, and all if $all may be
+   * incomplete.
+   */
+  async #streamsToCheck(
     entities: readonly EntityInfo[],
     isAllComplete: boolean,
-  ): Promise<Subject[]> {
+  ): Promise<StreamCheck[]> {
     const copied = entities.filter(({ entity }) => {
       const stream = baseOf(entity)
       return isStreamName(stream) && !stream.startsWith('$') && !isSubstitute(stream)
@@ -177,14 +187,17 @@ export class KurrentImport {
   }
 
   /** Compares streams with the source, and copies what is missing at their ends. */
-  async #check(subjects: readonly Subject[]): Promise<void> {
-    let open = subjects
-    for (let round = 0; round < MAX_ROUNDS && open.length > 0; round++) {
-      const comparisons = await callForEach(open, (one) => compare(this.#store, this.#source, one))
-      // What was written since the last read of $all must not be taken for a difference, or for scavenged events.
+  async #check(checks: readonly StreamCheck[]): Promise<void> {
+    let pending = checks
+    for (let round = 0; round < MAX_ROUNDS && pending.length > 0; round++) {
+      const comparisons = await callForEach(pending, (one) =>
+        compare(this.#store, this.#source, one),
+      )
+      // Catch up first, so that events written since the last read of $all are not mistaken for differences or scavenged
+      // events.
       if (comparisons.some(({ differences }) => differences?.length))
         await this.#copy({ count: END })
-      const again: Subject[] = []
+      const again: StreamCheck[] = []
       const lastRevisions = new Map<string, number>()
       for (const comparison of comparisons) {
         const { stream, isWhole, state, last, differences } = comparison
@@ -196,9 +209,9 @@ export class KurrentImport {
         } else this.#conclude(comparison)
       }
       await this.#target.extend(lastRevisions)
-      open = again
+      pending = again
     }
-    for (const { stream } of open) this.#findings.add('busy', stream)
+    for (const { stream } of pending) this.#findings.add('busy', stream)
   }
 
   async #hasChanged({ stream, state }: Comparison): Promise<boolean> {

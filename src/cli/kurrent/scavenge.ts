@@ -10,24 +10,27 @@ import { StreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { Filter } from '../../types/index.js'
 
-/** Each deletion is a synced commit, so one covers many streams. Its search takes time with the square of its filters. */
+/**
+ * Each deletion is a synced commit, so one should cover many streams. But its search time grows with the square of its
+ * filters.
+ */
 const FILTERS_PER_DELETION = 256
 /** A stream with more hidden events is worth a deletion of its own, which names a position instead of their ids. */
 const MAX_IDS = 256
 
-export interface Scavenged {
+export interface ScavengeCounts {
   events: number
   streams: number
 }
 
 /** The hidden events at the start of a stream. */
-type Hidden = 'none' | 'all' | { readonly ids: string[] } | { readonly upTo: number }
+type HiddenEvents = 'none' | 'all' | { readonly ids: string[] } | { readonly upTo: number }
 
 export async function deleteHidden(
   store: Store,
   dryRun: boolean,
   signal: AbortSignal,
-): Promise<Scavenged> {
+): Promise<ScavengeCounts> {
   const total = { events: 0, streams: 0 }
   // Later events have not been checked, and may bring a deleted stream back.
   const head = await store.head()
@@ -65,7 +68,7 @@ async function hiddenIn(
   stream: string,
   state: StreamState,
   head: number,
-): Promise<Hidden> {
+): Promise<HiddenEvents> {
   if (state.version < 0) return 'none'
   const ids: string[] = []
   for await (const event of store.stream(stream, { asOf: head, limit: MAX_IDS })) {

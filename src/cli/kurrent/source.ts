@@ -27,20 +27,20 @@ const READ = '/event_store.client.streams.Streams/Read'
 const LIST = '/event_store.client.persistent_subscriptions.PersistentSubscriptions/List'
 const FEATURES = '/event_store.client.server_features.ServerFeatures/GetSupportedMethods'
 const FeaturesResponse = message({ version: [2, string] })
-/** The values of `nodePreference` with which a node that is not the leader will do. */
+/** The values of `nodePreference` that allow reading from a node other than the leader. */
 const OTHER_PREFERENCES = ['follower', 'readonlyreplica', 'random']
 /** The status with which nodes answer during an election. */
 const UNKNOWN = 2
 const MAX_REDIRECTS = 8
-/** Calls that run at a time. */
+/** The maximum number of concurrent calls. */
 const MAX_CALLS = 32
 const MAX_MESSAGE_BYTES = 65 * 1024 * 1024
-/** What arrives while the store writes, and so the size of the next batch. */
+/** The HTTP/2 window. It limits how much arrives while the store is writing, and thus the size of the next batch. */
 const WINDOW_BYTES = 4 * 1024 * 1024
-/** After this much silence the server is pinged, and after as much again it is given up. */
+/** After this much silence the server is pinged, and after as much again the connection is closed. */
 const SILENCE_MS = 10_000
 
-/** The server has refused a call, or has no `status` because the connection has failed. */
+/** A call that the server refused. Without a `status`, the connection failed. */
 export class SourceError extends Error {
   readonly status: number | undefined
   /** KurrentDB's name for the refusal. */
@@ -62,7 +62,7 @@ export class SourceError extends Error {
   }
 }
 
-/** Turns a refusal that would be repeated into undefined. */
+/** A `catch` handler that turns a permanent refusal into undefined, and rethrows all other errors. */
 export function unlessRefused(error: unknown): undefined {
   if (error instanceof SourceError && !error.isTransient) return undefined
   throw error
@@ -103,16 +103,16 @@ export class Source {
 
   constructor(connectionString: string, signal: AbortSignal) {
     const [, user, hosts = '', query] = CONNECTION_STRING.exec(connectionString) ?? []
-    const given = new Map(
+    const settings = new Map(
       [...new URLSearchParams(query)].map(([name, value]) => [name.toLowerCase(), value]),
     )
-    const isOn = (name: string): boolean => given.get(name)?.toLowerCase() !== 'false'
+    const isOn = (name: string): boolean => settings.get(name)?.toLowerCase() !== 'false'
     const file = (name: string): string | undefined =>
-      given.has(name) ? plainText(readFileSync(given.get(name) as string)) : undefined
+      settings.has(name) ? plainText(readFileSync(settings.get(name) as string)) : undefined
     this.#scheme = isOn('tls') ? 'https' : 'http'
     this.#hosts = hosts.split(',').map((host) => (/:\d+$/.test(host) ? host : `${host}:2113`))
     this.#needsLeader = !OTHER_PREFERENCES.includes(
-      given.get('nodepreference')?.toLowerCase() ?? '',
+      settings.get('nodepreference')?.toLowerCase() ?? '',
     )
     if (!this.#hosts.every((host) => URL.canParse(`${this.#scheme}://${host}`)))
       throw new UsageError('--from must be like kurrentdb://user:password@host:2113?tls=false')
@@ -135,7 +135,7 @@ export class Source {
     return this.#node?.isLeader ?? true
   }
 
-  /** Reads or subscribes to $all. Yields what has arrived since the last time. */
+  /** Reads or subscribes to $all, and yields the events in batches as they arrive. */
   async *read(options: ReadOptions): AsyncGenerator<EventRecord[], void> {
     for await (const responses of this.#call(READ, readRequest(options), ReadResponse.decode)) {
       const events = responses.flatMap(({ event }) => event?.event ?? [])
@@ -175,7 +175,7 @@ export class Source {
     return []
   }
 
-  /** Servers before 21.10 do not tell it. */
+  /** Returns the server's version. Servers before 21.10 do not report it. */
   async version(): Promise<string | undefined> {
     try {
       const request = Empty.frame({}).take()
@@ -238,7 +238,7 @@ export class Source {
       this.#signal.throwIfAborted()
       if (error instanceof GrpcError)
         throw new SourceError("the source's answer is not KurrentDB's gRPC", STATUS.INTERNAL)
-      throw new SourceError(`the connection to the source has failed (${(error as Error).message})`)
+      throw new SourceError(`the connection to the source failed (${(error as Error).message})`)
     }
     if (answer['grpc-status'] !== '0' || frames.length > 0) throw refusalIn(answer)
   }
@@ -321,7 +321,7 @@ function refusalIn(answer: IncomingHttpHeaders): SourceError {
   const status = http === 401 ? STATUS.UNAUTHENTICATED : Number(answer['grpc-status'])
   if (status === STATUS.UNAUTHENTICATED || status === STATUS.PERMISSION_DENIED)
     return new SourceError(
-      'the source denies access: give a user and password that may read $all',
+      'the source denies access: pass a user and password that may read $all',
       status,
     )
   if (answer.exception === 'not-leader')

@@ -23,19 +23,19 @@ const GAP = { fact: '$gap', scope: '$kurrent' }
 interface StreamEnd {
   /** The version that the next append expects. */
   stored: number
-  /** The next revision, after those that are deleted or wait to be written. */
+  /** The next free revision. It counts deleted events, and those that are not yet written. */
   next: number
   isTombstoned: boolean
 }
 
 /** A stream, and the revision before which events are missing. */
-type Place = Pick<Copy, 'stream'> & {
+type StreamPoint = Pick<Copy, 'stream'> & {
   readonly event: Pick<NewEvent, 'entity' | 'clock'>
   readonly revision: number
 }
 
 const placeholder = (
-  { entity, clock }: Place['event'],
+  { entity, clock }: StreamPoint['event'],
   revision: number | undefined,
 ): NewEvent => ({
   ...GAP,
@@ -46,7 +46,10 @@ const placeholder = (
 
 export interface TargetOptions {
   readonly findings: Findings
-  /** Whether to leave out an event that cannot be stored, which uses its revision up. Otherwise it ends the import. */
+  /**
+   * Whether to skip an event that cannot be stored, which leaves a gap at its revision. Otherwise such an event ends the
+   * import.
+   */
   readonly skipsRefused: boolean
   readonly signal: AbortSignal
 }
@@ -69,7 +72,7 @@ export class Target {
   async write(records: readonly EventRecord[]): Promise<void> {
     const copies = records.map((record) => this.#copyOf(record))
     await this.#readEnds([...new Set(copies.map(({ event }) => event.entity))])
-    const recoverable = await this.#afterShownEvents(copies.filter(hasRevision))
+    const recoverable = await this.#recoverableGaps(copies.filter(hasRevision))
     for (const copy of copies) {
       if (hasRevision(copy) && recoverable.has(copy)) await this.#recover(copy)
       await this.#put(copy)
@@ -77,16 +80,18 @@ export class Target {
     await this.#finish()
   }
 
-  /** Makes streams go on after these revisions. All that the source's $all has up to them must be written already. */
+  /**
+   * Extends streams so that they continue after these revisions. Everything that $all has up to them must be written already.
+   */
   async extend(lastRevisions: ReadonlyMap<string, number>): Promise<void> {
     await this.#readEnds([...lastRevisions.keys()])
-    const places = [...lastRevisions].map(
-      ([stream, last]): Place => ({ stream, event: { entity: stream }, revision: last + 1 }),
+    const points = [...lastRevisions].map(
+      ([stream, last]): StreamPoint => ({ stream, event: { entity: stream }, revision: last + 1 }),
     )
-    const recoverable = await this.#afterShownEvents(places)
-    for (const place of places) {
-      if (recoverable.has(place)) await this.#recover(place)
-      await this.#fillUpTo(place)
+    const recoverable = await this.#recoverableGaps(points)
+    for (const point of points) {
+      if (recoverable.has(point)) await this.#recover(point)
+      await this.#fillUpTo(point)
     }
     await this.#finish()
   }
@@ -108,28 +113,28 @@ export class Target {
   }
 
   /**
-   * Returns the places before which $all lacks events that their stream shows. Most gaps are from a scavenge, but servers before
-   * 23.10.2 can leave the events of a transaction out of $all.
+   * Returns the points that follow a gap whose events the source's stream still has. Most gaps come from a scavenge, but
+   * servers before 23.10.2 can leave the events of a transaction out of $all.
    */
-  async #afterShownEvents(places: readonly Place[]): Promise<Set<Place>> {
+  async #recoverableGaps(points: readonly StreamPoint[]): Promise<Set<StreamPoint>> {
     const nexts = new Map<string, number>()
-    const gaps: { place: Place; from: number }[] = []
-    for (const place of places) {
-      const { entity } = place.event
+    const gaps: { point: StreamPoint; from: number }[] = []
+    for (const point of points) {
+      const { entity } = point.event
       const from = nexts.get(entity) ?? this.#endOf(entity).next
       // A metastream shows only its last event.
-      if (from < place.revision && !isMetastream(entity)) gaps.push({ place, from })
-      nexts.set(entity, Math.max(from, place.revision + 1))
+      if (from < point.revision && !isMetastream(entity)) gaps.push({ point, from })
+      nexts.set(entity, Math.max(from, point.revision + 1))
     }
-    const found = await callForEach(gaps, async ({ place, from }) => {
-      const newest = await this.#source.newestUpTo(place.stream, place.revision - 1)
-      return newest !== undefined && (newest.revision ?? 0) >= from ? [place] : []
+    const found = await callForEach(gaps, async ({ point, from }) => {
+      const newest = await this.#source.newestUpTo(point.stream, point.revision - 1)
+      return newest !== undefined && (newest.revision ?? 0) >= from ? [point] : []
     })
     return new Set(found.flat())
   }
 
-  /** Copies the events before a place from their stream. */
-  async #recover({ stream, event: { entity }, revision }: Place): Promise<void> {
+  /** Copies the events that $all lacks before a point, by reading their stream. */
+  async #recover({ stream, event: { entity }, revision }: StreamPoint): Promise<void> {
     const { next } = this.#endOf(entity)
     const range = { revision: next, count: revision - next }
     for await (const responses of this.#source.readStream(stream, range)) {
@@ -145,7 +150,7 @@ export class Target {
     const end = this.#endOf(copy.event.entity)
     const { revision = end.next } = copy
     if (end.isTombstoned || revision < end.next) {
-      if (!end.isTombstoned && (await this.#hasOther(copy, revision)))
+      if (!end.isTombstoned && (await this.#hasOtherEventAt(copy, revision)))
         await this.#leaveOutDuplicate(copy, revision)
       else this.counts.skipped++
       return
@@ -157,12 +162,12 @@ export class Target {
     await this.#add(copy)
   }
 
-  /** Returns whether the stream now ends before the place. */
-  async #fillUpTo(place: Place): Promise<boolean> {
-    const { stream, event, revision } = place
+  /** Fills the gap before a point with placeholders. Returns false if the gap is too large. */
+  async #fillUpTo(point: StreamPoint): Promise<boolean> {
+    const { stream, event, revision } = point
     const end = this.#endOf(event.entity)
     if (revision - end.next > MAX_GAP) {
-      this.#refuse(place, `more than ${MAX_GAP} revisions before it are missing`)
+      this.#refuse(point, `more than ${MAX_GAP} revisions before it are missing`)
       return false
     }
     for (; end.next < revision; this.counts.gaps++) {
@@ -192,14 +197,17 @@ export class Target {
     )
   }
 
-  async #hasOther({ event: { entity, id } }: Copy, revision: number): Promise<boolean> {
+  async #hasOtherEventAt({ event: { entity, id } }: Copy, revision: number): Promise<boolean> {
     if (revision > this.#endOf(entity).stored) await this.#flush()
     const stored = await this.#store.stream(entity, { from: revision, limit: 1 }).first()
     if (stored?.version !== revision || id === NIL_UUID) return false
     return stored.id !== id && stored.id !== derivedId(id, revision)
   }
 
-  /** An old log may have two events at one revision, of which its stream shows the first. Skipping that one would lose it. */
+  /**
+   * An old log may have two events at one revision, of which its stream shows only the first. The hidden one can be left out,
+   * but leaving out the visible one would lose data, so that is refused.
+   */
   async #leaveOutDuplicate(copy: Copy, revision: number): Promise<void> {
     const { stream, event } = copy
     const shown = await this.#source.newestUpTo(stream, revision)
@@ -216,7 +224,7 @@ export class Target {
     if (skipsRefused) findings.add('refused', `${revision}@${stream}`)
     else
       throw new Error(
-        `revision ${revision} of the stream ${quoted(stream)} cannot be imported: ${problem.replace(/\.$/, '')}. --skip-refused leaves such events out for good`,
+        `revision ${revision} of the stream ${quoted(stream)} cannot be imported: ${problem.replace(/\.$/, '')}. --skip-refused leaves such events out permanently`,
       )
   }
 
@@ -229,7 +237,7 @@ export class Target {
     const copies = this.#waiting
     this.#waiting = []
     if (copies.length === 0) return
-    // KurrentDB takes an id twice in a stream, and the store does not.
+    // KurrentDB allows an id twice in a stream, and the store does not.
     const seen = new Set<string>()
     const repeated = copies.filter(
       ({ event }) => seen.size === seen.add(event.id + event.entity).size,
@@ -243,7 +251,10 @@ export class Target {
     }
   }
 
-  /** Appends all or nothing. In the second case it returns those whose ids are taken, and has to be called again. */
+  /**
+   * Appends all events or none. If it stored none, it returns those that need new ids (possibly none), and must be called
+   * again.
+   */
   async #append(copies: Copy[]): Promise<Copy[] | undefined> {
     const events = copies.map(({ event }) => event)
     const expect = Object.fromEntries(
@@ -278,4 +289,4 @@ export class Target {
   }
 }
 
-const hasRevision = (copy: Copy): copy is Copy & Place => copy.revision !== undefined
+const hasRevision = (copy: Copy): copy is Copy & StreamPoint => copy.revision !== undefined

@@ -1,5 +1,5 @@
-// The table of all routes, with the permission that each needs. Routing, the OpenAPI document and the permission test are
-// derived from it. RPC and gRPC authorize each of their calls again.
+// The table of all routes, with the permission that each needs. Routing, the OpenAPI document, docs/reference/routes.md and
+// the permission test are derived from it. RPC and gRPC authorise each of their calls again.
 
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
@@ -26,17 +26,17 @@ import { beginSession, endSession, showSession } from './session.js'
 
 const STATS_WAIT_MS = 2000
 
-const needed = (name: string, description: string): Parameter =>
+const requiredCount = (name: string, description: string): Parameter =>
   required(query(name, COUNT, description))
 
-const HEALTHY = json('It is.', objectOf({ status: TEXT }))
+const HEALTHY = json('The server is running.', objectOf({ status: TEXT }))
 
 export const LINK: Route = {
   method: 'GET',
   path: '/link',
   right: 'read',
   allowsLimited: true,
-  summary: 'The WebSocket of Store.connect()',
+  summary: 'Opens the WebSocket that Store.connect() uses',
   answer({ exchange }) {
     const detail =
       'This is the WebSocket of Store.connect(): a proxy has to pass on Upgrade and Connection, over HTTP/1.1.'
@@ -60,10 +60,12 @@ export const ROUTES: readonly Route[] = [
     path: '/stats',
     right: 'read',
     id: 'stats',
-    summary: 'Returns counts and sizes',
-    answers: { 200: json('The figures.', ref('Stats')) },
+    summary: 'Returns the statistics of the store',
+    answers: {
+      200: json('The result of store.stats(), with id, readOnly and damage.', ref('Stats')),
+    },
     async answer({ store, exchange }) {
-      // These figures say why a node is behind, so they are never refused for that.
+      // The statistics explain why a node is behind, so a node that is behind must still return them.
       await within(
         STATS_WAIT_MS,
         exchange.session?.beforeRead().catch(() => {}),
@@ -90,12 +92,12 @@ export const ROUTES: readonly Route[] = [
     id: 'eventProof',
     summary: 'Proves that an event is in the log',
     parameters: [
-      needed('position', 'Its position in the log.'),
+      requiredCount('position', "The event's position in the log."),
       query('size', COUNT, 'The number of events that the head covers. Default: all.'),
     ],
     answers: { 200: text('The event, hashes and a signed head: https://c2sp.org/tlog-proof') },
     problems: {
-      409: 'The log is shorter, the server has no signer, or not all events are protected.',
+      409: 'The log is shorter than requested, the server has no signer, or not all events are protected.',
     },
     answer: sendEventProof,
   },
@@ -106,11 +108,11 @@ export const ROUTES: readonly Route[] = [
     id: 'consistencyProof',
     summary: 'Proves that the log has only grown between two heads',
     parameters: [
-      needed('from', 'The size of the older head.'),
-      needed('to', 'The size of the newer head.'),
+      requiredCount('from', 'The size of the older head.'),
+      requiredCount('to', 'The size of the newer head.'),
     ],
     answers: { 200: text('A hash in base64 on each line, as in RFC 6962. There may be none.') },
-    problems: { 409: 'The log is shorter, or not all events are protected.' },
+    problems: { 409: 'The log is shorter than requested, or not all events are protected.' },
     answer: sendConsistencyProof,
   },
   {
@@ -118,11 +120,13 @@ export const ROUTES: readonly Route[] = [
     path: '/erasures',
     right: 'read',
     id: 'erasures',
-    summary: 'Says which subjects of encrypted events are erased',
-    parameters: [query('subject', { type: 'array', items: nameOf(255) }, 'The subjects.')],
+    summary: 'Reports which subjects of encrypted events are erased',
+    parameters: [
+      query('subject', { type: 'array', items: nameOf(255) }, 'The subjects to look up.'),
+    ],
     answers: {
       200: json(
-        'Those that are erased; `null` if the server has no vault.',
+        'The requested subjects that are erased, or `null` if the server has no vault.',
         objectOf({ erased: { type: ['array', 'null'], items: TEXT } }),
       ),
     },
@@ -138,7 +142,9 @@ export const ROUTES: readonly Route[] = [
     right: null,
     id: 'session',
     summary: 'Returns the permission of the caller',
-    answers: { 200: json('The permission, or null.', ref('Session')) },
+    answers: {
+      200: json("The caller's permission in `right`, or `null` if it has none.", ref('Session')),
+    },
     answer: showSession,
   },
   {
@@ -146,10 +152,13 @@ export const ROUTES: readonly Route[] = [
     path: '/session',
     right: null,
     id: 'beginSession',
-    summary: 'Exchanges a token for a cookie',
+    summary: 'Exchanges a token for a session cookie',
     body: { required: true, content: { [JSON_TYPE]: onlyOf({ token: TEXT }) } },
     answers: {
-      200: { ...json('The permission.', ref('Session')), headers: { 'Set-Cookie': 'The cookie.' } },
+      200: {
+        ...json("The token's permission.", ref('Session')),
+        headers: { 'Set-Cookie': 'The session cookie.' },
+      },
     },
     problems: { 401: 'The token is not known.' },
     answer: beginSession,
@@ -159,7 +168,7 @@ export const ROUTES: readonly Route[] = [
     path: '/session',
     right: null,
     id: 'endSession',
-    summary: 'Removes the cookie',
+    summary: 'Removes the session cookie',
     answers: { 204: { description: 'The browser deletes the cookie.' } },
     answer: endSession,
   },
@@ -169,7 +178,7 @@ export const ROUTES: readonly Route[] = [
     right: 'read',
     id: 'metrics',
     summary: 'Returns metrics for Prometheus',
-    answers: { 200: text('The figures.') },
+    answers: { 200: text('The metrics, in the Prometheus text format.') },
     isProbe: true,
     async answer({ store, exchange, metrics }) {
       exchange.send(200, await metrics.text(store), { 'content-type': METRICS_TYPE })
@@ -193,7 +202,7 @@ export const ROUTES: readonly Route[] = [
     summary: 'Readiness check: the store responds, and its node is not stuck',
     answers: {
       200: json(
-        'It is.',
+        'The server is ready for requests.',
         objectOf({ status: TEXT, 'problem?': { type: 'string', enum: ['away'] } }),
       ),
     },
@@ -223,8 +232,8 @@ export const ROUTES: readonly Route[] = [
     path: '/openapi.json',
     right: null,
     id: 'openApi',
-    summary: 'Describes this API',
-    answers: { 200: json('This document.', { type: 'object' }) },
+    summary: 'Describes this API in OpenAPI 3.1',
+    answers: { 200: json('The OpenAPI document.', { type: 'object' }) },
     answer: ({ exchange }) => exchange.json(200, openApiOf(ROUTES)),
   },
   LINK,
@@ -232,17 +241,23 @@ export const ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/copy',
     right: 'admin',
-    summary: "The files of a node, for 'tetralog clone'",
+    summary: "Streams a node's files to 'tetralog clone', in a format that may change",
     isStream: () => true,
     answer: sendCopy,
   },
-  { method: 'GET', path: '/', right: null, summary: 'The console', answer: sendConsole },
-  { method: 'GET', path: '/console/*', right: null, summary: 'Its files', answer: sendConsole },
+  { method: 'GET', path: '/', right: null, summary: 'Serves the console', answer: sendConsole },
+  {
+    method: 'GET',
+    path: '/console/*',
+    right: null,
+    summary: "Serves the console's files",
+    answer: sendConsole,
+  },
 ]
 
 function sendConsole({ exchange, path }: Call): void {
   const file = consoleFile(path)
-  if (file === undefined) throw nothingAt(path)
+  if (file === undefined) throw notFound(path)
   exchange.send(200, file.body, file.headers)
 }
 
@@ -253,15 +268,15 @@ function namesRoute(list: keyof typeof NAMES, row: string): Route {
     right: 'read',
     allowsLimited: true,
     id: list,
-    summary: `Lists the ${list}, with their numbers of events`,
+    summary: `Lists the ${list}, with their event counts`,
     parameters: [
       query('prefix', TEXT, 'Only names with this prefix.'),
-      query('after', TEXT, 'The last name that was read before.'),
+      query('after', TEXT, 'Only names after this one. Pass the last name of the previous page.'),
       LIMIT,
     ],
     answers: {
       200: {
-        description: `With Accept: application/json a list. Otherwise one ${NAMES[list]} on each line.`,
+        description: `One ${NAMES[list]} per line, or a list with Accept: application/json.`,
         content: { [JSON_TYPE]: listOf(ref(row)), [NDJSON]: listOf(ref(row)) },
       },
     },
@@ -277,16 +292,16 @@ const PATTERNS = ROUTES.map((route) => {
   return { route, pattern: new RegExp(`^${source}$`) }
 })
 
-interface Found {
+interface RouteMatch {
   readonly route: Route
   readonly path: string
-  /** The parameters of the path, not decoded. */
+  /** The path parameters, still percent-encoded. */
   readonly inPath: Readonly<Record<string, string>>
   readonly search: string
 }
 
-/** Finds the route of a request, or throws. HEAD takes those of GET. */
-export function findRoute(method: string, url: string): Found {
+/** Finds the route of a request, or throws a 404 or 405. HEAD uses the routes of GET. */
+export function findRoute(method: string, url: string): RouteMatch {
   const mark = url.includes('?') ? url.indexOf('?') : url.length
   const path = url.slice(0, mark).replace(/^https?:\/\/[^/]*/, '')
   const allowed: string[] = []
@@ -294,7 +309,7 @@ export function findRoute(method: string, url: string): Found {
   for (const { route, pattern } of PATTERNS) {
     const match = pattern.exec(path)
     if (match === null) continue
-    // A fixed path precedes a pattern that also matches it.
+    // Only the first matching path counts, so `/events/count` must come before `/events/{position}` in the table.
     first ??= route.path
     if (route.path !== first) continue
     const methods = route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]
@@ -303,7 +318,7 @@ export function findRoute(method: string, url: string): Found {
     }
     allowed.push(...methods)
   }
-  if (allowed.length === 0) throw nothingAt(path)
+  if (allowed.length === 0) throw notFound(path)
   const allow = allowed.join(', ')
   const detail = `${describe(path)} takes ${allow}, not ${describe(method)}.`
   const refusal = new HttpError(405, 'ERR_METHOD_NOT_ALLOWED', detail)
@@ -311,9 +326,9 @@ export function findRoute(method: string, url: string): Found {
   throw refusal
 }
 
-function nothingAt(path: string): HttpError {
-  const meant = suggest(path, [...new Set(ROUTES.map((route) => route.path))])
-  const hint = meant === undefined ? '' : ` Did you mean '${meant}'?`
+function notFound(path: string): HttpError {
+  const suggestion = suggest(path, [...new Set(ROUTES.map((route) => route.path))])
+  const hint = suggestion === undefined ? '' : ` Did you mean '${suggestion}'?`
   const detail = `There is nothing at ${describe(path)}: /openapi.json lists what there is.${hint}`
   return new HttpError(404, 'ERR_NOT_FOUND', detail)
 }
