@@ -1,4 +1,5 @@
-// The public class. Its methods validate their arguments, and leave the work to the layers below.
+// The public class. Each method validates its arguments and delegates to the layers below, passing the StoreContext
+// that holds the parts of an open store. The TSDoc comments are the source of the generated API reference.
 
 import { inspect } from 'node:util'
 import { fromNative, invalidArgument } from './base/errors.js'
@@ -86,7 +87,7 @@ import type {
   Deleted,
   DeleteOptions,
   Deletion,
-  Delivered,
+  DeliveredEvent,
   Delivery,
   EncryptionOptions,
   EntityInfo,
@@ -151,83 +152,110 @@ import type {
   VerifyReport,
 } from './types/index.js'
 
-// Keeps the constructor private at run time too.
+// The constructor requires this symbol, so that it is private at run time too.
 const INTERNAL = Symbol('internal')
 
-/** Creates a store from its context, for commands and threads that open it in their own way. */
-export let storeOf: (open: StoreContext) => Store
-/** Returns the context of a store, for the server and the commands. `method` is named in the error if it is no store. */
+/** Wraps a context in a `Store`, for commands and threads that assemble the context themselves. */
+export let storeOf: (context: StoreContext) => Store
+/** Returns a store's context, for the server and the commands. If `store` is not a store, the error names `method`. */
 export let contextOf: (store: unknown, method: string) => StoreContext
 
 /**
- * An event store: one log, and an index for each of an event's four coordinates.
+ * An event store: an append-only log of events, indexed by entity (stream), fact (event type), scope and clock (event
+ * time). Get one from {@link Store.open}, {@link Store.connect} or {@link Store.memory}.
+ *
+ * These conventions apply to the whole API:
+ *
+ * - A position or version of -1 means that there is none.
+ * - A mistyped option is an error, and the message suggests the right name. An option that is `undefined` counts as
+ *   omitted.
+ * - Extra arguments are errors too, except those that `map()`, `forEach()` and `Array.from()` add, and those that an
+ *   event emitter passes to `close`, `sync`, `ref` or `unref`.
+ * - Text is measured in bytes of UTF-8, and is never normalised. Invalid Unicode is rejected.
+ * - A method that returns a promise reports every error by rejecting. A method that returns a {@link Reading} throws at
+ *   once for invalid arguments, and reports other errors when you consume the result.
+ * - Every error is a {@link TetralogError}, with two exceptions. An aborted call other than `append()` rejects with the
+ *   signal's reason, and an export or import rejects with its stream's error, such as `ERR_STREAM_PREMATURE_CLOSE`.
+ * - Writing calls take effect in the order in which you make them, whether or not you await them.
+ *   `docs/reference/appending.md` lists the exceptions.
+ *
+ * @typeParam Events The union of the store's event types. It types appends and reads, and a filter such as
+ *   `{ fact: 'paid' }` narrows the results. Without it, you can type each call, as in `store.stream<ShopEvent>(id)`.
  *
  * @example
  * ```ts
  * import { Store } from 'tetralog'
  *
- * const store = await Store.open('./data')
+ * const store = await Store.open('./shop')
  * await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 3 } })
- * for await (const event of store.stream('order:1')) console.log(event.fact, event.payload)
+ * for await (const event of store.stream('order:1')) {
+ *   console.log(event.fact, event.payload) // placed { total: 3 }
+ * }
  * await store.close()
  * ```
  */
 export class Store<Events extends EventType = AnyEvents> implements AsyncDisposable {
-  /** A durable key-value store for small values of the application. */
+  /** A durable key-value store for your program's small values, such as settings or checkpoints. */
   readonly meta: Meta
-  /** Snapshots: saved states of entities. */
+  /** The saved states of entities. */
   readonly snapshots: Snapshots
-  readonly #open: StoreContext
+  readonly #context: StoreContext
   #retention: Retention | undefined
   #closing: Promise<void> | undefined
 
   static {
-    contextOf = Store.#of
-    storeOf = (open) => new Store(INTERNAL, open)
+    contextOf = Store.#contextOf
+    storeOf = (context) => new Store(INTERNAL, context)
     Object.defineProperty(Store.prototype, PROJECT_INTO, {
       value(this: Store, openTarget: OpenTarget<unknown>, options: unknown) {
-        return projectInto(Store.#of(this, 'projectInto'), openTarget, options)
+        return projectInto(Store.#contextOf(this, 'projectInto'), openTarget, options)
       },
     })
   }
 
-  private constructor(internal: symbol, open: StoreContext) {
+  private constructor(internal: symbol, context: StoreContext) {
     if (internal !== INTERNAL) {
-      throw invalidArgument('new Store()', 'is not how stores are made: use Store.open(path)')
+      throw invalidArgument('new Store()', 'cannot be called directly: use Store.open(path)')
     }
-    this.#open = open
-    this.meta = strictMethods(metaOf(open))
-    this.snapshots = strictMethods(snapshotsOf(open))
+    this.#context = context
+    this.meta = strictMethods(metaOf(context))
+    this.snapshots = strictMethods(snapshotsOf(context))
   }
 
   /**
-   * Opens the store in a directory, or creates one there.
+   * Opens the store in a directory. If the directory is empty or missing, it creates a store there, along with any
+   * parent directories. This overload infers the event types from `schemas`.
    *
-   * A store has one writer at a time. With `readOnly: true`, any number of instances follow it, in any process. With
-   * `shared: true`, any number of processes and threads write to it. With a `journal` (replication log), it is a cluster node.
+   * A store has one writer at a time, unless every writer sets `shared: true`. Any number of instances with
+   * `readOnly: true` can run beside it. With a `journal`, the store is a node of a cluster.
    *
-   * @param path The directory, as a path or a `file:` URL.
-   * @param options Durability, read-only mode, payload schemas and more.
+   * @param path The directory, as a path or a `file:` URL. Strings that are probably mistakes, such as `:memory:`,
+   *   `~/data` and `file:///data`, are rejected unless they begin with `./`.
+   * @param options The durability, sharing, schemas and other settings.
+   * @throws {TetralogError} `ERR_LOCKED` if another writer has the store open, or `ERR_FORMAT` if the directory holds
+   *   something else. With `integrity`, `ERR_CORRUPT` for any damage that opening finds, or `ERR_CHECKPOINT_DIVERGED`
+   *   if the log does not extend `since`. Also `ERR_KEY`, `ERR_JOURNAL`, `ERR_BUCKET`, `ERR_IO`, `ERR_DISK_FULL` or
+   *   `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * await using store = await Store.open('./data', { durability: 'interval' })
-   * console.log(await store.head()) // -1 in a new store
+   * await using store = await Store.open('./measurements', { durability: 'interval' })
+   * console.log(await store.head()) // -1
    * ```
    * @example
-   * Every event of a fact in `encryption.personal` is encrypted. The compiler allows its encrypted fields only after a check of
-   * `erased`.
+   * Every event with a fact in `encryption.personal` is encrypted. The compiler allows access to its encrypted fields
+   * only after you check `erased`.
    * ```ts
    * import { generateKey, Store } from 'tetralog'
    * import * as z from 'zod'
    *
-   * await using vault = await Store.open('./vault')
+   * await using vault = await Store.open('./users-vault')
    * await using store = await Store.open('./users', {
    *   schemas: { registered: z.object({ email: z.string(), plan: z.string() }) },
    *   encryption: {
-   *     keys: generateKey(), // a real program keeps its key, and passes the same one at each start
+   *     keys: generateKey(), // a real program saves its key, and passes the same one at every start
    *     vault,
    *     personal: { registered: { subject: 'entity', except: ['plan'], searchable: ['email'] } },
    *   },
@@ -238,20 +266,19 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *   if (!event.erased) console.log(event.payload.email) // ada@example.org
    * }
    * ```
-   * @throws {TetralogError} ERR_LOCKED if another writer has it open; ERR_FORMAT if the directory
-   * holds something else; ERR_KEY, ERR_CORRUPT, ERR_CHECKPOINT_DIVERGED, ERR_JOURNAL, ERR_IO, ERR_DISK_FULL; ERR_INVALID_ARGUMENT.
    */
-  // `_` is never passed. It keeps calls with one type argument out of this overload.
+  // The unused type parameter `_` stops calls with one explicit type argument from selecting this overload.
   static open<S extends Schemas, _, const P extends Personal = never>(
     path: string | URL,
     options: StoreOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
   ): Promise<Store<EventsOf<S, P>>>
   /**
-   * Opens the store in a directory, or creates one there. `Events` is the union of its event types. If the store declares
-   * personal data, pass `WithPersonal<Events, typeof personal>`.
+   * Opens the store in a directory, or creates one there. This overload takes the union of event types as a type
+   * argument, as in `Store.open<ShopEvent>(path)`, or returns an untyped store. If you declare personal data, pass
+   * `WithPersonal<ShopEvent, typeof personal>`.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options Durability, read-only mode, payload schemas and more.
+   * @param options The durability, sharing, schemas and other settings.
    */
   static open<
     Events extends EventType = AnyEvents,
@@ -266,17 +293,25 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: StoreOptions<unknown>,
   ): Promise<Store<Events>> {
     const directory = directoryOf(path)
-    const opening = openEncrypting(directory, storeOptions(options), Store.#find, (checked) =>
-      openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
+    const opening = openEncrypting(
+      directory,
+      storeOptions(options),
+      Store.#findContext,
+      (checked) => openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
     )
     return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
-   * Connects to a server and returns a remote store. It works like any other store, and reconnects automatically.
+   * Connects to a server, and returns a remote store that reconnects automatically. It works like a local store, except
+   * that `backup()`, `serve()` and `appendSync()` are not available, and every read is a round trip. This overload
+   * infers the event types from `schemas`.
    *
-   * @param url The server's address, such as `http://localhost:2113`, or the addresses of some cluster nodes.
-   * @param options The access token, the CA certificate, and payload schemas.
+   * @param url The server's address, such as `https://events.example.org:2113`, or the addresses of several nodes for
+   *   failover.
+   * @param options The access token, certificates, timeouts and other settings.
+   * @throws {TetralogError} `ERR_UNREACHABLE` if the first attempt fails at every address. Also `ERR_FORBIDDEN`,
+   *   `ERR_OVERLOADED` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
@@ -284,21 +319,23 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * await using served = await Store.memory()
    * const { url } = await served.serve({ port: 0 })
+   *
    * await using store = await Store.connect(url)
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * console.log(await served.head()) // 0
    * ```
-   * @throws {TetralogError} ERR_UNREACHABLE if nobody answers; ERR_FORBIDDEN, ERR_OVERLOADED, ERR_INVALID_ARGUMENT.
    */
   static connect<S extends Schemas, _, const P extends Personal = never>(
     url: OneOrMore<string | URL>,
     options: ConnectOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
   ): Promise<Store<EventsOf<S, P>>>
   /**
-   * Connects to a server and returns a remote store. `Events` is the union of its event types.
+   * Connects to a server, and returns a remote store that reconnects automatically. This overload takes the union of
+   * event types as a type argument, or returns an untyped store.
    *
-   * @param url The server's address, such as `http://localhost:2113`, or the addresses of some cluster nodes.
-   * @param options The access token and the CA certificate.
+   * @param url The server's address, such as `https://events.example.org:2113`, or the addresses of several nodes for
+   *   failover.
+   * @param options The access token, certificates, timeouts and other settings.
    */
   static connect<
     Events extends EventType = AnyEvents,
@@ -312,32 +349,38 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     url: OneOrMore<string | URL>,
     options?: ConnectOptions<unknown>,
   ): Promise<Store<Events>> {
-    const opening = openEncrypting(undefined, connectOptions(url, options), Store.#find, connectTo)
+    const opening = openEncrypting(
+      undefined,
+      connectOptions(url, options),
+      Store.#findContext,
+      connectTo,
+    )
     return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
-   * Creates an in-memory store, which is discarded on close. It runs the same engine over another file system, so it behaves
-   * like a store on disk.
+   * Creates a store in memory, for tests. It uses the same engine as a store on disk, and its contents are discarded
+   * when it closes. This overload infers the event types from `schemas`.
    *
-   * @param options A fake clock, payload schemas, and limits.
+   * @param options The schemas, a fake clock and other settings.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * const store = await Store.memory()
+   * await using store = await Store.memory()
    * await store.append({ entity: 'order:1', fact: 'placed' })
-   * await store.close()
+   * console.log(await store.exists('order:1')) // true
    * ```
    */
   static memory<S extends Schemas, _, const P extends Personal = never>(
     options: MemoryOptions<CheckedPersonal<P, S>> & { readonly schemas: S },
   ): Promise<Store<EventsOf<S, P>>>
   /**
-   * Creates an in-memory store, which is discarded on close. `Events` is the union of its event types.
+   * Creates a store in memory, whose contents are discarded when it closes. This overload takes the union of event
+   * types as a type argument, or returns an untyped store.
    *
-   * @param options A fake clock, and limits.
+   * @param options The schemas, a fake clock and other settings.
    */
   static memory<
     Events extends EventType = AnyEvents,
@@ -349,60 +392,68 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   static async memory<Events extends EventType>(
     options?: MemoryOptions<unknown>,
   ): Promise<Store<Events>> {
-    const opening = openEncrypting(undefined, memoryOptions(options), Store.#find, (checked) =>
-      openWithKeys(undefined, checked, openMemory),
+    const opening = openEncrypting(
+      undefined,
+      memoryOptions(options),
+      Store.#findContext,
+      (checked) => openWithKeys(undefined, checked, openMemory),
     )
     return new Store<Events>(INTERNAL, await opening)
   }
 
   /**
-   * Repairs a damaged store that nobody has open. With `dryRun` it only reports what that would do and lose.
+   * Repairs a damaged store, which must be closed. Call it with `dryRun` first, to see what would be lost.
    *
-   * Changed bytes are corrected where checksums prove the original, and a lost manifest or seal is written again; neither loses
-   * anything. Where bytes are gone, every intact event is kept at its position, and stubs replace the lost ones. The report
-   * lists them, and loading a state that needs them fails. A damaged tail is truncated. The originals of changed files are kept
-   * in `damaged/` in the store's directory. The result is verified before anything is changed.
+   * Changed bytes are corrected where checksums prove the original, and a lost manifest or seal is rewritten. Neither
+   * loses anything. Where data is gone, intact events keep their positions, and stubs replace the lost ones. Loading a
+   * state that needs a lost event then fails. A damaged end of the log is cut off.
+   *
+   * The result is verified before anything is changed, and the originals of changed files are kept in the store's
+   * `damaged/` folder.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options With `dryRun` nothing is changed. With `cut` the log ends at the first damage that cannot be corrected.
+   * @param options A dry run, the store's bucket and keys, and other settings.
+   * @throws {TetralogError} `ERR_LOCKED` if a writer has the store open, `ERR_FORMAT` if a newer release wrote it,
+   *   `ERR_CORRUPT` if too little is left to repair, or `ERR_BUCKET` if the bucket fails or holds a different history.
+   *   Also `ERR_IO`, `ERR_DISK_FULL` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * const store = await Store.open('./data')
+   * const store = await Store.open('./healthy')
    * await store.close()
-   * const plan = await Store.repair('./data', { dryRun: true })
-   * console.log(plan.damage.length, plan.lost.events) // 0 0: nothing to do
+   * const plan = await Store.repair('./healthy', { dryRun: true })
+   * console.log(plan.damage.length, plan.lost.events) // 0 0
    * ```
-   * @throws {TetralogError} ERR_LOCKED if a writer has it open; ERR_FORMAT if it is of a newer
-   * version; ERR_CORRUPT if too little is left; ERR_BUCKET if `bucket` fails or has another history; ERR_IO, ERR_DISK_FULL;
-   * ERR_INVALID_ARGUMENT.
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
     return await repair(directoryOf(path), repairOptions(options))
   }
 
   /**
-   * Restores a store from its bucket into an empty directory, and verifies it. It only reads the bucket, so the store may still
-   * be running. With a bucket as the target, it copies the backup there instead.
+   * Restores a store from its bucket into an empty directory, and verifies it. It only reads the bucket, so the
+   * original store can keep running. If the target is another bucket, the backup is copied there instead.
    *
-   * @param bucket The bucket that has the backup.
-   * @param target The directory, as a path or a `file:` URL, or a bucket with an empty prefix.
-   * @param options With `asOf` it restores an earlier moment.
+   * After a failure, a target directory is left empty, and a copy to a bucket resumes when you call this again.
+   *
+   * @param bucket The bucket that holds the backup.
+   * @param target An empty directory, as a path or a `file:` URL, or a bucket with an empty prefix.
+   * @param options `asOf` restores an earlier state.
+   * @returns The state that was restored.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the target is not empty or `asOf` is too early. Also
+   *   `ERR_BUCKET`, `ERR_KEY`, `ERR_FORMAT`, `ERR_LOCKED`, `ERR_IO` or `ERR_DISK_FULL`.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * const bucket = { url: 'file:restore-bucket' } // or 's3://acme/shop'
+   * const bucket = { url: 'file:restore-bucket' } // in production: 's3://acme/shop'
    * const store = await Store.open('./original', { bucket })
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * await store.close()
    * console.log((await Store.restore(bucket, './restored')).position) // 0
    * ```
-   * @throws {TetralogError} ERR_BUCKET; ERR_INVALID_ARGUMENT, also if the target is not empty or `asOf` is too early; ERR_KEY,
-   * ERR_FORMAT, ERR_LOCKED, ERR_IO, ERR_DISK_FULL.
    */
   static async restore(
     bucket: BucketAddress,
@@ -413,12 +464,16 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Protects an existing store that nobody has open: verifies it, and adds MACs for all its bytes. From then on it opens for
-   * writing only with `integrity`. After an interruption, call it again. Never call it at each start: it would also protect a
-   * store whose MACs somebody has stripped.
+   * Converts a closed store to a protected one, by verifying it and adding MACs to its data. From then on, it opens for
+   * writing only with the option `integrity`. If the call is interrupted, repeat it.
+   *
+   * Do not call it at every start. If an attacker had stripped the MACs and changed the data, that would authenticate
+   * their changes.
    *
    * @param path The directory, as a path or a `file:` URL.
-   * @param options The `keys`. With `history: false` the events so far stay without MACs.
+   * @param options The `keys` from {@link generateKey}. With `history: false`, existing events get no MACs.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the store is already fully protected, or `ERR_JOURNAL` if it is a
+   *   cluster node. Also `ERR_LOCKED`, `ERR_CORRUPT`, `ERR_KEY`, `ERR_FORMAT`, `ERR_IO` or `ERR_DISK_FULL`.
    *
    * @example
    * ```ts
@@ -428,54 +483,51 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.close()
    * console.log(await Store.protect('./ledger', { keys: generateKey() })) // { from: 0 }
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, also if it is protected already; ERR_LOCKED, ERR_CORRUPT, ERR_KEY,
-   * ERR_JOURNAL for a node, ERR_FORMAT, ERR_IO, ERR_DISK_FULL.
    */
   static async protect(path: string | URL, options: ProtectOptions): Promise<Protected> {
     return await protect(directoryOf(path), options)
   }
 
-  /** The store's UUID, generated at its creation. Save it with every external checkpoint. */
+  /** The store's UUID, which was generated when it was created. Save it with any checkpoint that you keep elsewhere. */
   get id(): string {
-    return this.#open.info.id
+    return this.#context.info.id
   }
 
-  /** Whether the store rejects appends, because it was opened read-only or is damaged. */
+  /** Whether the store rejects writes, because it was opened with `readOnly` or is damaged. */
   get readOnly(): boolean {
-    return this.#open.info.readOnly
+    return this.#context.info.readOnly
   }
 
-  /** The damage found when opening or since. Empty in a healthy store. */
+  /** The damage that has been found so far. It is empty in a healthy store. */
   get damage(): readonly Damage[] {
-    return this.#open.info.damage
+    return this.#context.info.damage
   }
 
-  /** A report of the work that opening had to do. */
+  /** The crash recovery that was performed when the store was opened. */
   get recovery(): Recovery {
-    return this.#open.info.recovery
+    return this.#context.info.recovery
   }
 
   /**
-   * Atomically appends one event or a batch. Resolves when it is as durable as the store's `durability` requires. Appends
-   * settle in call order.
+   * Appends one event or an array of events atomically, even if they belong to different entities. It resolves when the
+   * events are as durable as the store's `durability` requires. Appends settle in call order, except that invalid
+   * arguments may reject sooner.
    *
-   * Up to 32 events with payloads of up to 1 MiB are copied before the call returns, and may then be mutated. Larger appends
-   * may be copied over several turns of the event loop, to keep each turn short. Do not mutate their events or bytes until the
-   * append settles. (The array itself may change.)
+   * A rejected append has written nothing, unless its error has `written: 'unknown'`. In that case, retry with the same
+   * event ids. If they are already stored, the retry returns the original receipt with `duplicate: true`.
    *
-   * Event ids are idempotency keys: if all of them are already stored, the append returns the original receipt with
-   * `duplicate: true`. So after an unknown outcome, retry with the same ids.
+   * An append of up to 32 events, with payloads of up to 1 MiB, is copied before the call returns. A larger one may be
+   * copied over several turns of the event loop, so do not change its events or their bytes until it settles. You may
+   * reuse the array itself.
    *
-   * Limits: 65,536 events, 16 MiB per payload (`maxPayloadBytes`), 64 MiB in total.
-   *
-   * @param events One event or an array. Each needs an `entity` (stream id) and a `fact` (event type).
-   * @param options `expect` and `unless` for optimistic concurrency; `durability` sets when the append resolves.
+   * @param events One event, or an array of up to 65,536 events and 64 MiB. Each needs an `entity` and a `fact`.
+   * @param options `expect` and `unless` for optimistic concurrency, a stricter `durability`, and a `signal`.
+   * @throws {TetralogError} `ERR_WRONG_EXPECTED_VERSION` or `ERR_CONDITION_FAILED` on a conflict, or `ERR_ID_CONFLICT`
+   *   if only some of the ids are stored. Also `ERR_INVALID_ARGUMENT`, `ERR_LIMIT_EXCEEDED`, `ERR_OVERLOADED`,
+   *   `ERR_ABORTED`, `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_POISONED` or `ERR_CLOSED`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * const receipt = await store.append(
    *   [
    *     { entity: 'order:1', fact: 'placed', scope: 'org:acme', payload: { total: 3 } },
@@ -484,83 +536,74 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *   { expect: 'none' },
    * )
    * console.log(receipt.lastVersion) // 1
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_WRONG_EXPECTED_VERSION, ERR_CONDITION_FAILED, ERR_ID_CONFLICT,
-   * ERR_INVALID_ARGUMENT, ERR_LIMIT_EXCEEDED, ERR_OVERLOADED, ERR_READ_ONLY, ERR_DISK_FULL,
-   * ERR_POISONED, ERR_CLOSED. `written` says whether it may be stored all the same.
    */
   append<E extends EventType = Own<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions,
   ): Promise<Receipt> {
-    return Store.#answer(this, 'append', ({ session, queue }) => {
+    return Store.#runAsync(this, 'append', ({ session, queue }) => {
       session.refuseIfClosed()
       return queue.append(events, options)
     })
   }
 
   /**
-   * Appends like {@link Store.append}, but blocks the thread until the append is durable. It is meant for scripts and process
-   * exit. Earlier appends are stored first.
+   * Appends like {@link Store.append}, but blocks the thread until the append is complete. Use it in scripts, or while
+   * the process exits. Earlier appends are stored first.
    *
-   * @param events One event or an array. Each needs an `entity` (stream id) and a `fact` (event type).
-   * @param options `expect` and `unless` for optimistic concurrency; `durability` sets when the append returns.
+   * @param events One event, or an array of events. Each needs an `entity` and a `fact`.
+   * @param options `expect` and `unless` for optimistic concurrency, and a stricter `durability`.
+   * @throws {TetralogError} The errors of `append()`. `ERR_INVALID_ARGUMENT` on a remote store or a cluster node, and
+   *   if the append would have to wait for an asynchronous schema, a data key or a search of encrypted fields.
    */
   appendSync<E extends EventType = Own<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions,
   ): Receipt {
-    const { session, queue } = Store.#of(this, 'appendSync')
+    const { session, queue } = Store.#contextOf(this, 'appendSync')
     session.refuseIfClosed()
     if (session.catchUp !== undefined) {
       throw invalidArgument(
         'appendSync()',
-        'would stop the program until the journal answers: use await append()',
+        'would block the program until the journal responds: use await append()',
       )
     }
     return queue.appendSync(events, options)
   }
 
   /**
-   * Returns the newest event of each entity, in the given order, with `undefined` for those that have none. All results come
-   * from one point in the log. A remote store sends one request.
+   * Returns the newest event of each of several entities, in the order of the argument. An entity without events has
+   * `undefined`. All results come from the same moment, and a remote store sends only one request.
    *
-   * @param entities The stream ids, taken literally; at most 65,536.
+   * @param entities Up to 65,536 stream ids. They are taken literally, never as patterns.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * const [one, two] = await store.latest(['order:1', 'order:2'])
    * console.log(one?.fact, two) // placed undefined
-   * await store.close()
    * ```
    */
   latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /**
-   * Returns the newest event of an entity, or `undefined` if it has none. The name is taken literally, never as a pattern.
+   * Returns the newest event of an entity, or `undefined` if it has none.
    *
-   * @param entity The stream id.
+   * @param entity The stream id. It is taken literally, never as a pattern.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * console.log(await store.latest('order:1')) // undefined
-   * await store.close()
+   * await store.append([{ entity: 'order:1', fact: 'placed' }, { entity: 'order:1', fact: 'paid' }])
+   * console.log((await store.latest('order:1'))?.fact) // paid
    * ```
    */
   latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entity: string,
   ): Promise<RecordedEvent<E> | undefined>
   latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
-    return Store.#answer<unknown>(this, 'latest', ({ session }) => {
+    return Store.#runAsync<unknown>(this, 'latest', ({ session }) => {
       const named = entityNames(entity, 'latest')
       return typeof named === 'string'
         ? readLatest<E>(session, named)
@@ -569,15 +612,16 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Returns the event at a position, or `undefined` past the newest event.
+   * Returns the event at a position. It returns `undefined` if the position is beyond the head, or the event is deleted
+   * or expired.
    *
-   * @param position The global position, from 0.
+   * @param position The position in the log, starting at 0.
    */
   event<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     position: number,
   ): Promise<RecordedEvent<E> | undefined> {
-    return Store.#answer(this, 'event', (open) =>
-      readEvent<E>(open.session, integer(position, 'position', 0, Number.MAX_SAFE_INTEGER)),
+    return Store.#runAsync(this, 'event', (context) =>
+      readEvent<E>(context.session, integer(position, 'position', 0, Number.MAX_SAFE_INTEGER)),
     )
   }
 
@@ -588,70 +632,69 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   version(entity: string): Promise<number>
   /**
-   * With `hidden`, returns the last version that the entity was given, even if that event is deleted, expired or purged.
+   * Returns the version of an entity's newest event, or -1 if it has none.
    *
    * @param entity The stream id, taken literally.
-   * @param options `hidden` counts hidden events too.
+   * @param options With `hidden: true`, deleted, expired and purged events count too. The result is then the last
+   *   version that was ever assigned.
    */
   version(
     entity: string,
     options: { readonly hidden?: boolean | undefined } | undefined,
   ): Promise<number>
   version(entity: string, options?: unknown): Promise<number> {
-    return Store.#answer(this, 'version', (open) =>
-      readVersionWith(open.session, entityName(entity, 'version'), options),
+    return Store.#runAsync(this, 'version', (context) =>
+      readVersionWith(context.session, entityName(entity, 'version'), options),
     )
   }
 
   /**
-   * Whether an entity has events.
+   * Returns whether an entity has any visible events.
    *
    * @param entity The stream id, taken literally.
    */
   async exists(entity: string): Promise<boolean> {
-    Store.#of(this, 'exists')
+    Store.#contextOf(this, 'exists')
     return (await this.version(entity)) >= 0
   }
 
-  /** Returns the newest visible position, or -1 if there is none. */
+  /**
+   * Returns the *head*: the position of the newest event, even if that event is deleted. It is -1 in an empty store.
+   */
   head(): Promise<number> {
-    return Store.#answer(this, 'head', (open) => readHead(open.session))
+    return Store.#runAsync(this, 'head', (context) => readHead(context.session))
   }
 
   /**
-   * Returns the position of the last event that was recorded at or before a time, or -1. The events' own clocks do not count.
+   * Returns the position of the last event that was recorded at or before a time, or -1 if there is none. It goes by
+   * `recordedAt`, not by the events' clocks. Among purged events, the result is approximate.
    *
-   * @param date The time. It includes its whole millisecond.
+   * @param date The time, including its whole millisecond.
    */
   async positionAt(date: Date): Promise<number> {
-    return await positionAt(Store.#of(this, 'positionAt').session, checkDate(date, 'date'))
+    return await positionAt(Store.#contextOf(this, 'positionAt').session, checkDate(date, 'date'))
   }
 
   /**
-   * Reads one entity's stream, in version order. The name is taken literally, never as a pattern; `from` and `after` are
-   * versions. An unknown entity has no events.
+   * Reads the events of one entity, in version order. An unknown entity has no events.
    *
-   * @param entity The stream id.
-   * @param options The start, limit and direction.
+   * @param entity The stream id. It is taken literally, never as a pattern.
+   * @param options The start, limit and direction. Here `from` and `after` are versions.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * await store.append([{ entity: 'order:1', fact: 'placed' }, { entity: 'order:1', fact: 'paid' }])
    * for await (const event of store.stream('order:1', { backwards: true, limit: 10 })) {
-   *   console.log(event.version, event.fact)
+   *   console.log(event.version, event.fact) // 1 paid, 0 placed
    * }
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
   stream<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     entity: string,
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
-    const { session } = Store.#of(this, 'stream')
+    const { session } = Store.#contextOf(this, 'stream')
     return streamReading<E>(session, entityName(entity, 'stream'), readWindow(options))
   }
 
@@ -659,47 +702,39 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * Reads all events, in position order.
    *
    * @param options The start, limit and direction.
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself.
    */
   all<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
-    return allReading<E>(Store.#of(this, 'all').session, readWindow(options))
+    return allReading<E>(Store.#contextOf(this, 'all').session, readWindow(options))
   }
 
   /**
-   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all events
-   * match.
+   * Reads the events that match a filter. You can refine the result with the methods of {@link Query}. This overload
+   * narrows the event type to the facts in the filter.
    *
-   * @param filter The coordinates, and the payload or metadata fields, that an event must have.
+   * @param filter A filter, or an array of filters of which at least one must match.
    * @param options The start, limit, direction and order.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * await store.append({ entity: 'order:1', fact: 'placed', scope: 'org:acme/eng' })
-   * const recent = await store
-   *   .query({ scope: 'org:acme/*', fact: 'placed' })
-   *   .since(new Date(Date.now() - 60_000))
-   *   .limit(10)
-   *   .toArray()
-   * console.log(recent.length) // 1
-   * await store.close()
+   * await store.append({ entity: 'order:1', fact: 'placed', scope: 'org:acme/team:eng', clock: new Date('2026-01-05') })
+   * const recent = store.query({ scope: 'org:acme/*', fact: 'placed' }).since(new Date('2026-01-04'))
+   * console.log((await recent.orderBy('clock').backwards().first())?.entity) // order:1
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  // `_` is never passed. It keeps calls with one type argument out of this overload.
+  // The unused type parameter `_` stops calls with one explicit type argument from selecting this overload.
   query<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     filter: F,
     options?: QueryOptions,
   ): Query<Picked<Own<Events>, F>>
   /**
-   * Reads events by their coordinates. An event must match the filter, or one filter of a list. Without a filter all events
-   * match.
+   * Reads the events that match a filter. This overload takes the event type as a type argument, and allows you to omit
+   * the filter.
    *
-   * @param filter The coordinates, and the payload or metadata fields, that an event must have.
+   * @param filter A filter, or an array of filters of which at least one must match. Default: all events.
    * @param options The start, limit, direction and order.
    */
   query<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
@@ -707,38 +742,42 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: QueryOptions,
   ): Query<E>
   query<E extends EventType>(filter?: OneOrMore<Filter<E>>, options?: QueryOptions): Query<E> {
-    const { session } = Store.#of(this, 'query')
+    const { session } = Store.#contextOf(this, 'query')
     const filters = filter === undefined ? EVERYTHING : checkFilters(filter, 'filter')
     const window = queryWindow(options)
     session.refuseIfClosed()
     return new LogQuery<E>(session, filters, window, session.personal)
   }
 
-  /** Secondary indexes, which make filters on payload, metadata and id fast. */
+  /** The secondary indexes, which speed up filters on `payload`, `metadata` and `id`. */
   get indexes(): Indexes<Events> {
-    return strictMethods(indexesOf(Store.#of(this, 'indexes')))
+    return strictMethods(indexesOf(Store.#contextOf(this, 'indexes')))
   }
 
   /**
-   * Returns all events of an event's correlation, and what has caused what, by `correlationId` and `causationId` in their
-   * metadata. It is fast with indexes on `id` and `metadata.correlationId`.
+   * Traces the causes and effects around an event. It returns the events that share its `metadata.correlationId` or
+   * have that value as their id, linked by their `metadata.causationId`. A consumer with the option `lineage` sets both
+   * fields for you.
+   *
+   * Create indexes on `id` and `metadata.correlationId`, or the call scans the whole log.
    *
    * @param event Any event of the correlation.
-   * @throws {TetralogError} ERR_LIMIT_EXCEEDED beyond 10,000 events; ERR_INVALID_ARGUMENT.
+   * @throws {TetralogError} `ERR_LIMIT_EXCEEDED` beyond 10,000 events, or `ERR_INVALID_ARGUMENT`.
    */
   async lineage<
     E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>,
   >(event: { readonly id: string; readonly metadata?: unknown }): Promise<Lineage<E>> {
-    return await lineageOf<E>(Store.#of(this, 'lineage').session, event)
+    return await lineageOf<E>(Store.#contextOf(this, 'lineage').session, event)
   }
 
   /**
-   * Lists the entities that have events, in bytewise order of their names.
+   * Lists the entities that have visible events, in bytewise order. The cost depends mostly on the number of names, not
+   * of events.
    *
-   * @param options A name prefix, and paging.
+   * @param options A prefix, and pagination.
    */
   entities(options?: NameOptions): Reading<EntityInfo> {
-    const { session } = Store.#of(this, 'entities')
+    const { session } = Store.#contextOf(this, 'entities')
     return nameReading(session, 'entity', nameOptions(options), (row): EntityInfo => {
       const { name: entity, events, version, position } = row
       return { entity, events, version, position }
@@ -746,80 +785,78 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lists the facts (event types) in the store, in bytewise order, each with the number of its events.
+   * Lists the facts (event types) in use, in bytewise order, each with its number of visible events. The cost depends
+   * mostly on the number of names, not of events.
    *
-   * @param options A name prefix, and paging.
+   * @param options A prefix, and pagination.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself. The result rejects with `ERR_CORRUPT` if
+   *   events are damaged, because the counts would be wrong.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * await store.append([
-   *   { entity: 'order:1', fact: 'placed' },
-   *   { entity: 'order:2', fact: 'placed' },
-   * ])
+   * await store.append([{ entity: 'order:1', fact: 'placed' }, { entity: 'order:2', fact: 'placed' }])
    * console.log(await store.facts().toArray()) // [ { fact: 'placed', events: 2 } ]
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call. The reading throws ERR_CORRUPT if events are lost, because
-   * they would be missing in the numbers.
    */
   facts(options?: NameOptions): Reading<FactInfo> {
-    const { session } = Store.#of(this, 'facts')
+    const { session } = Store.#contextOf(this, 'facts')
     return nameReading(session, 'fact', nameOptions(options), ({ name: fact, events }) => {
       return { fact, events }
     })
   }
 
   /**
-   * Lists the scopes that events are in, like {@link Store.facts}.
+   * Lists the scopes in use, in the same way as {@link Store.facts}.
    *
-   * @param options A name prefix, and paging.
+   * @param options A prefix, and pagination.
    */
   scopes(options?: NameOptions): Reading<ScopeInfo> {
-    const { session } = Store.#of(this, 'scopes')
+    const { session } = Store.#contextOf(this, 'scopes')
     return nameReading(session, 'scope', nameOptions(options), ({ name: scope, events }) => {
       return { scope, events }
     })
   }
 
   /**
-   * Lists the tags that events have, like {@link Store.facts}.
+   * Lists the tags in use, in the same way as {@link Store.facts}.
    *
-   * @param options A name prefix, and paging.
+   * @param options A prefix, and pagination.
    */
   tags(options?: NameOptions): Reading<TagInfo> {
-    const { session } = Store.#of(this, 'tags')
+    const { session } = Store.#contextOf(this, 'tags')
     return nameReading(session, 'tag', nameOptions(options), ({ name: tag, events }) => {
       return { tag, events }
     })
   }
 
   /**
-   * Rereads the whole store, or one entity, and verifies its checksums, digests and chain hashes. Damage is reported, not
-   * thrown.
+   * Reads the whole store, or one entity, and checks every checksum, seal, digest and chain hash. Damage is listed in
+   * the report rather than thrown, and makes the store read-only.
    *
-   * @param options `entity` limits verification to one stream. With `since`, an intact log that does not extend this head
-   * rejects with ERR_CHECKPOINT_DIVERGED.
+   * @param options One `entity` to verify, a signed head that the log must extend, and other settings.
+   * @throws {TetralogError} `ERR_CHECKPOINT_DIVERGED` if the log is intact but does not extend `since`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * const report = await store.verify()
-   * console.log(report.ok) // true
-   * await store.close()
+   * await store.append({ entity: 'order:1', fact: 'placed' })
+   * const { ok, events } = await store.verify()
+   * console.log(ok, events) // true 1
    * ```
    */
   async verify(options?: VerifyOptions): Promise<VerifyReport> {
-    return await verifySince(Store.#of(this, 'verify').session, verifyOptions(options))
+    return await verifySince(Store.#contextOf(this, 'verify').session, verifyOptions(options))
   }
 
   /**
-   * Syncs all visible events, and signs the root of the Merkle tree over them. Keep the text where the store's writers cannot
-   * change it: it then shows if one of these events is ever changed or lost. `tetralog/proof` verifies it.
+   * Returns a *signed head*: a text with the number of events, deleted ones included, and the signed root of the Merkle
+   * tree over them. Keep it where the store's writers cannot change it, and you can later detect that any of these
+   * events was changed or lost. `tetralog/proof` verifies it.
+   *
+   * The events are synced to disk first. With `readOnly`, the head covers the events that the writer has synced. For a
+   * remote store, the server signs, and `read` permission is enough.
+   *
+   * @throws {TetralogError} `ERR_KEY` without `integrity.keys` and `integrity.signer`, or if the store has legacy
+   *   events without MACs. Also `ERR_CORRUPT`, `ERR_POISONED` or `ERR_CLOSED`.
    *
    * @example
    * ```ts
@@ -831,95 +868,105 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * console.log(verifyHead(await store.signHead(), verifier).size) // 1
    * ```
-   * @throws {TetralogError} ERR_KEY without `integrity.signer`, or with legacy events; ERR_CORRUPT, ERR_POISONED, ERR_CLOSED.
    */
   async signHead(): Promise<string> {
-    return await signHead(Store.#of(this, 'signHead'))
+    return await signHead(Store.#contextOf(this, 'signHead'))
   }
 
   /**
-   * Proves an event to somebody who has only the verifier. The text has the whole event, hashes and a signed head. Of a deleted,
-   * expired or redacted event it has only the chain hash.
+   * Returns a text that proves that an event is in the log. It contains the event, its inclusion proof and a signed
+   * head. Anyone with the public verifier key can check it with `verifyEvent()` from `tetralog/proof`. For a deleted,
+   * expired or redacted event, it contains only the event's chain hash.
    *
    * @param position The event's position.
-   * @param size The size of the head, to prove the event under an earlier one. Default: all events.
-   * @throws {TetralogError} What {@link Store.signHead} throws; ERR_POSITION_AHEAD, ERR_INVALID_ARGUMENT.
+   * @param size The number of events that the signed head covers, deleted ones included. Pass it to prove the event
+   *   under an earlier head. Default: as for {@link Store.signHead}.
+   * @throws {TetralogError} `ERR_POSITION_AHEAD` beyond the end of the log, `ERR_INVALID_ARGUMENT`, or the errors of
+   *   `signHead()`.
    */
   async proveEvent(position: number, size?: number): Promise<string> {
-    return await proveEvent(Store.#of(this, 'proveEvent'), position, size)
+    return await proveEvent(Store.#contextOf(this, 'proveEvent'), position, size)
   }
 
   /**
-   * Proves that the log has only grown between two signed heads. Returns hashes in base64, for `verifyConsistency()`.
+   * Proves that the log only grew between two signed heads.
    *
-   * @param from The size of the older head.
+   * @param from The size of the older head, which is the number of events that it covers.
    * @param to The size of the newer head.
-   * @throws {TetralogError} What {@link Store.proveEvent} throws, but it needs no signer.
+   * @returns Hashes in base64, to pass to `verifyConsistency()` from `tetralog/proof`.
+   * @throws {TetralogError} The errors of {@link Store.proveEvent}, except that no signer is needed.
    */
   async proveConsistency(from: number, to: number): Promise<string[]> {
-    return await proveConsistency(Store.#of(this, 'proveConsistency'), from, to)
+    return await proveConsistency(Store.#contextOf(this, 'proveConsistency'), from, to)
   }
 
-  /** Returns the current counts and sizes. */
+  /** Returns the store's current counts and sizes, and the status of its backup and replication. */
   async stats(): Promise<StoreStats> {
-    return await readStats(Store.#of(this, 'stats'))
+    return await readStats(Store.#contextOf(this, 'stats'))
   }
 
   /**
-   * Resolves when every earlier write is in the store's bucket, and so survives the loss of the machine.
+   * Waits until every earlier write is in the store's bucket, and so would survive the loss of this machine. It also
+   * confirms that no other writer had taken over the bucket by then.
    *
-   * @throws {TetralogError} ERR_BUCKET if the bucket fails or the store has none. Uploads go on by themselves afterwards.
+   * @throws {TetralogError} `ERR_BUCKET` if the bucket fails, or if the store has no bucket or is still waiting for its
+   *   lease. `ERR_CORRUPT` if the store is damaged. After a failure, uploads continue in the background.
    */
   async upload(): Promise<void> {
-    return await uploadStore(Store.#of(this, 'upload'))
-  }
-
-  /** Resolves when every earlier append is synced to disk, whatever its durability. */
-  async sync(): Promise<void> {
-    return await syncStore(Store.#of(this, 'sync'))
+    return await uploadStore(Store.#contextOf(this, 'upload'))
   }
 
   /**
-   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored. Takes what
-   * `query()` takes, or a query without a window.
+   * Waits until every earlier append is synced to disk, whatever its durability. A cluster node also catches up with
+   * the journal, so that later reads include the writes of other nodes.
    *
-   * @param query A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @throws {TetralogError} `ERR_JOURNAL` if a node cannot catch up.
+   */
+  async sync(): Promise<void> {
+    return await syncStore(Store.#contextOf(this, 'sync'))
+  }
+
+  /**
+   * Starts a catch-up subscription, which yields the stored events that match, and then each new one as it arrives. The
+   * store does not remember its position. For that, use {@link Store.consume}.
+   *
+   * @param query A query without a window or an order.
    * @param options Where to start, and an abort signal.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself. {@link Subscription} lists the errors of
+   *   the loop.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'order:1', fact: 'placed' })
+   *
+   * setTimeout(() => store.append({ entity: 'order:2', fact: 'placed' }), 10)
    * for await (const event of store.subscribe({ fact: 'placed' })) {
-   *   console.log(event.entity, event.checkpoint)
-   *   break
+   *   console.log(event.entity) // order:1 order:2
+   *   if (event.entity === 'order:2') break
    * }
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call. The loop throws ERR_POSITION_AHEAD and
-   * ERR_CHECKPOINT_DIVERGED if the log does not have the position or checkpoint to begin after.
    */
   subscribe<E extends EventType = Own<Events>>(
     query: Query<E>,
     options?: SubscribeOptions,
   ): Subscription<E>
   /**
-   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored.
+   * Starts a catch-up subscription, which yields the stored events that match, and then each new one as it arrives.
+   * This overload narrows the event type to the facts in the filter.
    *
-   * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param filter A filter, or an array of filters of which at least one must match.
    * @param options Where to start, and an abort signal.
    */
-  // `_` is never passed. It keeps calls with one type argument out of this overload.
+  // The unused type parameter `_` stops calls with one explicit type argument from selecting this overload.
   subscribe<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     filter: F,
     options?: SubscribeOptions,
   ): Subscription<Picked<Own<Events>, F>>
   /**
-   * Starts a catch-up subscription: yields the stored events that match, then each new one soon after it is stored.
+   * Starts a catch-up subscription, which yields the stored events that match, and then each new one as it arrives.
+   * This overload takes the event type as a type argument, and allows you to omit the filter.
    *
-   * @param filter A filter, a list of filters of which one must match, or a query without a window. Default: all.
+   * @param filter A filter, or an array of filters of which at least one must match. Default: all events.
    * @param options Where to start, and an abort signal.
    */
   subscribe<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
@@ -930,42 +977,52 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     match?: Query<E> | OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E> {
-    return subscribe<E>(Store.#of(this, 'subscribe').session, match, options)
+    return subscribe<E>(Store.#contextOf(this, 'subscribe').session, match, options)
   }
 
   /**
-   * Loads a state by applying a fold (reducer) to the events of an entity, or to all events that match a query or filters.
+   * Loads the state of an entity by applying a fold to its events. If the fold has a name, it starts from the newest
+   * snapshot. This overload narrows the events of `apply` to the fold's `facts`.
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param options `asOf` loads an earlier state.
+   * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
+   * @throws {TetralogError} `ERR_HISTORY_HIDDEN` if the fold needs events that have expired or were lost, and no
+   *   snapshot includes them.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * await store.append({ entity: 'user:1', fact: 'registered', payload: { email: 'a@b.c' } })
+   * await store.append({ entity: 'user:1', fact: 'registered' })
    * const count = { initial: () => 0, apply: (count: number) => count + 1 }
    * console.log(await store.load(count, 'user:1')) // { state: 1, version: 0 }
-   * const { state, unless } = await store.load(count, [{ fact: 'registered' }])
-   * await store.append({ entity: 'user:2', fact: 'registered' }, { unless }) // fails if somebody registers meanwhile
-   * console.log(state) // 1
-   * await store.close()
    * ```
    */
-  // `_` is never passed. It keeps calls with type arguments out of these overloads.
+  // The unused type parameter `_` stops calls with explicit type arguments from selecting the first two overloads.
   load<S, const F extends Own<Events>['fact'], _>(
     fold: FoldAbout<S, Own<Events>, F>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
   /**
-   * Loads a state by applying a fold (reducer) to all matching events. Pass `unless` to an append that depends on it.
+   * Loads a state by applying a fold to all events that match both a query and the fold's `facts`. Pass the returned
+   * `unless` to an append that depends on the state. This overload narrows the events of `apply` to the fold's `facts`.
+   *
+   * Unlike the state of an entity or a projection, this state may lack expired events without an error.
    *
    * @param fold The reducer that builds the state.
-   * @param over A query, or a list of filters.
-   * @param options `asOf` loads an earlier state.
+   * @param over A query, or an array of filters.
+   * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
+   *
+   * @example
+   * ```ts
+   * await store.append({ entity: 'user:1', fact: 'registered' })
+   * const count = { initial: () => 0, apply: (count: number) => count + 1 }
+   * const { state, unless } = await store.load(count, [{ fact: 'registered' }])
+   *
+   * // This append fails if anyone else has registered since the load.
+   * if (state < 100) await store.append({ entity: 'user:2', fact: 'registered' }, { unless })
+   * console.log(state) // 1
+   * ```
    */
   load<S, const F extends Own<Events>['fact'], _>(
     fold: FoldAbout<S, Own<Events>, F>,
@@ -973,11 +1030,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
   /**
-   * Loads a state by applying a fold (reducer) to the events of an entity.
+   * Loads the state of an entity by applying a fold to its events. This overload takes the event type from the fold.
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param options `asOf` loads an earlier state.
+   * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
    */
   load<S, E extends EventType = Own<Events>>(
     fold: FoldOn<Events, S, E>,
@@ -985,11 +1042,12 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: LoadOptions,
   ): Promise<Loaded<S>>
   /**
-   * Loads a state by applying a fold (reducer) to all matching events. Pass `unless` to an append that depends on it.
+   * Loads a state by applying a fold to all events that match a query. Pass the returned `unless` to an append that
+   * depends on the state. This overload takes the event type from the fold.
    *
    * @param fold The reducer that builds the state.
-   * @param over A query, or a list of filters.
-   * @param options `asOf` loads an earlier state.
+   * @param over A query, or an array of filters.
+   * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
    */
   load<S, E extends EventType = Own<Events>>(
     fold: FoldOn<Events, S, E>,
@@ -1001,67 +1059,74 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     over: unknown,
     options?: LoadOptions,
   ): Promise<Loaded<unknown> | LoadedOver<unknown>> {
-    return await load(Store.#of(this, 'load'), fold as Fold<unknown>, over, options)
+    return await load(Store.#contextOf(this, 'load'), fold as Fold<unknown>, over, options)
   }
 
   /**
-   * Runs a command handler: decides on new events from an entity's state, and appends them if nothing has changed meanwhile;
-   * otherwise decides again. Also works over all events that match a query or filters.
+   * Runs a command, as in `store.execute(fold, entity, decide)`. It loads the entity's state, calls `decide`, and
+   * appends the returned events unless the entity has changed meanwhile. After a conflict, it loads and decides again.
+   * Pass a query instead of an entity to enforce a rule that spans entities.
+   *
+   * It returns the state including the new events, and their receipt. If `apply` throws for a new event, the call
+   * rejects with that error, but the event stays stored. {@link Execute} has the signatures.
+   *
+   * @throws Whatever `decide` throws, and the errors of {@link Store.load} and {@link Store.append}.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * const count = { initial: () => 0, apply: (count: number) => count + 1 }
    * const { state } = await store.execute(count, 'seat:12A', (count) => {
    *   if (count > 0) throw new Error('taken')
    *   return { fact: 'reserved', payload: { by: 'ada' } }
    * })
    * console.log(state) // 1
-   * await store.close()
    * ```
-   * @throws {TetralogError} What `append` throws, and what `decide` throws.
    */
   get execute(): Execute<Events> {
-    return executeOn(Store.#of(this, 'execute'))
+    return executeOn(Store.#contextOf(this, 'execute'))
   }
 
   /**
-   * Starts a projection (read model): a state that is kept up to date in this process, from all events or those that match.
-   * `upTo()` returns it with everything that is stored at the call.
+   * Starts a projection (read model): a state in this process's memory that is updated as matching events arrive. If
+   * the fold has a name, the state is saved regularly, so that a restart applies only newer events. This overload
+   * narrows the events of `apply` to the fold's `facts`.
+   *
+   * Events that are deleted while the projection runs stay in its state until the next start. To remove them
+   * immediately, delete with the option `append`, and handle that event in `apply`.
    *
    * @param fold The reducer that builds the state.
-   * @param over A filter, a list of filters of which one must match, or a query without a window. Default: all.
-   * @param options An abort signal that closes it, and a progress listener for the initial catch-up.
+   * @param over A filter, an array of filters of which at least one must match, or a query without a window. Default:
+   *   all events.
+   * @param options An abort signal, a progress listener, and `partial` to accept missing events.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * const store = await Store.memory<{ fact: 'placed'; payload: { cents: number } }>()
+   * await using store = await Store.memory<{ fact: 'placed'; payload: { cents: number } }>()
    * const revenue = store.project(
-   *   { initial: () => ({ cents: 0 }), apply: (sum, event) => void (sum.cents += event.payload.cents) },
+   *   { initial: () => 0, apply: (cents, event) => cents + event.payload.cents },
    *   { fact: 'placed' },
    * )
    * await store.append({ entity: 'order:1', fact: 'placed', payload: { cents: 300 } })
-   * console.log(await revenue.upTo()) // { cents: 300 }
-   * await store.close()
+   * console.log(await revenue.upTo()) // 300
    * ```
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, at the call.
    */
-  // `_` is never passed. It keeps calls with type arguments out of this overload.
+  // The unused type parameter `_` stops calls with explicit type arguments from selecting this overload.
   project<S, const F extends Own<Events>['fact'], _>(
     fold: FoldAbout<S, Own<Events>, F>,
     over?: Query<Own<Events>> | OneOrMore<Filter<Own<Events>>>,
     options?: ProjectOptions,
   ): Projection<S>
   /**
-   * Starts a projection (read model): a state that is kept up to date in this process, from all events or those that match.
+   * Starts a projection (read model): a state in this process's memory that is updated as matching events arrive. This
+   * overload takes the event type from the fold.
    *
    * @param fold The reducer that builds the state.
-   * @param over A filter, a list of filters of which one must match, or a query without a window. Default: all.
-   * @param options An abort signal that closes it, and a progress listener for the initial catch-up.
+   * @param over A filter, an array of filters of which at least one must match, or a query without a window. Default:
+   *   all events.
+   * @param options An abort signal, a progress listener, and `partial` to accept missing events.
    */
   project<S, E extends EventType = Own<Events>>(
     fold: FoldOn<Events, S, E>,
@@ -1069,49 +1134,51 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: ProjectOptions,
   ): Projection<S>
   project(fold: unknown, over?: unknown, options?: ProjectOptions): Projection<unknown> {
-    return project(Store.#of(this, 'project'), fold as Fold<unknown>, over, options)
+    return project(Store.#contextOf(this, 'project'), fold as Fold<unknown>, over, options)
   }
 
   /**
-   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
-   * store saves. It resumes where the consumer of this name stopped. The events of an entity are handled in order, and failures
-   * are retried.
+   * Starts a consumer, which calls a handler for each matching event, at least once. The store saves its checkpoint
+   * under `name`, so it resumes where it stopped. By default, the events of each entity are handled in order. An event
+   * whose handler throws is retried, and finally dead-lettered.
    *
-   * @param name The name under which the store saves the checkpoint.
-   * @param query A filter, a list of filters of which one must match, or a query without a window.
-   * @param handler Handles one event. If it throws, the event is retried.
-   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
+   * The call resolves when the consumer holds the lease on its name and its checkpoint is on disk. If another process
+   * or node holds the lease, this consumer becomes a standby instead. `docs/reference/consumers.md` has the rules for
+   * retries, outages and crashes.
+   *
+   * @param name The name of the consumer: 1 to 1000 bytes, with no NUL and no trailing `*`.
+   * @param query A query without a window. If you change it, the change applies from the checkpoint on. To handle older
+   *   events too, call `consumers.reset()`.
+   * @param handler Handles one event. It may run more than once for an event, so make its side effects idempotent.
+   * @param options The ordering, concurrency, retries, timers and other settings.
+   * @throws {TetralogError} `ERR_CONSUMER_RUNNING` if this store is already running a consumer with this name.
+   *   `ERR_STATE_LOST` if its checkpoint may have been lost, in which case set a new one with `consumers.reset()`. Also
+   *   `ERR_READ_ONLY` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
-   * const mails = await store.consume('mails', { fact: 'placed' }, async (event, { append }) => {
-   *   console.log(`thank you for ${event.entity}`)
-   *   await append({ entity: event.entity, fact: 'thanked' }) // once, however often the handler runs
+   * await using mails = await store.consume('mails', { fact: 'placed' }, async (event, { append }) => {
+   *   console.log(`thank you for ${event.entity}`) // thank you for order:1
+   *   await append({ entity: event.entity, fact: 'thanked' }) // stored once, however often the handler runs
    * })
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * await mails.upTo()
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_CONSUMER_RUNNING if one of this name runs; ERR_READ_ONLY; ERR_STATE_LOST if its checkpoint
-   * may be lost: `consumers.reset()` says where to go on; ERR_INVALID_ARGUMENT.
    */
   consume<E extends EventType = Own<Events>>(
     name: string,
     query: Query<E>,
-    handler: (event: Delivered<Events, E>, delivery: Delivery<Events>) => unknown,
+    handler: (event: DeliveredEvent<Events, E>, delivery: Delivery<Events>) => unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
-   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
-   * store saves.
+   * Starts a consumer, which calls a handler for each matching event, at least once, and resumes from its saved
+   * checkpoint. This overload narrows the event type to the facts in the filter.
    *
    * @param name The name under which the store saves the checkpoint.
-   * @param filter A filter, a list of filters of which one must match, or a query without a window.
+   * @param filter A filter, or an array of filters of which at least one must match.
    * @param handler Handles one event. If it throws, the event is retried.
-   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
+   * @param options The ordering, concurrency, retries, timers and other settings.
    */
   consume<const F extends OneOrMore<Filter<Own<Events>>>, _>(
     name: string,
@@ -1120,18 +1187,18 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
-   * Starts a consumer: a persistent subscription that handles each matching event at least once, with a checkpoint that the
-   * store saves.
+   * Starts a consumer, which calls a handler for each matching event, at least once, and resumes from its saved
+   * checkpoint. This overload takes the event type as a type argument.
    *
    * @param name The name under which the store saves the checkpoint.
-   * @param filter A filter, a list of filters of which one must match, or a query without a window.
+   * @param filter A filter, or an array of filters of which at least one must match.
    * @param handler Handles one event. If it throws, the event is retried.
-   * @param options Ordering, concurrency, attempts, and what happens when they are exhausted.
+   * @param options The ordering, concurrency, retries, timers and other settings.
    */
   consume<E extends EventType = Own<Events>>(
     name: string,
     filter: OneOrMore<Filter<E>>,
-    handler: (event: Delivered<Events, E>, delivery: Delivery<Events>) => unknown,
+    handler: (event: DeliveredEvent<Events, E>, delivery: Delivery<Events>) => unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer>
   async consume(
@@ -1140,62 +1207,71 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     handler: unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer> {
-    return await consume(Store.#of(this, 'consume'), name, match, handler, options)
+    return await consume(Store.#contextOf(this, 'consume'), name, match, handler, options)
   }
 
-  /** The connection state of a remote store, from `Store.connect()`. Undefined for all others. */
+  /** The status of the connection, for a store from {@link Store.connect}. It is `undefined` for any other store. */
   get connection(): Connection | undefined {
-    return Store.#of(this, 'connection').connection?.()
+    return Store.#contextOf(this, 'connection').connection?.()
   }
 
-  /** The store's consumers, running or not: their checkpoints and their parked (dead-lettered) events. */
+  /** The status, checkpoints and dead letters of all consumers, and the methods of pull consumers. */
   get consumers(): Consumers<Events> {
-    return strictMethods(consumersOf(Store.#of(this, 'consumers')))
+    return strictMethods(consumersOf(Store.#contextOf(this, 'consumers')))
   }
 
   /**
-   * Backs the store up to a directory while it is in use. The backup has the events of one moment, and opens as a store. A
-   * later backup to the same directory is incremental. Until it completes, the directory holds the previous backup.
+   * Copies the store to a directory while it stays in use. The backup opens as a store, and includes all earlier
+   * appends. Its events and saved states are from one moment, even if the store is written or compacted meanwhile.
    *
-   * @param target The backup directory.
+   * Later backups to the same directory are incremental, and remove obsolete files. Until one completes, the directory
+   * opens as the previous backup, even after a power failure. An interrupted first backup cannot be opened, verified or
+   * repaired, and fails with `ERR_FORMAT`. Run it again to resume it.
+   *
+   * All copied data is verified. Files that the target already has are checked too, and are replaced if they are
+   * damaged.
+   *
+   * @param target A directory that is missing, is empty, or holds an older state of this store. It must not be open for
+   *   writing.
    * @param options An abort signal and a progress listener.
+   * @throws {TetralogError} `ERR_FORMAT` if the target holds anything else, or has events that the store has lost to
+   *   damage. `ERR_CORRUPT` if the store is damaged, or `ERR_FORMAT` if the damage is in `state/`. In all these cases,
+   *   the previous backup stays intact. Also `ERR_LOCKED`, `ERR_IO`, `ERR_DISK_FULL` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
    * import { Store } from 'tetralog'
    *
-   * const store = await Store.open('./data')
+   * await using store = await Store.open('./orders')
    * await store.append({ entity: 'order:1', fact: 'placed' })
-   * const { position } = await store.backup('./backup')
+   * const { position } = await store.backup('./orders-backup')
    * console.log(position) // 0
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_FORMAT if the directory has anything but an older state of this store; ERR_CORRUPT if
-   * the store is damaged; ERR_LOCKED, ERR_IO, ERR_DISK_FULL, ERR_INVALID_ARGUMENT.
    */
   async backup(target: string | URL, options?: BackupOptions): Promise<Backup> {
-    const open = Store.#of(this, 'backup')
-    return await backUp(open, directoryOf(target, 'target'), backupOptions(options))
+    const context = Store.#contextOf(this, 'backup')
+    return await backUp(context, directoryOf(target, 'target'), backupOptions(options))
   }
 
   /**
-   * Exports events to a file or stream, in log order, up to the head at its start. A file is replaced when the export is
-   * complete. A stream is ended.
+   * Writes events to a file or stream, in log order, up to the head at the time it starts. Encrypted payloads stay
+   * encrypted, unless you pass `subject`.
    *
-   * @param target A path, a `file:` URL or a stream.
-   * @param options Which events, and the format. With `subject`, the events of one person, decrypted.
+   * A file is replaced atomically, so a failed export changes nothing. It is compressed if its name ends in `.zst` or
+   * `.gz`. A stream is ended when the export is complete.
+   *
+   * @param target A path, a `file:` URL, or a Node.js stream that has not ended.
+   * @param options The format, and which events to export.
+   * @throws {TetralogError} `ERR_IO`, `ERR_DISK_FULL`, `ERR_CORRUPT`, `ERR_CLOSED` or `ERR_INVALID_ARGUMENT`. If the
+   *   stream fails, the call rejects with the stream's own error.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * console.log(await store.export('./events.ndjson')) // { events: 1, skipped: 0 }
-   * await store.close()
    * ```
    * @example
-   * Answers a person's request for their data.
+   * This answers a person's request for their data.
    * ```ts
    * import { generateKey, Store } from 'tetralog'
    *
@@ -1206,107 +1282,124 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.append({ entity: 'user:2', fact: 'registered', payload: { name: 'Grace' } })
    * console.log(await store.export('./ada.ndjson', { subject: 'user:1' })) // { events: 1, skipped: 0 }
    * ```
-   * @throws {TetralogError} ERR_IO, ERR_DISK_FULL, ERR_CORRUPT, ERR_CLOSED, ERR_INVALID_ARGUMENT.
    */
   async export(
     target: string | URL | NodeJS.WritableStream,
     options?: ExportOptions<Own<Events>>,
   ): Promise<Transferred> {
-    const open = Store.#of(this, 'export')
-    return await exportEvents(open, fileOrStream(target), exportOptions(options))
+    const context = Store.#contextOf(this, 'export')
+    return await exportEvents(context, fileOrStream(target), exportOptions(options))
   }
 
   /**
-   * Imports events from a file, a text stream, a list, a cursor or another store. Events that are already stored are skipped,
-   * so running an interrupted import again resumes it.
+   * Appends events from a file, a stream or an iterable, in order. Events that are already stored are skipped, so you
+   * can resume an interrupted import by running it again. If the import fails, the events before the failure stay
+   * stored.
+   *
+   * Events from a live feed are stored within about 100 ms. To end an import whose stream has stalled, abort its
+   * `signal` or close the store.
    *
    * @param source A path, a `file:` URL, a stream, or the events themselves.
    * @param options The format, an abort signal and a progress listener.
+   * @throws {TetralogError} `ERR_IMPORT` with the location of invalid input, or the errors of {@link Store.append}. If
+   *   the stream fails, the call rejects with the stream's own error.
    *
    * @example
    * ```ts
    * import { Readable } from 'node:stream'
-   * import { Store } from 'tetralog'
    *
-   * const store = await Store.memory()
    * const lines = '{"entity":"order:1","fact":"placed"}\n{"entity":"order:1","fact":"paid"}\n'
    * console.log(await store.import(Readable.from(lines))) // { events: 2, skipped: 0 }
    * console.log(await store.import(Readable.from(lines))) // { events: 0, skipped: 2 }
    * console.log(await store.import([{ entity: 'order:2', fact: 'placed' }])) // { events: 1, skipped: 0 }
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_IMPORT with the location of an error, and the errors of {@link Store.append}.
    */
   async import(source: ImportSource<Own<Events>>, options?: TransferOptions): Promise<Transferred> {
-    const open = Store.#of(this, 'import')
-    return await importEvents(open, importSource(source), importOptions(options))
+    const context = Store.#contextOf(this, 'import')
+    return await importEvents(context, importSource(source), importOptions(options))
   }
 
   /**
-   * Soft-deletes the events of an entity, or those that match: one synced commit hides them from every read. An entity name is
-   * taken literally. The events stay in the files until the store is compacted. {@link Store.undelete} restores them.
+   * Deletes the events of an entity, or those that match a filter. It writes a tombstone that hides them from every
+   * read, count, condition, subscription and fold, in all processes. It resolves when the tombstone is synced to disk,
+   * whatever the store's durability.
    *
-   * Versions and positions are never reused: the next event of an entity that was deleted at version 5 gets 6.
-   * `{ id }` takes one event. If several entities have that id, it is refused unless the filter names one of them.
+   * The events stay in the files until {@link Store.compact} purges them. Until then, {@link Store.undelete} can
+   * restore them.
    *
-   * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
-   * @param options `dryRun` only counts, `archive` exports the events first, `append` stores others in the same commit.
+   * Positions and versions are never reused. If you delete an entity at version 5, its next event has version 6.
+   * `docs/reference/deletion.md` describes the effect on concurrent commands and saved states.
+   *
+   * @param entityOrMatch A literal entity name, a filter, a query without a window, or an array of filters and queries.
+   *   A filter that matches every event is rejected. So is an `id` that several entities have, unless the filter names
+   *   one of them.
+   * @param options A dry run, an archive file, events to append in the same commit, and other settings.
+   * @throws {TetralogError} `ERR_WRONG_EXPECTED_VERSION`, `ERR_POSITION_AHEAD`, `ERR_INVALID_ARGUMENT`,
+   *   `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_POISONED` or `ERR_CLOSED`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'customer:1', fact: 'registered' })
    * const { events } = await store.delete('customer:1')
    * console.log(events, await store.exists('customer:1')) // 1 false
-   * await store.close()
    * ```
-   * @throws {TetralogError} ERR_WRONG_EXPECTED_VERSION, ERR_POSITION_AHEAD, ERR_INVALID_ARGUMENT, also for a filter that
-   * matches everything; ERR_READ_ONLY, ERR_DISK_FULL, ERR_POISONED, ERR_CLOSED.
    */
   async delete(entityOrMatch: EntityOrMatch<Events>, options?: DeleteOptions): Promise<Deleted> {
-    return await deleteEvents(Store.#of(this, 'delete'), entityOrMatch, options)
+    return await deleteEvents(Store.#contextOf(this, 'delete'), entityOrMatch, options)
   }
 
   /**
-   * Removes the payload and metadata of events, some of their fields, or tags, for every reader. The rest of each event stays.
+   * Removes data from events, and keeps the events themselves. By default it removes the whole payload and metadata.
+   * Readers, filters and conditions then see only what remains. As with {@link Store.delete}, the data stays in the
+   * files until the store is compacted.
    *
-   * @param entityOrMatch An entity name, a filter, a list of filters of which one must match, or a query.
-   * @param options `members` and `tags` name what to remove. Default: the whole payload and metadata.
+   * Only events that lose something are counted and marked as `redacted`, so check `events` in the result, or do a
+   * `dryRun` first. A redaction that finds nothing in the files is not listed by `deletions()`.
+   *
+   * @param entityOrMatch The events to redact, selected as for `delete()`.
+   * @param options The options of `delete()`, and `members` and `tags` to remove only those.
+   * @throws {TetralogError} The errors of `delete()`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'order:1', fact: 'placed', payload: { cents: 300, name: 'Ada' } })
    * await store.redact('order:1', { members: ['name'] })
-   * console.log((await store.latest('order:1'))?.payload) // { cents: 300 }
-   * await store.close()
+   * const event = await store.latest('order:1')
+   * console.log(event?.redacted, event?.payload) // true { cents: 300 }
    * ```
-   * @throws {TetralogError} What {@link Store.delete} throws.
    */
   async redact(entityOrMatch: EntityOrMatch<Events>, options?: RedactOptions): Promise<Deleted> {
-    return await redactEvents(Store.#of(this, 'redact'), entityOrMatch, options)
+    return await redactEvents(Store.#contextOf(this, 'redact'), entityOrMatch, options)
   }
 
   /**
-   * Undoes a deletion or redaction. Events that another deletion covers stay hidden.
+   * Undoes a deletion or redaction, and reports how many events it restored. Events that another deletion covers stay
+   * hidden. Consumers that have already passed the restored events do not receive them.
    *
-   * @param id The id of the deletion, as returned by `delete()` and `deletions()`.
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT if no deletion has this id, or it was already undone.
+   * A deletion of events that had already expired can be undone even after a compaction, because snapshots may include
+   * them. It reports 0 events.
+   *
+   * @param id The id of the deletion, from `delete()`, `redact()` or `deletions()`.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the deletion does not exist, was already undone, was purged by a
+   *   compaction, or was made by a retention rule.
    */
   async undelete(id: string): Promise<Deleted> {
-    return await undeleteEvents(Store.#of(this, 'undelete'), id)
+    return await undeleteEvents(Store.#contextOf(this, 'undelete'), id)
   }
 
   /**
-   * Erases subjects by destroying their data keys (crypto-shredding). Their encrypted payloads become unreadable for good, also
-   * in backups, exports and journals. The events stay, with `erased: true`. If it fails, call it again.
+   * Erases people's personal data by destroying their data keys, which is known as crypto-shredding. Their encrypted
+   * payloads become permanently unreadable, including the copies in backups, exports and journals. The events remain,
+   * with `erased: true`.
    *
-   * @param subjects One subject or an array.
-   * @param options `append` records the erasure as events, so that read models elsewhere can follow it.
+   * New appends for an erased subject reject with `ERR_KEY`. Older backups of the *vault* still contain the keys, until
+   * they expire or you retire the master key after {@link Store.rewrap}. If the call fails or is interrupted, repeat
+   * it.
+   *
+   * @param subjects The id of one subject, or an array of ids.
+   * @param options `append` records the erasure as events, so that other systems can follow it.
+   * @throws {TetralogError} `ERR_KEY` without the option `encryption`, or `ERR_INVALID_ARGUMENT`. Also any error from
+   *   appending to, deleting from or compacting the vault.
    *
    * @example
    * ```ts
@@ -1319,121 +1412,147 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await store.erase('user:1', { append: { entity: 'erasures', fact: 'erased', payload: { subject: 'user:1' } } })
    * console.log((await store.latest('user:1'))?.payload) // { plan: 'pro' }
    * ```
-   * @throws {TetralogError} ERR_KEY without the option `encryption`; ERR_INVALID_ARGUMENT; what appending to the vault,
-   * deleting there and compacting it throw.
    */
   async erase(subjects: OneOrMore<string>, options?: EraseOptions<Own<Events>>): Promise<Erased> {
-    return await erase(Store.#of(this, 'erase'), subjects, options)
+    return await erase(Store.#contextOf(this, 'erase'), subjects, options)
   }
 
   /**
-   * Binds the store to a vault that it refuses, because the right one is lost or was restored from an older backup. Call it once,
-   * on a store that was opened without `encryption`. It reads all events, and names the subjects whose keys this vault lacks.
+   * Binds the store to a vault that it would otherwise refuse. Use it when the right vault is lost, or only an older
+   * backup of it is left.
    *
-   * @param encryption The vault and its master keys, as for `Store.open()`.
-   * @param options `dryRun` only names the subjects.
-   * @throws {TetralogError} ERR_KEY if the master keys do not open the vault; ERR_READ_ONLY, ERR_FORBIDDEN, ERR_INVALID_ARGUMENT.
+   * Stop all other processes, open the store without `encryption`, and call this once. It reads every event, and lists
+   * the subjects whose keys this vault lacks. An older vault also brings back subjects that were erased since its
+   * backup, so erase those again.
+   *
+   * @param encryption The vault and its master keys, as for {@link Store.open}.
+   * @param options `dryRun` only lists the subjects.
+   * @throws {TetralogError} `ERR_KEY` if the master keys do not open the vault. Also `ERR_READ_ONLY`, `ERR_FORBIDDEN`
+   *   or `ERR_INVALID_ARGUMENT`.
    */
   async acceptVault(
     encryption: Pick<EncryptionOptions, 'keys' | 'vault'>,
     options?: AcceptVaultOptions,
   ): Promise<AcceptedVault> {
-    const open = Store.#of(this, 'acceptVault')
-    const vault = await vaultOf(encryption, open.path, Store.#find, 'encryption')
-    return await acceptVault(open, vault, options)
+    const context = Store.#contextOf(this, 'acceptVault')
+    const vault = await vaultOf(encryption, context.path, Store.#findContext, 'encryption')
+    return await acceptVault(context, vault, options)
   }
 
   /**
-   * Wraps every data key anew with the first master key, and purges the older ones from the vault. Destroying the other master
-   * keys then makes all earlier copies of the vault useless. If it fails, call it again.
+   * Encrypts every data key again with the first master key, and purges the previous copies from the vault. Once you
+   * destroy the other master keys, all earlier backups of the vault are unreadable. If the call fails or is
+   * interrupted, repeat it.
    *
-   * @throws {TetralogError} What {@link Store.erase} throws; ERR_KEY if no master key opens a data key.
+   * @throws {TetralogError} `ERR_KEY` if none of the master keys decrypts a data key, or the errors of
+   *   {@link Store.erase}.
    */
   async rewrap(): Promise<void> {
-    return await rewrap(Store.#of(this, 'rewrap'))
+    return await rewrap(Store.#contextOf(this, 'rewrap'))
   }
 
-  /** Lists the deletions and redactions that are in force, newest first. */
+  /** Lists the tombstones of deletions, redactions and retention rules that are in force, newest first. */
   deletions(): Reading<Deletion> {
-    return deletionReading(Store.#of(this, 'deletions'))
+    return deletionReading(Store.#contextOf(this, 'deletions'))
   }
 
-  /** Retention policies: rules that permanently hide events by age or count. */
+  /** The retention rules, which permanently expire events by age or count. */
   get retention(): Retention<Events> {
-    this.#retention ??= strictMethods(retentionOf(Store.#of(this, 'retention')))
+    this.#retention ??= strictMethods(retentionOf(Store.#contextOf(this, 'retention')))
     return this.#retention
   }
 
   /**
-   * Purges deleted and redacted data from the files, with everything else that no reader sees: outdated snapshots and values,
-   * and, if the store ever hid an event or a part of one, the copies that recovery and repair have kept. Purged data cannot be
-   * restored. Reads and appends continue meanwhile. With a bucket, each call also ends all earlier restore points.
+   * Permanently purges deleted, redacted and expired data from the files, and frees its disk space. It also removes
+   * outdated snapshots and values. Reads and appends continue meanwhile.
    *
-   * @param options `dryRun` only reports how much would be purged.
+   * If any event was ever hidden, it also removes what crash recovery and repair have kept in `torn/` and `damaged/`.
+   * With a bucket, each call ends all earlier restore points. Call it about once a day rather than after each deletion.
+   * `docs/reference/deletion.md` has the details.
+   *
+   * @param options A dry run, an abort signal, a progress listener and `rekey`.
+   * @throws {TetralogError} `ERR_READ_ONLY` if the store is read-only or damaged. `ERR_BUCKET` if the local files were
+   *   purged, but the bucket was not. Also `ERR_DISK_FULL`, `ERR_IO`, `ERR_CLOSED` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.open('./data')
    * await store.append({ entity: 'customer:1', fact: 'registered', payload: { name: 'Ada' } })
    * await store.delete('customer:1')
-   * await store.compact()
-   * await store.close()
+   * console.log((await store.compact()).events) // 1
    * ```
-   * @throws {TetralogError} ERR_READ_ONLY, also if the store is damaged; ERR_BUCKET if only the local files were purged;
-   * ERR_DISK_FULL, ERR_IO, ERR_CLOSED, ERR_INVALID_ARGUMENT.
    */
   async compact(options?: CompactOptions): Promise<Compacted> {
-    return await compactStore(Store.#of(this, 'compact'), options)
+    return await compactStore(Store.#contextOf(this, 'compact'), options)
   }
 
   /**
-   * Removes a dead node from its cluster, so that the journal is no longer kept for it. A node that reports again is listed again.
+   * Removes a dead node from the cluster, so that the journal no longer keeps entries for it. This does not revoke its
+   * access: a node that returns is listed again.
    *
    * @param id The id of a node that is `away` in `stats().cluster.nodes`.
-   * @returns Whether it was listed.
+   * @returns Whether the node was listed.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the node is running. A killed node counts as running for 30
+   *   seconds.
+   *
    * @example
    * ```ts
    * const { cluster } = await store.stats()
-   * for (const { id, away } of cluster?.nodes ?? []) if (away) await store.removeNode(id)
+   * for (const { id, away } of cluster?.nodes ?? []) {
+   *   if (away) await store.removeNode(id)
+   * }
    * ```
    */
   async removeNode(id: string): Promise<boolean> {
-    return await removeNode(Store.#of(this, 'removeNode'), id)
+    return await removeNode(Store.#contextOf(this, 'removeNode'), id)
   }
 
   /**
-   * Serves the store on one port: to `Store.connect()`, over HTTP, to EventfoldDB's clients, and as a web console. The server
-   * runs in its own thread, keeps the process alive, and closes with the store.
+   * Starts a server for the store. One port serves {@link Store.connect}, the HTTP API, the gRPC protocols of KurrentDB
+   * and EventfoldDB, and the web console. The server runs in a thread of its own, and keeps the process alive until it
+   * or the store is closed.
    *
-   * @param options The address, TLS and tokens. Default: port 2113 of this machine alone.
-   * @throws {TetralogError} ERR_IO if a file cannot be read; ERR_INVALID_ARGUMENT, also if the port is taken.
+   * @param options The address, TLS and authentication. By default, it listens on port 2113, for this machine only.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if an option is invalid or the port is taken, or `ERR_IO` if a file
+   *   cannot be read.
+   *
+   * @example
+   * ```ts
+   * const server = await store.serve({ port: 0 })
+   * console.log(new URL(server.url).protocol) // http:
+   * await server.close()
+   * ```
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    const { serving } = await serve(Store.#of(this, 'serve'), serveOptions(options))
+    const { serving } = await serve(Store.#contextOf(this, 'serve'), serveOptions(options))
     return strictMethods(serving)
   }
 
   /**
-   * Lets pending appends finish, ends open reads with ERR_CLOSED, and releases the directory. Events that were read stay valid.
-   * A second call returns the same promise.
+   * Finishes pending writes, syncs them to disk, and releases the directory. It rejects if a write failed. Open reads
+   * and later calls get `ERR_CLOSED`, but events that you have already read stay valid. Calling it again returns the
+   * same promise.
+   *
+   * A process may exit without closing, and its acknowledged events are still stored. An idle store does not keep the
+   * process alive. Cluster nodes, servers, pending appends and a projection's pending `upTo()` do. So do consumers and
+   * subscription loops, unless you call their `unref()`.
+   *
+   * `docs/reference/appending.md` describes what happens to other calls that are in progress.
    */
   close(): Promise<void> {
-    const open = Store.#of(this, 'close')
-    this.#closing ??= closeStore(open)
+    const context = Store.#contextOf(this, 'close')
+    this.#closing ??= closeStore(context)
     return this.#closing
   }
 
-  /** Closes the store, for `await using`. */
+  /** Closes the store at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
   }
 
-  /** Shows the store as `console.log` does. */
+  /** Formats the store for `console.log()` and `util.inspect()`. */
   [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
-      const { session, info, path } = Store.#of(this, 'inspect')
+      const { session, info, path } = Store.#contextOf(this, 'inspect')
       const { id, readOnly, damage } = info
       const found = damage.length > 0 ? damage : undefined
       return {
@@ -1447,24 +1566,30 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     return shown('Store', fieldsOf, inspecting)
   }
 
-  static #find(store: unknown): StoreContext | undefined {
-    return typeof store === 'object' && store !== null && #open in store ? store.#open : undefined
+  /** Returns the context of a store, or `undefined` for any other value. */
+  static #findContext(store: unknown): StoreContext | undefined {
+    return typeof store === 'object' && store !== null && #context in store
+      ? store.#context
+      : undefined
   }
 
-  /** Returns the context of a store. Throws if a method was detached from it, as by `const { append } = store`. */
-  static #of(store: unknown, method: string): StoreContext {
-    if (typeof store === 'object' && store !== null && #open in store) return store.#open
+  /** Returns the context of a store. Throws if the method was detached from it, as in `const { append } = store`. */
+  static #contextOf(store: unknown, method: string): StoreContext {
+    if (typeof store === 'object' && store !== null && #context in store) return store.#context
     throw invalidArgument(`${method}()`, `must be called on its store, as store.${method}(…)`)
   }
 
-  /** Turns an error of the call into a rejection. Its stack begins with the caller of the method. */
-  static #answer<T>(
+  /**
+   * Runs the body of a method that returns a promise but is not `async`. A thrown error becomes a rejection whose
+   * stack begins at the method's caller.
+   */
+  static #runAsync<T>(
     store: unknown,
     method: 'append' | 'latest' | 'event' | 'version' | 'head',
-    answer: (open: StoreContext) => Promise<T>,
+    run: (context: StoreContext) => Promise<T>,
   ): Promise<T> {
     try {
-      return answer(Store.#of(store, method))
+      return run(Store.#contextOf(store, method))
     } catch (error) {
       return Promise.reject(withCallerStack(fromNative(error), Store.prototype[method]))
     }

@@ -3,59 +3,88 @@ import type { ExpectedVersion, OneOrMore } from './events.js'
 import type { Match } from './reads.js'
 
 /**
- * When an append resolves.
+ * When an append resolves, and so what a power failure can lose. At every level, an append that has resolved survives a
+ * crash of the process.
  *
- * - `sync` (the default): when it is synced to disk.
- * - `interval`: when it is written. It is synced within 100 ms or 1000 events.
- * - `none`: when it is written. It is synced in the background.
+ * - `'sync'` (the default) resolves when the events are synced to disk. A power failure loses no acknowledged event.
+ *   Concurrent appends share one sync.
+ * - `'interval'` resolves when the events are handed to the operating system. They are synced after `fsyncIntervalMs`
+ *   (100 ms) or `fsyncEventCount` (1000 events), whichever comes first.
+ * - `'none'` also resolves when they are handed to the operating system. They are synced once 4 MiB is unsynced.
  */
 export type Durability = 'sync' | 'interval' | 'none'
 
 /**
- * An append condition (dynamic consistency boundary): the append fails if an event after position `after` matches. With -1, or
- * without `after`, every event counts.
+ * A condition that makes an append fail if a matching event exists. It protects a rule that spans several entities,
+ * such as a unique email address, and is also known as a dynamic consistency boundary.
+ *
+ * @example
+ * ```ts
+ * const unless = { match: { tags: { any: ['email:ada@example.org'] } } }
+ * const register = (entity: string) =>
+ *   store.append({ entity, fact: 'registered', tags: ['email:ada@example.org'] }, { unless })
+ *
+ * await register('user:1')
+ * console.log(await register('user:2').catch((error) => error.code)) // ERR_CONDITION_FAILED
+ * ```
  */
 export interface AppendCondition {
-  /** A query, as `store.query({ fact: 'placed' })`, can only name facts of the store's own type. A filter can name any. */
+  /**
+   * The events that must not exist: a filter, a query without a window, or an array of these. On a typed store, the
+   * compiler checks the facts of a query, but not those of a plain filter.
+   */
   readonly match: Match
+  /** Only events after this position count. Default: -1, so that every event counts. */
   readonly after?: number | undefined
 }
 
+/** The options of {@link Store.append}. */
 export interface AppendOptions {
   /**
-   * Optimistic concurrency: one expected version for a batch of one entity, or versions by entity. These may include entities
-   * without events in the batch.
+   * The version that an entity must have, for optimistic concurrency. If it has another, the append rejects with
+   * `ERR_WRONG_EXPECTED_VERSION`.
+   *
+   * Pass one value if all events belong to one entity. Otherwise pass an object with a version for each entity, which
+   * may include entities that you do not append to. Do not combine this option with `expect` on the events.
    */
   readonly expect?: ExpectedVersion | Readonly<Record<string, ExpectedVersion>> | undefined
-  /** Append conditions. Each can fail the append with ERR_CONDITION_FAILED. */
+  /** One or more conditions. If an event matches any of them, the append rejects with `ERR_CONDITION_FAILED`. */
   readonly unless?: OneOrMore<AppendCondition> | undefined
-  /** A stricter durability than the store's, for this append. A weaker one is rejected. */
+  /** A stricter durability than the store's, for this append only. A weaker one is rejected. */
   readonly durability?: Durability | undefined
-  /** Rejects the append at once on an abort, with ERR_ABORTED. Its `written` is false if it was not sent, and else `'unknown'`. */
+  /**
+   * Aborting it rejects the append immediately with `ERR_ABORTED`. If the append had not been sent yet, it never will
+   * be, and the error has `written: false`. Otherwise `written` is `'unknown'`, and you should retry with the same
+   * event ids.
+   */
   readonly signal?: AbortSignal | undefined
 }
 
-/** The result of an append. For an empty batch, count is 0 and the other numbers are -1. */
+/** The result of an append. After appending an empty array, `count` is 0 and the other numbers are -1. */
 export interface Receipt {
-  /** Position of the first event. */
+  /** The position of the first event. */
   readonly position: number
-  /** Position of the last event. */
+  /** The position of the last event. */
   readonly lastPosition: number
-  /** Version of the first event in its entity. */
+  /** The version of the first event within its entity. */
   readonly version: number
-  /** Version of the last event in its entity. */
+  /** The version of the last event within its entity. */
   readonly lastVersion: number
+  /** The number of events in the append. */
   readonly count: number
-  /** Whether all ids were already stored. If so, nothing was written, and the other fields describe the original append. */
+  /**
+   * Whether the event ids were already stored. If so, nothing was written, and the other fields describe the original
+   * append.
+   */
   readonly duplicate: boolean
   /**
-   * Present only with `duplicate`, if events of the original append were deleted or have expired. Readers do not see them, and
-   * nothing was written.
+   * Present on a duplicate if events of the original append have been deleted or have expired. They were not stored
+   * again, so readers still do not see them.
    */
   readonly deleted?: true
   /**
-   * Each entity's last appended version. In JSON it is an object. The receipt of an earlier append may lack entities whose
-   * events were deleted and compacted.
+   * The last version that was appended to each entity. `JSON.stringify()` writes it as an object. In a duplicate,
+   * entities whose events were deleted and compacted may be missing.
    */
   readonly versions: ReadonlyMap<string, number>
 }

@@ -1,13 +1,13 @@
-// Buckets, and the back ends that users write for them.
+// Buckets: why they fail, their credentials, and the interface for custom back ends.
 
 /**
- * Why a bucket cannot be used:
+ * Why a bucket cannot be used.
  *
- * - `'unreachable'`: it does not answer, or keeps failing.
+ * - `'unreachable'`: it does not respond, or keeps failing. A retry may succeed.
  * - `'refused'`: it denies access, is full, or does not exist.
- * - `'locked'`: another store is writing to this prefix.
- * - `'diverged'`: it holds another history than this store.
- * - `'missing'`: an object that is needed is not there.
+ * - `'locked'`: another store is writing to this prefix. A retry may succeed.
+ * - `'diverged'`: it holds a different history from this store's.
+ * - `'missing'`: an object that the store needs is missing or has the wrong contents.
  * - `'unconfigured'`: the call needs a bucket, but the store was opened without one.
  */
 export type BucketReason =
@@ -18,34 +18,45 @@ export type BucketReason =
   | 'missing'
   | 'unconfigured'
 
-/** The keys that sign requests to S3. */
+/** The credentials that sign requests to S3. */
 export interface BucketCredentials {
+  /** The access key id, as in `AWS_ACCESS_KEY_ID`. */
   readonly accessKeyId: string
+  /** The secret access key, as in `AWS_SECRET_ACCESS_KEY`. */
   readonly secretAccessKey: string
-  /** Only temporary credentials have one. */
+  /** The session token of temporary credentials, as in `AWS_SESSION_TOKEN`. */
   readonly sessionToken?: string | undefined
 }
 
 /**
- * The default export of a module that keeps a backup in storage of your choice. The module is loaded in a worker thread, and
- * several calls may run at once. Keys look like relative paths, such as `leases/0000000001-ab12`.
+ * A custom back end, which keeps the continuous backup in storage of your choice. Make it the default export of a
+ * module, and pass the module's path as the bucket's `url`.
  *
- * A call that throws is retried. Throw an error with `retryable: false` if that cannot help, as when access is denied. The
- * error's message is logged, so keep secrets out of it.
+ * The module is loaded in a worker thread, and receives neither credentials nor parameters. Several calls may run at
+ * once. Keys look like relative paths, such as `leases/0000000001-ab12`. Set timeouts on your requests, because the
+ * store cannot see their progress.
+ *
+ * A call that throws is retried. If a retry cannot help, as when access is denied, throw an error with
+ * `retryable: false`. The error's message is logged, so keep secrets out of it.
  */
 export interface BucketBackend {
   /**
-   * Stores or replaces an object, completely or not at all. Resolves when it is durable, and later calls of `get()` and `list()`
-   * see it. It must not change `body`.
+   * Stores or replaces an object atomically. It must resolve only when the object is durable and visible to later calls
+   * of `get()` and `list()`. It must not change `body`.
    */
   put(key: string, body: Uint8Array): Promise<unknown>
-  /** Resolves with an object's bytes, or with undefined if there is no such object. A range past its end is cut short. */
+  /**
+   * Returns an object's bytes, or `undefined` if there is no such object. If `range` extends past the end of the
+   * object, it returns the bytes up to the end.
+   */
   get(
     key: string,
     range?: { readonly offset: number; readonly length: number },
   ): Promise<Uint8Array | undefined>
-  /** Resolves with all keys that begin with `prefix`, in any order. The prefix may be empty, or end in the middle of a name. */
+  /**
+   * Returns all keys that begin with `prefix`, in any order. The prefix may be empty, or end in the middle of a name.
+   */
   list(prefix: string): Promise<readonly string[]>
-  /** Removes an object. A missing one is not an error. */
+  /** Removes an object. It must succeed if the object does not exist. */
   delete(key: string): Promise<unknown>
 }

@@ -1,27 +1,33 @@
 // Compaction of a store's files.
 import type { Progress } from './transfer.js'
 
+/** The options of {@link Store.compact}. */
 export interface CompactOptions {
-  /** Only reports what would be purged. Also works on a store opened with `readOnly`. */
+  /** Reports what would be purged, and changes nothing. This also works on a store opened with `readOnly`. */
   readonly dryRun?: boolean | undefined
-  /** Also rewrites all files of a protected store that need another key than the first one of its ring. */
+  /**
+   * In a protected store, also rewrites every file that depends on a key other than the first in `integrity.keys`. Use
+   * it to retire an old key.
+   */
   readonly rekey?: boolean | undefined
-  /** Stops the compaction, and rejects with `signal.reason`. The next one continues with what is left. */
+  /** Aborting it stops the compaction, which rejects with `signal.reason`. The next compaction does the rest. */
   readonly signal?: AbortSignal | undefined
-  /** Called every 100 ms. `share` only grows. */
+  /** Called every 100 ms. `share` never decreases. */
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
+/** The result of {@link Store.compact}. */
 export interface Compacted {
-  /** Number of events that were purged from the files, wholly or in part. */
+  /** The number of events that were purged, in whole or in part. */
   readonly events: number
-  /** Approximate number of bytes by which the files shrank. */
+  /** The approximate number of bytes that were freed. */
   readonly bytes: number
-  /** Number of log files that were rewritten. */
+  /** The number of log files that were rewritten. A dry run does not count small files that would only be merged. */
   readonly segments: number
   /**
-   * Number of old files that could not be removed, and still contain purged data: on Windows, those that a read or another
-   * process uses. They are removed when the store is next opened or compacted. Present only if there are any.
+   * The number of old files that could not be removed, and so still contain the purged data. This happens on Windows
+   * while a read or another process uses a file. They are removed when the store is next opened or compacted. Present
+   * only if there are any.
    */
   readonly filesLeft?: number
 }

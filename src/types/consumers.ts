@@ -1,116 +1,191 @@
-// Consumers: persistent subscriptions with retries.
+// Consumers: subscriptions whose checkpoint the store keeps, with retries and dead letters.
 import type { AppendOptions, Receipt } from './appends.js'
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
 import type { Execute } from './folds.js'
 import type { KnownFields } from './personal.js'
 import type { Filter, Reading } from './reads.js'
 
-/** The second argument of a handler. Its functions can be destructured. */
+/** The second argument of a consumer's handler. You can destructure it. */
 export interface Delivery<Events extends EventType = AnyEvents> {
-  /** Number of the attempt, from 1. After a restart it may begin at 1 again. */
+  /** The number of this attempt, starting at 1. It may start at 1 again after a restart. */
   readonly attempt: number
-  /** Aborted when nobody waits for the handler any longer. The event is then redelivered. */
+  /**
+   * Aborted when the consumer stops waiting for this handler, because it has closed or has lost the event's lease. The
+   * event is then delivered again.
+   */
   readonly signal: AbortSignal
   /**
-   * Appends once for this consumer, event and step. If the handler runs again, the first append wins, whatever is passed the
-   * second time, and its receipt is returned with `duplicate: true`. A handler that appends more than once names its steps. The
-   * events get their ids here, so they must have none.
+   * Appends like {@link Store.append}, but only once for this consumer, event and step. If the handler runs again, the
+   * call stores nothing, even if it passes other events, and returns the original receipt with `duplicate: true`.
+   *
+   * @param events The events to append. They must not have ids, because the store derives those.
+   * @param options The options of an append, and `step`. If a handler appends more than once, pass a different `step`
+   *   each time.
    */
   append<E extends EventType = Own<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
     options?: AppendOptions & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**
-   * Decides and appends like `store.execute()`, but once for this consumer and event, and the entity if there is one. If the
-   * handler runs again, `decide` is not called, and the first receipt is returned. The option `id` distinguishes several
-   * decisions of a handler on one entity.
+   * Runs a command like {@link Store.execute}, but only once for this consumer, event and entity. If the handler runs
+   * again, `decide` is not called, and the original receipt is returned. If a handler runs several commands on one
+   * entity, pass a different `id` to each.
    */
   readonly execute: Execute<Events>
 }
 
-/** An attempt that has failed. */
+/** A failed attempt to handle an event. */
 export interface Failure {
+  /** The event that the handler received. */
   readonly event: RecordedEvent
-  /** Number of the attempt, from 1. */
+  /** The number of the attempt, starting at 1. */
   readonly attempt: number
-  /** The value that the handler has thrown. */
+  /** The value that the handler threw. */
   readonly error: unknown
 }
 
-/** When an event is due: at a time that it carries, plus an offset. */
+/**
+ * When a timer fires: at a time taken from the event, plus an offset. `docs/reference/consumers.md` has the detailed
+ * rules.
+ *
+ * @example
+ * ```ts
+ * await store.append({ entity: 'trial:1', fact: 'started', payload: { endsAt: '2020-01-31T12:00:00Z' } })
+ *
+ * const due = { at: 'payload.endsAt', afterMs: -3 * 86_400_000 } // three days before the end
+ * await using reminders = await store.consume('reminders', { fact: 'started' }, (event) => {
+ *   console.log('remind', event.entity) // remind trial:1
+ * }, { due })
+ * await reminders.upTo()
+ * ```
+ */
 export interface Due {
   /**
-   * `'occurredAt'`, or the path to an ISO 8601 time or to milliseconds since 1970, such as `'payload.endsAt'`. It reads the stored
-   * event, so the field must not be encrypted. Default: `'occurredAt'`.
+   * `'occurredAt'`, or the path of a field such as `'payload.endsAt'` or `'metadata.deliverAt'`. Default:
+   * `'occurredAt'`.
+   *
+   * The field must hold an ISO 8601 time, or milliseconds since 1970. A time without a zone is in UTC. It is read from
+   * the stored event, so it must not be encrypted. An event without a valid time is dead-lettered.
    */
   readonly at?: string | readonly string[] | undefined
-  /** Milliseconds after that time, or before it if negative. Default: 0. */
+  /** Milliseconds to add to that time. A negative number fires the timer earlier. Default: 0. */
   readonly afterMs?: number | undefined
 }
 
+/** The options of {@link Store.consume}. */
 export interface ConsumerOptions {
-  /** Where a new consumer begins: with the oldest event, the next one after the call, or a position. Default: `'start'`. */
+  /**
+   * Where a new consumer starts: at the oldest event (`'start'`), at the first event after this call (`'now'`), or at a
+   * position. A consumer that already has a checkpoint ignores this. Default: `'start'`.
+   */
   readonly from?: 'start' | 'now' | number | undefined
-  /** The unit within which events are handled one at a time, in log order. With `'none'`, no event waits for another. Default: `'entity'`. */
+  /**
+   * The *key* within which events are handled one at a time, in log order: each `'entity'`, each `'scope'`, or the
+   * whole `'log'`. With `'none'`, each event is its own key, and waits for no other. Default: `'entity'`.
+   */
   readonly order?: 'entity' | 'scope' | 'log' | 'none' | undefined
-  /** Makes each event a durable timer: it is delivered when it is due, in the order of the due times. It implies `order: 'none'`. */
+  /**
+   * Turns each event into a durable timer, which is delivered when it is due instead of at once. This implies
+   * `order: 'none'`, and any other `order` is rejected.
+   */
   readonly due?: Due | undefined
-  /** Shares the events among all processes that consume this name, instead of running in one of them. */
+  /**
+   * Shares the events among all processes that run a consumer of this name, which are then called workers. Otherwise
+   * one process handles all events, and the others are standbys. Default: `false`.
+   */
   readonly distribute?: boolean | undefined
-  /** With `distribute`: milliseconds after which the events of a silent worker go to the others. Default: 5000. */
+  /**
+   * How long a worker may be dead, frozen or disconnected before its events go to the other workers, in milliseconds,
+   * up to a day. Raise it if handlers block the event loop. Requires `distribute`. Default: 5000.
+   */
   readonly leaseMs?: number | undefined
-  /** Number of entities (or scopes) whose events are handled concurrently, from 1 to 1024. Default: 1. */
+  /** The number of keys to handle at once, from 1 to 1024. With `distribute`, it applies to each worker. Default: 1. */
   readonly concurrency?: number | undefined
-  /** Maximum attempts per event. Retries during an outage do not count. Default: 10. */
+  /** The maximum number of attempts for each event. Retries during an outage do not count. Default: 10. */
   readonly attempts?: number | undefined
-  /** The initial and the maximum delay before a retry, in milliseconds, up to a year. Default: `[100, 30_000]`. */
+  /**
+   * The first and the longest delay before a retry, in milliseconds, each up to a year. The delay doubles after each
+   * failure, with some random jitter. Default: `[100, 30_000]`.
+   */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
-  /** After the last attempt: park (dead-letter) the entity until somebody intervenes, or stop the consumer. Default: `'park'`. */
+  /**
+   * What happens when an event's last attempt fails. `'park'` dead-letters the event, and holds back the later events
+   * of its key until you call `consumers.retry()` or `consumers.skip()`. `'stop'` stops the consumer, and is not
+   * allowed with `distribute`. Default: `'park'`.
+   */
   readonly onExhausted?: 'park' | 'stop' | undefined
-  /** Sets `causationId` and `correlationId` in the metadata of what the handler appends through its delivery, unless given. */
+  /**
+   * Adds `causationId` and `correlationId` to the metadata of events that the handler writes through its
+   * {@link Delivery}, so that {@link Store.lineage} can trace them. It keeps values that you set yourself, and changes
+   * only metadata that is absent or a plain object. Default: `false`.
+   */
   readonly lineage?: boolean | undefined
-  /** Closes the consumer on an abort. */
+  /** Aborting it closes the consumer. */
   readonly signal?: AbortSignal | undefined
-  /** Called after an attempt that will be followed by another. Without it, the first failure is a process warning. */
+  /**
+   * Called when an attempt fails and will be retried. Without this listener, the first failure raises the warning
+   * `TETRALOG_HANDLER_FAILED`.
+   */
   readonly onRetry?: ((failure: Failure) => void) | undefined
-  /** Called when an event is parked (dead-lettered). */
+  /** Called when an event is dead-lettered. */
   readonly onParked?: ((failure: Failure) => void) | undefined
-  /** Called when nothing succeeds any more. Until something does, retries are throttled and do not count. */
+  /**
+   * Called when the consumer detects an outage, because several keys fail and nothing succeeds. Until the next success,
+   * retries are throttled and do not use up attempts.
+   */
   readonly onPaused?: ((failure: Failure) => void) | undefined
 }
 
-/** The options of a pull consumer, whose events workers fetch with `consumers.receive()`. */
+/** The options of a pull consumer, whose events are fetched with `consumers.receive()`. */
 export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'due'> {
-  /** Maximum attempts per event. After the last one it is parked (dead-lettered). Default: 10. */
+  /** The maximum number of attempts for each event. After the last one, the event is dead-lettered. Default: 10. */
   readonly attempts?: number | undefined
-  /** Milliseconds within which a received event has to be settled or renewed, up to a day. Default: 30,000. */
+  /**
+   * The visibility timeout: how long a worker has to settle or renew a received event, in milliseconds, up to a day. An
+   * expired lease counts as a failed attempt. Default: 30,000.
+   */
   readonly leaseMs?: number | undefined
-  /** Backs off between attempts, and dead-letters nothing during an outage, as `consume()` does. By default a retry is immediate. */
+  /**
+   * The first and the longest delay before a retry, in milliseconds. With it, the consumer backs off and detects
+   * outages as {@link Store.consume} does. Without it, a failed event is delivered again immediately, so even a short
+   * outage uses up its attempts.
+   */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
-  /** Any JSON of up to 16 KiB, which `consumers.get()` returns. */
+  /** Any JSON value of up to 16 KiB, for your own use. `consumers.get()` returns it in `pull`. */
   readonly metadata?: unknown
 }
 
 /** The stored options of a pull consumer. */
 export interface PullSettings extends Pick<PullOptions, 'retryDelayMs' | 'metadata'> {
+  /** The key within which events are delivered one at a time. */
   readonly order: NonNullable<ConsumerOptions['order']>
+  /** The maximum number of attempts for each event. */
   readonly attempts: number
+  /** How long a lease lasts, in milliseconds. */
   readonly leaseMs: number
 }
 
+/** The options of {@link Consumers.receive}. */
 export interface ReceiveOptions {
-  /** Maximum number of events, from 1 to 4096. Default: 10. */
+  /** The maximum number of events, from 1 to 4096. Default: 10. */
   readonly limit?: number | undefined
-  /** Milliseconds to wait for the first event, up to 300,000. Default: 0. */
+  /** How long to wait for the first event, in milliseconds, up to 300,000. Default: 0. */
   readonly waitMs?: number | undefined
-  /** Names the caller, so that one at which everything fails can be told from the others. Default: one name for each `Store`. */
+  /**
+   * A name for the caller. If the consumer has `retryDelayMs`, a caller whose attempts all fail is then slowed down
+   * while the others continue. Default: one name for each `Store` object.
+   */
   readonly worker?: string | undefined
+  /** Aborting it ends the wait. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** An event that no other worker gets until it is settled, or the lease expires. */
+/** An event that is reserved for one worker until the worker settles it or the lease expires. */
 export interface Lease<Events extends EventType = AnyEvents> {
-  /** It has the store's event type if that declares personal data. Otherwise its payload is `unknown`. */
+  /**
+   * The event. If the store's event type declares personal data, it has that type, so that you must check `erased`.
+   * Otherwise its payload is `unknown`.
+   */
   readonly event: RecordedEvent<
     0 extends 1 & Events
       ? EventType
@@ -118,166 +193,243 @@ export interface Lease<Events extends EventType = AnyEvents> {
         ? EventType
         : Events
   >
-  /** Number of the attempt, from 1. */
+  /** The number of this attempt, starting at 1. */
   readonly attempt: number
-  /** The id of this lease, for `settle()`. Unlike the event's position, it cannot affect a later lease of the same event. */
+  /**
+   * The id of this lease, to pass to `settle()`. Prefer it to the event's position, because it cannot affect a later
+   * lease of the same event.
+   */
   readonly lease: string
 }
 
-/** What became of received events, by their leases or positions. Each may be in one list only. */
+/** The outcome of received events, as lists of their lease ids or positions. An event may appear in only one list. */
 export interface Settlement<Id extends number | string = number> {
-  /** Handled. This also counts after the lease has expired. */
+  /** Events that were handled successfully. This is accepted even after the lease has expired. */
   readonly done?: readonly Id[] | undefined
-  /** Failed: delivered again, or parked after the last attempt. */
+  /** Events that failed. They are delivered again, or dead-lettered if this was their last attempt. */
   readonly retry?: readonly Id[] | undefined
-  /** Failed for good: parked (dead-lettered) at once. */
+  /** Events that failed permanently. They are dead-lettered at once. */
   readonly park?: readonly Id[] | undefined
-  /** Not attempted: delivered again with the same attempt number. */
+  /** Events to deliver again without using up an attempt. */
   readonly release?: readonly Id[] | undefined
-  /** The time before which the events in `release` are not delivered again. */
+  /** The earliest time at which to deliver the events in `release` again, as a `Date` or in ISO 8601. */
   readonly retryAt?: Date | string | undefined
-  /** Still being handled: their leases begin anew. */
+  /** Events that are still being handled. Their leases start again. */
   readonly renew?: readonly Id[] | undefined
-  /** Why the events in `retry` and `park` have failed. */
+  /** The error message for the events in `retry` and `park`. */
   readonly error?: string | undefined
 }
 
+/** The result of {@link Consumers.settle}. */
 export interface SettleResult<Id extends number | string = number> {
-  /** The leases or positions for which the call changed nothing, because they were settled before or their leases have expired. */
+  /** The leases or positions on which the call had no effect, because they were already settled or had expired. */
   readonly ignored: readonly Id[]
 }
 
-/** A consumer in this process, either running or on standby. */
+/** A consumer that was started in this process with {@link Store.consume}. It is either active or a standby. */
 export interface Consumer extends AsyncDisposable {
+  /** The name under which its checkpoint is saved. */
   readonly name: string
   /**
-   * Whether it runs here. False on standby, while another process runs the consumer of this name; this one takes over when that
-   * ends.
+   * Whether it is handling events in this process. It is `false` after closing, and on a standby, which takes over when
+   * the process that runs the consumer closes it or dies.
    */
   readonly active: boolean
-  /** Everything up to this position is done, except for entities that are slow or parked. */
+  /**
+   * The checkpoint. Every event up to this position has been handled, except for timers and the events of keys that are
+   * slow, awaiting a retry or dead-lettered. It does not change on a standby.
+   */
   readonly position: number
-  /** Whether everything that was stored at the last check of the log has been handled. False while it is not active. */
+  /** Whether it is active, and had handled every stored event when it last checked the log. */
   readonly live: boolean
   /**
-   * Resolves when everything up to a position is done or parked; default: the current head. Of timers, it waits only for those that
-   * are due. Rejects if the consumer stops
-   * first.
+   * Waits until every event up to a position has been handled or dead-lettered. It waits for retries, but not for
+   * timers that are not due yet. It also works on a standby, and rejects if the consumer stops first.
+   *
+   * Do not await it in the consumer's own handler, because that deadlocks.
+   *
+   * @param position Default: the head position at the time of the call.
    */
   upTo(position?: number): Promise<void>
-  /** Resolves when the consumer is closed. Rejects with the error that stopped it. */
+  /**
+   * Resolves when the consumer is closed, or rejects with the error that stopped it. If you do not handle the
+   * rejection, Node.js reports it as unhandled.
+   */
   readonly stopped: Promise<void>
-  /** Lets the consumer keep the process alive until it is closed. This is the default, until `unref()`. */
+  /** Makes the consumer keep the process alive until it is closed. This is the default. */
   ref(): this
-  /** Lets the process end while the consumer waits for events. */
+  /** Allows the process to exit while the consumer waits for events. */
   unref(): this
   /**
-   * Stops delivering, waits up to 5 seconds for running handlers, and saves the checkpoint. Events whose handlers have not
-   * finished are redelivered.
+   * Stops delivering events, waits for running handlers, and saves the checkpoint. Events whose handlers do not finish
+   * in time are delivered again on the next run.
+   *
+   * @param options `timeoutMs` is how long to wait for running handlers, in milliseconds. Default: 5000.
    */
   close(options?: { readonly timeoutMs?: number | undefined }): Promise<void>
 }
 
 /** A process that runs a consumer with `distribute`. */
 export interface WorkerInfo {
+  /** The host name of its machine. */
   readonly host: string
+  /** Its process id. */
   readonly pid: number
-  /** Whether its most recent attempts have all failed. */
+  /** Whether all of its recent attempts failed. While other workers succeed, it then receives few events. */
   readonly failing: boolean
 }
 
-/** The state of a consumer, which may be running or not. */
+/**
+ * The status of a consumer. If the consumer is stopped, or the store was opened with `readOnly`, the figures are those
+ * of its last saved checkpoint.
+ */
 export interface ConsumerInfo {
+  /** The name of the consumer. */
   readonly name: string
-  /** Everything up to here is done, parked or waiting for another attempt. */
+  /** The checkpoint. Every event up to this position is handled, dead-lettered, or waiting for its turn. */
   readonly position: number
   /**
-   * Number of positions from the first event that is neither done nor parked, up to the head. With `due`, it is the number of
-   * unfinished timers that are due, plus the positions that the consumer has not read.
+   * The number of positions between the head and the first event that is neither handled nor dead-lettered. It can be
+   * greater than the distance from `position` to the head.
+   *
+   * With `due`, it is the number of due timers that are unfinished, plus the positions that the consumer has not read
+   * yet.
    */
   readonly lag: number
   /**
-   * Number of matching events that are never delivered, because they expired before they were handled. For purged
-   * events only entity and fact are known, so some may not have matched.
+   * The number of matching events that expired or were lost before they were handled, since the consumer's first
+   * checkpoint. It includes events that expired while the consumer was stopped. After a compaction it is an estimate,
+   * as `docs/reference/reading.md` explains.
    */
   readonly missed: number
-  /**
-   * Number of entities or scopes with an event that was begun and is neither done nor parked: it waits for another
-   * attempt, or its handler still runs.
-   */
+  /** The number of keys with an event that is being handled or is waiting for a retry. */
   readonly unfinished: number
-  /** Number of parked entities or scopes. */
+  /** The number of keys with a dead-lettered event. */
   readonly parked: number
-  /** Number of timers that have not been delivered. One whose event is deleted counts until it is due. */
+  /** The number of timers that have not been delivered. The timer of a deleted event counts until it is due. */
   readonly scheduled: number
-  /** The due time of the first of them. */
+  /** When the first of those timers is due. */
   readonly nextDueAt: Date | undefined
-  /** Message of the newest failure among the unfinished and parked ones; undefined if none of them has failed. */
+  /**
+   * The message of the newest failure among the unfinished and dead-lettered events, or `undefined` if there is none.
+   * With more than 512 keys of either kind, it may also be `undefined` after the event that failed last is resolved.
+   */
   readonly error: string | undefined
+  /** Whether any process is running the consumer. */
   readonly running: boolean
-  /** Whether nothing succeeds any more, so that retries are throttled and do not count. */
+  /** Whether it has detected an outage. Retries are then throttled, and do not use up attempts. */
   readonly paused: boolean
-  /** The attached workers, for a consumer with `distribute`. */
+  /** The connected workers of a consumer with `distribute`. */
   readonly workers: readonly WorkerInfo[]
+  /** The filters that select its events. */
   readonly filters: readonly Filter[]
-  /** Present for a consumer with timers. */
+  /** When its events are due. Present only for a consumer with timers. */
   readonly due?: Due
-  /** Present for a pull consumer, and for one with `distribute`. */
+  /** Its stored options. Present only for a pull consumer, or one with `distribute`. */
   readonly pull?: PullSettings
 }
 
-/** A dead-lettered event, whose attempts are exhausted, and the events that wait behind it. */
+/** A dead letter: an event whose attempts are used up. It holds back the later events of its key. */
 export interface Parked {
-  /** The entity or scope. It is empty with `order: 'log'`, and the position with `order: 'none'`. */
+  /**
+   * The key, to pass to `retry()` or `skip()`. It is the entity or the scope, `''` with `order: 'log'`, and the event's
+   * position with `order: 'none'`.
+   */
   readonly key: string
-  /** Position of the event. */
+  /** The position of the event. */
   readonly position: number
-  /** Number of events of the key that wait for it. */
+  /** The number of later events of the same key that are held back. */
   readonly waiting: number
+  /** The number of attempts that were made. */
   readonly attempts: number
-  /** Message of the last failure. */
+  /** The message of the last failure. */
   readonly error: string
+  /** When the event was dead-lettered. */
   readonly parkedAt: Date
 }
 
-/** The consumers of a store, running or not. */
+/**
+ * Inspects and manages the consumers of a store, whether or not they are running. It also provides *pull consumers*,
+ * whose workers fetch events instead of registering a handler.
+ *
+ * Methods that take the name of an existing consumer reject an unknown name, except for `get()` and `delete()`.
+ *
+ * @example
+ * ```ts
+ * await store.append({ entity: 'order:1', fact: 'placed' })
+ *
+ * await store.consumers.create('mails', { fact: 'placed' })
+ * for (const { event, attempt, lease } of await store.consumers.receive('mails', { waitMs: 5000 })) {
+ *   console.log(event.entity, attempt) // order:1 1
+ *   await store.consumers.settle('mails', { done: [lease] })
+ * }
+ * ```
+ */
 export interface Consumers<Events extends EventType = AnyEvents> {
   /**
-   * Creates a pull consumer. If it exists, this sets its filters and options, and keeps its checkpoint. While workers with
-   * `distribute` are attached, their options stay, and another filter, `order` or `due` rejects with ERR_CONSUMER_RUNNING.
+   * Creates a pull consumer. If it already exists, this updates its filters and options, and keeps its checkpoint, so
+   * you can call it at every start. `order` and `due` cannot change while events are waiting or scheduled.
+   *
+   * While workers with `distribute` are connected, their definition applies. A different filter, `order` or `due` then
+   * rejects with `ERR_CONSUMER_RUNNING`, and the other options are ignored.
    */
   create(name: string, match?: Filter | readonly Filter[], options?: PullOptions): Promise<void>
   /**
-   * Leases the next events of a pull consumer. Returns an empty list if there are none within `waitMs`. Rejects with
-   * ERR_OVERLOADED if 1024 calls wait already.
+   * Leases the next events of a pull consumer. Returns an empty array if none arrives within `waitMs`. Report the
+   * outcome of each event with `settle()`.
+   *
+   * @throws {TetralogError} `ERR_OVERLOADED` if 1024 calls are already waiting.
    */
   receive(name: string, options?: ReceiveOptions): Promise<Lease<Events>[]>
-  /** Ends or renews leases. Rejects with ERR_INVALID_ARGUMENT, and changes nothing, if a lease is not of this consumer. */
+  /**
+   * Reports the outcome of received events, or renews their leases.
+   *
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if this consumer did not issue one of the leases. Nothing is changed
+   *   then.
+   */
   settle(name: string, settlement: Settlement<string>): Promise<SettleResult<string>>
-  /** The same by positions. It rejects a position that has not been delivered. */
+  /**
+   * Reports the outcome of received events by their positions. A position stands for whichever lease the event has now,
+   * so once your lease has expired, send only `done` this way.
+   *
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if one of the positions has not been delivered.
+   */
   settle(name: string, settlement: Settlement): Promise<SettleResult>
-  /** Lists them by name. */
+  /** Lists all consumers, ordered by name. */
   list(): Reading<ConsumerInfo>
-  /** Returns the state of a consumer, or `undefined` if none has this name. */
+  /** Returns the status of a consumer, or `undefined` if there is none with this name. */
   get(name: string): Promise<ConsumerInfo | undefined>
-  /** Lists a consumer's parked (dead-lettered) events. Like the methods below, it rejects an unknown name. */
+  /** Lists a consumer's dead letters. */
   parked(name: string): Reading<Parked>
-  /** Redelivers the parked events of one key or of all, and the events that wait behind them. Returns the number of keys. */
+  /**
+   * Delivers dead-lettered events again, followed by the events that they held back.
+   *
+   * @param name The name of the consumer.
+   * @param key The key whose event to retry. Default: all keys.
+   * @returns The number of keys that are retried.
+   */
   retry(name: string, key?: string): Promise<number>
-  /** Skips the parked event of a key, and continues after it. */
+  /** Gives up on the dead-lettered event of a key, and continues with the key's later events. */
   skip(name: string, key: string): Promise<void>
   /**
-   * Moves the checkpoint of a pull consumer, or of one that is not running. Its handlers' appends stay deduplicated, unless
-   * `again` asks for them to be made anew.
+   * Moves the checkpoint of a stopped consumer or a pull consumer, so that it repeats or skips events.
+   *
+   * The appends that its handlers have already made stay deduplicated, unless you pass `again: true`. That option
+   * records an `$again` event in the entity `$consumer/NAME`. If the call then rejects with `written: 'unknown'`,
+   * `again` may have taken effect without the new checkpoint, so repeat the call.
+   *
+   * @param name The name of the consumer.
+   * @param options `from` is where to continue: `'start'`, `'now'` or a position.
    */
   reset(
     name: string,
     options: { readonly from: 'start' | 'now' | number; readonly again?: boolean | undefined },
   ): Promise<void>
   /**
-   * Deletes a pull consumer, or one that is not running. Returns whether there was one. Its handlers' appends stay
-   * deduplicated: a new consumer of this name gets the original receipts. To have them made anew, use `reset()` with `again`
-   * instead.
+   * Deletes a stopped consumer or a pull consumer, and returns whether it existed.
+   *
+   * The appends that its handlers have made stay deduplicated, so a new consumer with this name gets the original
+   * receipts. To store them again, call `reset()` with `again: true` instead.
    */
   delete(name: string): Promise<boolean>
 }

@@ -1,128 +1,174 @@
-// Deleting and redacting.
+// Deletion, redaction and retention.
 import type { AnyEvents, EventType, NewEvent, OneOrMore, Own } from './events.js'
 import type { Match, Reading } from './reads.js'
 
-/** An entity name, or the filters or query that select events. */
+/** The events to delete or redact: a literal entity name, or filters or a query that select them. */
 export type EntityOrMatch<Events extends EventType> = string | Match<Own<Events>>
 
+/** The options of {@link Store.delete}. */
 export interface DeleteOptions {
-  /** The version that the entity must have, as in an append. Only for one entity, given by its name. */
+  /** The version that the entity must have, as in an append. It is allowed only if you pass an entity name. */
   readonly expect?: number | undefined
-  /** The last position to hide. Default: the current head. */
+  /** The last position to hide. Default: the head position at the time of the call. */
   readonly upTo?: number | undefined
-  /** Events that are appended in the same commit, so that consumers and read models elsewhere learn of the deletion. */
+  /**
+   * Events to append in the same commit, so that consumers and projections learn of the deletion. If they have ids,
+   * repeating the call deletes nothing more, and returns the original result.
+   */
   readonly append?: OneOrMore<NewEvent> | undefined
-  /** A new NDJSON file for the events, as `export()` writes it. It is synced to disk before they are hidden. */
+  /**
+   * The path of a new NDJSON file in which to save the events, as {@link Store.export} would. The file is synced to
+   * disk before the events are hidden, and is kept if the deletion fails.
+   */
   readonly archive?: string | URL | undefined
-  /** Only reports what would be hidden. */
+  /** Reports what would be hidden and which states would be lost, and changes nothing. */
   readonly dryRun?: boolean | undefined
-  /** Stops the search for the events on an abort, and rejects with `signal.reason`. Nothing is hidden then. */
+  /**
+   * Aborting it stops the search for the events. Nothing is hidden, and the call rejects with `signal.reason`. If a
+   * remote store loses its connection meanwhile, the error is `ERR_UNREACHABLE` with `written: 'unknown'` instead.
+   */
   readonly signal?: AbortSignal | undefined
 }
 
+/** The options of {@link Store.redact}. Without `members` and `tags`, the whole payload and metadata are removed. */
 export interface RedactOptions extends DeleteOptions {
   /**
-   * Only these top-level fields of payload and metadata, where they are JSON objects. Events without any of them are left as
-   * they are, and do not count. Default: the whole payload and metadata, unless `tags` is given.
+   * The top-level fields to remove from the payload and the metadata, where these are JSON objects. Events that have
+   * none of the fields are not changed or counted.
+   *
+   * To remove nested data, name its top-level field. To redact text, bytes or an array, leave this option out.
    */
   readonly members?: readonly string[] | undefined
-  /** These tags, or with `true` all tags. Payload and metadata then stay, except for `members`. */
+  /**
+   * The tags to remove, or `true` for all of them. The payload and metadata then stay, apart from any `members`. A
+   * redacted tag no longer reserves a unique value.
+   *
+   * The tombstone keeps a hash of each listed tag, so anyone who has the files can test a guess against it. With
+   * `true`, it keeps no hashes.
+   */
   readonly tags?: readonly string[] | true | undefined
 }
 
+/** The result of {@link Store.delete}, {@link Store.redact} or {@link Store.undelete}. */
 export interface Deleted {
-  /** The id of the deletion, for `undelete()`. */
+  /** The id of the deletion, to pass to {@link Store.undelete}. */
   readonly id: string
-  /** Events that readers saw before, and do not see any more. After `undelete()`: the other way round. */
+  /** The number of events that were hidden or redacted. For `undelete()`, the number that were restored. */
   readonly events: number
-  /** Entities of these events. */
+  /** The number of entities that these events belong to. */
   readonly entities: number
   /**
-   * Entities whose state is lost, if there are any: a retention rule has hidden their older events, and the only snapshot
-   * that has these is of no use any more. Until the next `compact()`, `undelete()` brings it back.
+   * The entities whose state can no longer be loaded. Their older events have expired, and this deletion invalidated
+   * the only snapshot that included them. `undelete()` restores these states until the next `compact()` begins. Present
+   * only if there are any.
    */
   readonly lostStates?: readonly string[]
-  /** The same for read models, by the names of their folds. */
+  /**
+   * The projections that lost their state in the same way, by the names of their folds. Present only if there are any.
+   */
   readonly lostReadModels?: readonly string[]
 }
 
-/** A deletion or redaction that is in force, or what a retention rule has hidden at one time. */
+/** A tombstone: the record of a deletion, a redaction, or one run of a retention rule. */
 export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'> {
+  /** What created the tombstone. */
   readonly kind: 'delete' | 'redact' | 'retention'
+  /** When it was created. */
   readonly at: Date
-  /** The name or subject of the token that made it, if it came through a server. */
+  /**
+   * Who made the deletion, if it came through a server: the name of the caller's token, or the subject of a signed
+   * token. A token without a name is identified by its line in the token file. If a full disk prevents this from being
+   * recorded, the deletion is refused.
+   */
   readonly by?: string
-  /** Whether the events were purged from the files, so that they cannot be restored. */
+  /** Whether the events have been purged from the files, so that `undelete()` cannot restore them. */
   readonly compacted: boolean
-  /** The positions of the first and the last event that it covers. A server of an older release sends neither these nor the following. */
+  /**
+   * The position of the first event that it covers. A server that runs an older release sends neither this field nor
+   * those below.
+   */
   readonly firstPosition?: number
+  /** The position of the last event that it covers. */
   readonly lastPosition?: number
-  /** The redacted members. A redaction without `members` and `tags` covers the whole payload and metadata. */
+  /**
+   * The fields that a redaction removed. If both this and `tags` are absent, it removed the whole payload and metadata.
+   */
   readonly members?: readonly string[]
-  /** The number of redacted tags. Their text is not kept. */
+  /** The number of tags that a redaction removed, or `'all'`. The tags themselves are not kept. */
   readonly tags?: number | 'all'
-  /** The name of the retention rule. */
+  /** The name of the retention rule, if `kind` is `'retention'`. */
   readonly rule?: string
 }
 
-/** A retention policy: which events a store keeps. With both an age and a count, events that exceed either are hidden. */
+/**
+ * A rule that permanently expires events. It needs at least one of `maxAgeMs`, `maxCount` and `behindSnapshot`. With
+ * both an age and a count, an event expires when it exceeds either.
+ */
 export interface RetentionRule<E extends EventType = EventType> {
+  /** The name of the rule, of 1 to 1000 bytes. Setting a rule replaces any other with the same name. */
   readonly name: string
-  /** The events that the rule is about. `{}` matches all. */
+  /**
+   * The events to which the rule applies: a filter without `id`, a query without a window, or an array of these. `{}`
+   * matches every event. Name the facts, unless you want whole histories to expire.
+   */
   readonly match: Match<E>
-  /** Hides older events. */
+  /** Expires events that are older than this many milliseconds, by the system clock. */
   readonly maxAgeMs?: number | undefined
   /**
-   * Whether an event is as old as its recorded time or as its clock. Imported events are recorded on the day of the import.
-   * Clocks that the application made as bytes count if they have 8, as nanoseconds since 1970. Default: `'recorded'`.
+   * The time from which `maxAgeMs` is measured. Default: `'recorded'`.
+   *
+   * - `'recorded'`: when the store wrote the event. For an imported event, that is the time of the import.
+   * - `'clock'`: the event's own clock. An event whose clock is not an 8-byte time has no age.
    */
   readonly ageOf?: 'recorded' | 'clock' | undefined
-  /** Hides all but this number of the newest matching events of each entity. */
+  /** Keeps this many of each entity's newest matching events, and expires the rest. */
   readonly maxCount?: number | undefined
   /**
-   * The name of a fold, or of other snapshots. Hides only events that are older than the newest one in the entity's
-   * newest snapshot of this name; without an age or a number all of these.
+   * The name of a fold, or of snapshots that you save yourself. An event then expires only if the entity's newest
+   * snapshot with this name includes it, and it is not the last event in that snapshot. Without `maxAgeMs` and
+   * `maxCount`, all such events expire.
    */
   readonly behindSnapshot?: string | undefined
 }
 
 /**
- * Retention policies: rules that permanently hide events by age or count. They are applied when they are set, and periodically
- * while the store is open for writing.
+ * Manages retention rules, which permanently expire events by age or count, and free their disk space. A rule is
+ * applied when you set it, and then periodically while the store is open for writing. `docs/reference/deletion.md`
+ * describes the schedule, and the effect on saved states.
  *
  * @example
  * ```ts
- * import { Store } from 'tetralog'
- *
- * const store = await Store.memory()
  * for (let celsius = 18; celsius < 22; celsius++) {
  *   await store.append({ entity: 'sensor:1', fact: 'measured', payload: { celsius } })
  * }
  * await store.retention.set({ name: 'last', match: { fact: 'measured' }, maxCount: 2 })
  * console.log(await store.stream('sensor:1').count()) // 2
- * await store.close()
  * ```
  */
 export interface Retention<Events extends EventType = AnyEvents> {
-  /** Counts the events that a rule would hide now, and sets nothing. */
+  /** Counts the events that a rule would expire now, without setting it. This does not work with `readOnly`. */
   set(
     rule: RetentionRule<Own<Events>>,
     options: { readonly dryRun: true },
   ): Promise<{ readonly events: number }>
-  /** Counts with `dryRun`, and otherwise sets the rule. */
+  /** Sets a rule or, if `dryRun` is `true`, only counts the events that it would expire. */
   set(
     rule: RetentionRule<Own<Events>>,
     options: { readonly dryRun?: boolean | undefined } | undefined,
   ): Promise<{ readonly events: number } | undefined>
   /**
-   * Sets a rule, or replaces the one of its name. Resolves when it is applied. If that fails, the rule is still set, and
-   * applied later. A rule that is set already is left as it is.
+   * Sets a rule, replacing any with the same name, and resolves when it has been applied. Setting the same rule again
+   * changes nothing, so you can call this at every start. If the rule is stored but applying it fails, it stays set,
+   * and is applied later.
    *
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_READ_ONLY, ERR_DISK_FULL, ERR_IO, ERR_CLOSED.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or `ERR_CLOSED`.
    */
   set(rule: RetentionRule<Own<Events>>): Promise<void>
-  /** Lists the rules by name. */
+  /**
+   * Lists the rules, ordered by name. Rules that were lost with a damaged state log are missing until you set them
+   * again.
+   */
   list(): Reading<RetentionRule>
-  /** Removes a rule. What it has hidden stays hidden. Returns whether there was one. */
+  /** Removes a rule, and returns whether it existed. Events that it has expired stay hidden. */
   delete(name: string): Promise<boolean>
 }

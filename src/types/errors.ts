@@ -1,4 +1,4 @@
-// The error codes, each with its fields.
+// The error codes and their fields.
 import type {
   BucketReason,
   Damage,
@@ -8,20 +8,27 @@ import type {
   PayloadIssue,
 } from './index.js'
 
-/** The fields that an error has beside `code`, `written` and `retryable`, by its code. */
+/**
+ * The fields that a {@link TetralogError} has for each code, in addition to `code`, `written` and `retryable`.
+ * `docs/reference/errors.md` explains what to do about each error.
+ */
 export interface ErrorDetails {
-  /** The entity does not have the expected version. `index` is the event's index in the append, if the event expected it. */
+  /**
+   * The `entity` has version `actual` instead of the `expected` one. If the expectation was set on an event, `index` is
+   * that event's index in the append.
+   */
   ERR_WRONG_EXPECTED_VERSION: {
     entity: string
     expected: ExpectedVersion
     actual: number
     index: number | undefined
   }
-  /** An event matches `unless[index]`. The first one is at `position`. Read and decide again. */
+  /** An event matches the condition `unless[index]`. The first match is at `position`. Read and decide again. */
   ERR_CONDITION_FAILED: { position: number; index: number }
   /**
-   * Some of the append's ids are stored already, but not all of them in this order. `stored` says for each event
-   * whether its id is, and `deleted` whether that event was deleted. The first stored one has `index`.
+   * Some ids of the append are already stored, but the append is not an exact repeat. For each event, `stored` says
+   * whether its id is taken, and `deleted` whether the stored event has been deleted. `entity`, `id` and `index`
+   * describe the first event whose id is taken.
    */
   ERR_ID_CONFLICT: {
     entity: string
@@ -30,73 +37,95 @@ export interface ErrorDetails {
     stored: readonly boolean[]
     deleted: readonly boolean[]
   }
-  /** An argument is invalid. The call did nothing. `issues` is present if the schema of a fact rejected a payload. */
+  /**
+   * An argument is invalid, and the call did nothing. `argument` is its path, such as `events[3].payload.total`, and
+   * `suggestion` is the likely name of a mistyped option. `issues` is present if a schema rejected a payload. If one of
+   * your getters threw, that error is the `cause`.
+   */
   ERR_INVALID_ARGUMENT: {
     argument: string
     suggestion: string | undefined
     issues?: readonly PayloadIssue[]
   }
-  /** An argument is larger than the store accepts. */
+  /** The `argument` has the size `actual`, which exceeds `limit`. */
   ERR_LIMIT_EXCEEDED: { argument: string; limit: number; actual: number }
-  /** The stored bytes do not fit the content type. `event.bytes()` returns them. */
+  /** The bytes of the event at `position` are not valid for its `contentType`. `event.bytes()` still returns them. */
   ERR_PAYLOAD_DECODE: { position: number; contentType: string }
-  /** The store's `upcast` function threw the `cause` for this event. */
+  /** The store's `upcast` function threw for this event. Its error is the `cause`. */
   ERR_UPCAST: { position: number; entity: string; version: number }
-  /** The position lies past the newest event. `index` is the condition's index in `unless`, if its `after` is wrong. */
+  /**
+   * The `position` is beyond `head`, the position of the newest event. If it was the `after` of an append condition,
+   * `index` is that condition's index in `unless`.
+   */
   ERR_POSITION_AHEAD: { position: number; head: number; index: number | undefined }
-  /** The log is damaged where it was read. */
+  /** The call reached a damaged part of the store, which `damage` describes. */
   ERR_CORRUPT: { damage: readonly Damage[] }
-  /** Another writer has the store open. */
+  /** Another writer has the store at `path` open. `pid` is its process id, if that is known. */
   ERR_LOCKED: { path: string; pid: number | undefined }
-  /** The directory is not a store, or one of a format that this version cannot read. */
+  /**
+   * The directory at `path` is not a store, is not the expected store, or has a format that this release cannot read.
+   */
   ERR_FORMAT: { path: string }
-  /** More than `maxInFlightBytes` wait for the writer. Try again when earlier appends have settled. */
+  /**
+   * More than `maxInFlightBytes` are waiting to be written. Try again when earlier appends have settled. If a limit of
+   * the server was reached instead, `pendingBytes` is 0.
+   */
   ERR_OVERLOADED: { pendingBytes: number }
-  /** The log has another event at the checkpoint's position, or none. */
+  /**
+   * The log has a different event, or none, at the `position` of a checkpoint or signed head. Usually an older backup
+   * was restored.
+   */
   ERR_CHECKPOINT_DIVERGED: { position: number }
   /**
-   * The imported file has an error at this location, counted from 1. The events before it are stored, so the import resumes
-   * there when the file is corrected. If the events were given as objects, `line` is the number of the invalid one, and
-   * `column` is 0.
+   * The input of an import is invalid at this `line` and `column`, which count from 1. `path` is set if the input is a
+   * file. If you passed objects, `line` is the number of the invalid one, and `column` is 0. The earlier events are
+   * stored, so correct the input and import it again.
    */
   ERR_IMPORT: { path: string | undefined; line: number; column: number }
   /**
-   * The state log was lost or damaged, or belongs to another state of the log, and with it the value of the name `lost`.
-   * Setting it again ends that.
+   * The value or consumer checkpoint named `lost` may have been lost, because the state log is missing, is damaged, or
+   * does not belong to this version of the event log. Set the value again, or reset the consumer.
    */
   ERR_STATE_LOST: { lost: string }
   /**
-   * A retention rule has hidden events of the entity that no snapshot contains. `version` is the newest of them. The option
-   * `partial` builds a state from the remaining events. `entity` is empty if a compaction has removed its name.
+   * A state needs events that have expired or were lost, and no snapshot includes them. `entity` and `version` identify
+   * the newest missing event, and `entity` is empty if its name is no longer known. The option `partial` builds the
+   * state from the remaining events.
    */
   ERR_HISTORY_HIDDEN: { entity: string; version: number }
-  /** The operating system refused to read or write. */
+  /** The operating system failed to read or write `path`. `errno` is its error code, such as `'EACCES'`. */
   ERR_IO: { path: string; errno: string }
-  /** The disk is full. */
+  /** The disk that holds `path` is full. */
   ERR_DISK_FULL: { path: string }
-  /** A sync failed, so the store takes no more appends: open it again. */
+  /** A write or sync failed, so the store accepts no more appends. Reopen it, and retry with the same event ids. */
   ERR_POISONED: Record<never, never>
-  /** The store was opened read-only, or is read-only because of damage. */
+  /** The store was opened with `readOnly`, or has become read-only because it is damaged. */
   ERR_READ_ONLY: Record<never, never>
-  /** A consumer of this name is running. A name belongs to one at a time. */
+  /** The call is not possible while the `consumer` is running. `pid` is its process id, if that is known. */
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
-  /** The tables of a SQL projection were rebuilt for a higher `revision` than this process has. */
+  /** The tables of a SQL projection were rebuilt for `revision`, which is higher than the one in this process. */
   ERR_SUPERSEDED: { revision: number }
-  /** The server does not know the token, or the token lacks the permission that the call needs. */
+  /** The server does not accept the token, or the token lacks the permission in `needed`. */
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
-  /** The server does not answer. */
+  /** The server at `url` did not respond. */
   ERR_UNREACHABLE: { url: string }
-  /** The `signal` of an append was aborted, with the reason in `cause`. `written` says whether the append may be stored. */
+  /**
+   * The `signal` of an append was aborted, and its reason is the `cause`. `written` says whether the events may have
+   * been stored anyway.
+   */
   ERR_ABORTED: Record<never, never>
-  /** A call was retried for more than an hour, and is too old to be deduplicated. The writer knows no calls up to `horizon`. */
+  /**
+   * A call was retried for more than an hour, so the writer can no longer tell whether it has already run. If it is
+   * known, `horizon` is the time up to which the writer has forgotten its calls, in milliseconds since 1970.
+   */
   ERR_CALL_EXPIRED: { horizon: number | undefined }
-  /** A node cannot write, because of its journal. `item` is the first one that is missing or wrong, if there is one. */
+  /** A node cannot write because of its journal. `item` is the first missing or wrong entry, if there is one. */
   ERR_JOURNAL: { reason: JournalReason; item: number | undefined }
-  /** The store's bucket cannot be used. The call is retryable if the `reason` is 'unreachable' or 'locked'. */
+  /** The store's bucket cannot be used. The error is retryable if `reason` is `'unreachable'` or `'locked'`. */
   ERR_BUCKET: { reason: BucketReason }
-  /** A key is missing, unknown or erased. `subject` is present if it is the data key of a subject. */
+  /** A key is missing, unknown or erased. `subject` is present if the error concerns the data key of one subject. */
   ERR_KEY: { reason: KeyReason; subject?: string }
-  /** A signed head or a proof does not verify. */
+  /** A signed head or a proof failed verification. */
   ERR_PROOF: Record<never, never>
   /** The store is closed. */
   ERR_CLOSED: Record<never, never>

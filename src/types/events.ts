@@ -1,27 +1,37 @@
-// New and stored events.
+// Events, as they are appended and as they are read.
 import type { Encrypt } from './keys.js'
 
+/** A single value, or an array of values. */
 export type OneOrMore<T> = T | readonly T[]
+/** The bytes that the store returns, backed by an ordinary `ArrayBuffer`. */
 export type Bytes = Uint8Array<ArrayBuffer>
 
-/** The shape of a domain event. A union of such shapes types a call, as in `store.stream<OrderEvent>(id)`. */
+/**
+ * The shape of one kind of event. Pass a union of such shapes to `Store.open<ShopEvent>(path)` to type every call, or
+ * to a single call such as `store.stream<ShopEvent>(id)`.
+ */
 export type EventType = {
+  /** The event type, such as `'placed'`. */
   readonly fact: string
+  /** The event's data. */
   readonly payload?: unknown
+  /** Data about the event, such as who caused it. */
   readonly metadata?: unknown
 }
 
-/** The events of a store that was opened without a type of its own. Its calls take a type argument. */
-// biome-ignore lint/suspicious/noExplicitAny: only `any` lets a store with types fit where any store is wanted
+/** The event type of an untyped store. Each call on such a store can take a type argument of its own. */
+// biome-ignore lint/suspicious/noExplicitAny: only `any` makes a typed store assignable to an untyped one
 export type AnyEvents = any
 
-/** The events that the calls of a store have by default. */
+/** The event type that a store's calls use by default: `Events`, or {@link EventType} if the store is untyped. */
 export type Own<Events extends EventType> = 0 extends 1 & Events ? EventType : Events
 
-/** Marks the member of a union of events that describes an erased event. It can be read, but not appended. */
-export type ErasedMember = { readonly '~erased': true }
+/** Marks the member of an event union that describes an erased event. Such an event can be read, but not appended. */
+export type ErasedMarker = { readonly '~erased': true }
 
-/** The type of `erased`. Only a declared fact has a member for each of its values. */
+/**
+ * The type of `event.erased`. It is `true` or `false` for a fact that is declared personal, and otherwise `boolean`.
+ */
 type IsErased<E> = '~erased' extends keyof E
   ? unknown extends E['~erased']
     ? boolean
@@ -30,168 +40,245 @@ type IsErased<E> = '~erased' extends keyof E
       : false
   : boolean
 
-export type Value<E, K extends PropertyKey> = K extends keyof E ? E[K] : undefined
-type Field<E, K extends string> = K extends keyof E ? Pick<E, K> : { readonly [P in K]?: undefined }
-/** The payload that `append()` takes. A schema may take another one than it yields. */
-type Payload<E> = E extends ErasedMember
+/** The type of the member `K` of `E`, or `undefined` if there is none. */
+export type MemberType<E, K extends PropertyKey> = K extends keyof E ? E[K] : undefined
+/** An object with only the member `K` of `E`. If `E` has no such member, the object must not have it either. */
+type MemberOrAbsent<E, K extends string> = K extends keyof E
+  ? Pick<E, K>
+  : { readonly [P in K]?: undefined }
+/** The `payload` member that `append()` accepts. For a schema, that is its input type, not its output type. */
+type AppendedPayload<E> = E extends ErasedMarker
   ? never
   : '~input' extends keyof E
-    ? Given<E['~input'] extends readonly [infer I] | undefined ? I : never>
-    : Field<E, 'payload'>
-type Given<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
+    ? PayloadMember<E['~input'] extends readonly [infer I] | undefined ? I : never>
+    : MemberOrAbsent<E, 'payload'>
+/** A `payload` member, which is optional if it may be `undefined`. */
+type PayloadMember<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
 
 /**
- * The expected version, which an entity must have for an append to succeed. `'none'` means no event yet, `'exists'` at least
- * one, and a number exactly this version. -1 is the same as `'none'`, so `expect: await store.version(entity)` works.
+ * The version that an entity must have for an append to succeed.
+ *
+ * - `'any'`: there is no check.
+ * - `'none'`: the entity must have no events. -1 means the same, so `expect: await store.version(entity)` always works.
+ * - `'exists'`: it must have at least one event.
+ * - A number: its newest event must have exactly this version.
  */
 export type ExpectedVersion = 'any' | 'none' | 'exists' | number
 
 /**
- * A clock: up to 64 bytes, which are compared bytewise, or a Date. A Date becomes big-endian u64 nanoseconds since
- * 1970, the scale of the store's own clock.
+ * An event time: a `Date`, or up to 64 bytes that are compared byte by byte. A `Date` is stored as nanoseconds since
+ * 1970, in a big-endian unsigned 64-bit integer, which is also the format of the store's own clock.
  */
 export type ClockInput = Uint8Array | Date
 
-/** The fields of every new event besides its fact (event type), payload and metadata. */
+/** The fields of a new event other than its `fact`, `payload` and `metadata`. */
 export interface Envelope {
-  /** The stream id: what the event is about. 1 to 1024 bytes of UTF-8, with no NUL and no trailing `*`. */
+  /**
+   * The stream id: the thing that the event is about, such as `'order:1'`. It has 1 to 1024 bytes, with no NUL and no
+   * trailing `*`.
+   */
   readonly entity: string
-  /** A hierarchical namespace, such as a tenant or region: a path of up to 1024 bytes, separated by `/`. Default: `''`. */
+  /**
+   * Where the event belongs in a hierarchy such as tenants or regions, as a path like `'org:acme/team:eng'`. It has up
+   * to 1024 bytes, with no NUL and no trailing `*`. Default: `''`.
+   */
   readonly scope?: string | undefined
-  /** The event time. Default: the current time, in nanoseconds. */
+  /** When the event occurred. A `Date` must be within the years 1970 to 2554. Default: the current time. */
   readonly clock?: ClockInput | undefined
   /**
-   * Any UUID, used as an idempotency key: appending the same ids again is harmless. All events of a batch have one, or none
-   * has.
+   * A UUID that serves as an idempotency key, so that repeating the append stores nothing twice. Set it on all events
+   * of an append, or on none. {@link uuidFrom} derives one from any text. Default: a new UUIDv7.
    */
   readonly id?: string | undefined
-  /** A set of up to 64 strings of 1 to 256 bytes. It is kept sorted bytewise. */
+  /** Labels by which filters can find the event: up to 64 distinct strings of 1 to 256 bytes each. */
   readonly tags?: readonly string[] | undefined
-  /** Up to 256 bytes. Default: derived from the payload. */
+  /**
+   * The media type of the payload, of up to 256 bytes. It determines how `event.payload` is decoded. Default:
+   * `text/plain` for a string, `application/octet-stream` for bytes, `application/json` for any other value, and `''`
+   * without a payload.
+   */
   readonly contentType?: string | undefined
-  /** The version that the entity must have before this event. Earlier events of the batch count. */
+  /**
+   * The version that the entity must have just before this event, counting earlier events of the same append. Default:
+   * `'any'`.
+   */
   readonly expect?: ExpectedVersion | undefined
-  /** Encrypts the payload with the data key of a subject, which `erase()` destroys. Needs the store's option `encryption`. */
+  /**
+   * Encrypts the payload with the data key of a subject, so that {@link Store.erase} can make it unreadable. It is
+   * meant for facts that are not declared in `encryption.personal`. On a declared fact, it must agree with the
+   * declaration. Requires the store's option `encryption`.
+   */
   readonly encrypt?: Encrypt | undefined
 }
 
 /**
- * An event to append. A string payload is stored as text/plain, bytes as application/octet-stream, and any other JSON
- * value as application/json. Each is read back as it was given. Metadata is a JSON value or bytes.
+ * An event to append: the fields of {@link Envelope}, and these three.
+ *
+ * - `fact` is the event type, of 1 to 256 bytes.
+ * - `payload` is an optional JSON value, string or `Uint8Array`.
+ * - `metadata` is an optional JSON value or `Uint8Array`.
+ *
+ * Values that JSON would change or drop without notice, such as `NaN` or a `Map`, are rejected.
+ * `docs/reference/appending.md` lists them.
  */
 export type NewEvent<E extends EventType = EventType> = E extends EventType
-  ? Envelope & { readonly fact: E['fact'] } & Payload<E> & Field<E, 'metadata'>
+  ? Envelope & { readonly fact: E['fact'] } & AppendedPayload<E> & MemberOrAbsent<E, 'metadata'>
   : never
 
 /**
- * A resume token: the 16 digits of an event's position, a colon, and the first 16 hexadecimal digits of its chain hash. Later
- * checkpoints sort as greater strings. `''` is the checkpoint before the first event.
+ * A token for resuming a read or subscription after an event. Unlike a position, it detects that the log was replaced
+ * by an older backup.
+ *
+ * It consists of the event's position in 16 digits, a colon, and the first 16 hexadecimal digits of its chain hash.
+ * Checkpoints therefore sort in log order as strings. `''` is the checkpoint before the first event.
  */
 export type Checkpoint = string
 
 /**
- * A stored event. It is a lazy view over the batch that it was read with, and stays valid for ever.
+ * The members of a stored event. In your own code, refer to it as {@link RecordedEvent}.
  *
- * Events can be compared as they are. To spread, clone or post one, use `toJSON()`, because its fields are getters of
- * the prototype. An event keeps its batch of about 1 MiB in memory; `detach()` copies it out.
+ * An event is a view of the batch in which it was read, and decodes each field on demand. You can print and compare it
+ * directly, but call `toJSON()` before you spread it, clone it or post it to a thread. It keeps its batch of up to 1
+ * MiB in memory, so call `detach()` if you keep it for long.
+ *
+ * Byte fields share the batch's buffer. Do not change or transfer them, except for the copy that `bytes()` returns.
  */
 export interface EventView<F extends string, P, M, Erased = boolean> {
-  /** The global position in the log, from 0, without gaps. */
+  /** The event's place in the whole log. Positions start at 0, and increase by one with each event. */
   readonly position: number
-  /** The revision within its entity's stream, from 0, without gaps. */
+  /** The event's place in its entity's stream. Versions start at 0, and increase by one with each event. */
   readonly version: number
   /** The stream id. */
   readonly entity: string
   /** The event type. */
   readonly fact: F
-  /** The hierarchical namespace; `''` if it has none. */
+  /** The scope, or `''` if the event has none. */
   readonly scope: string
-  /** The event time, or another value that orders events. */
+  /** The event time as bytes, or whatever other ordering value was appended as its clock. */
   readonly clock: Bytes
-  /** The clock as a date, rounded down to the millisecond; `undefined` if the clock is not an 8-byte time. */
+  /** The clock as a date, rounded down to the millisecond. It is `undefined` if the clock is not an 8-byte time. */
   readonly occurredAt: Date | undefined
-  /** A UUID in lower case. */
+  /** The event's UUID, in lower case. */
   readonly id: string
-  /** The event's tags. */
+  /** The event's tags, in a frozen array that is sorted bytewise. */
   readonly tags: readonly string[]
-  /** `''` if there is no payload. */
+  /** The media type of the payload, or `''` if the event has no payload. */
   readonly contentType: string
-  /** The time when the store wrote it, to the millisecond. It never decreases from one position to the next. */
+  /** When the store wrote the event, to the millisecond. It never decreases from one position to the next. */
   readonly recordedAt: Date
-  /** The same, in microseconds since 1970. */
+  /** When the store wrote the event, in microseconds since 1970. */
   readonly recordedAtUs: number
   /**
-   * The payload as it was appended. By content type it is a JSON value, a string or bytes; `undefined` if it was left
-   * out. It is decoded, and decrypted, when it is first read.
+   * The payload. Depending on the content type, it is a JSON value, a string or bytes, and it is `undefined` if the
+   * event has none. It is decrypted, decoded and upcast when you first access it.
    *
-   * @throws {TetralogError} ERR_PAYLOAD_DECODE if the stored bytes do not fit the content type; ERR_UPCAST if the store's
-   * `upcast` fails; ERR_KEY if it is encrypted, and the store has no key for it.
+   * @throws {TetralogError} `ERR_PAYLOAD_DECODE` if the stored bytes are not valid for the content type, `ERR_UPCAST`
+   *   if the store's `upcast` function throws, or `ERR_KEY` if the payload is encrypted and the store has no key for
+   *   it.
    */
   readonly payload: P
-  /** The metadata as it was appended: a JSON value, bytes or `undefined`. */
+  /**
+   * The metadata: a JSON value, bytes or `undefined`.
+   *
+   * @throws {TetralogError} `ERR_PAYLOAD_DECODE` if the stored bytes cannot be decoded.
+   */
   readonly metadata: M
-  /** Whether payload and metadata, or some of their fields, were removed by `redact()`. */
+  /** Whether {@link Store.redact} has removed any of the event's payload, metadata or tags. */
   readonly redacted: boolean
-  /** The subject whose data key has encrypted the payload; `undefined` if it is not encrypted. */
+  /** The subject whose data key encrypts the payload, or `undefined` if the payload is not encrypted. */
   readonly subject: string | undefined
   /**
-   * Whether its subject was erased. `payload` is then `undefined`, or has only the fields that were left clear. For a fact that
-   * is declared personal, checking it narrows the type of `payload`.
+   * Whether the event's subject has been erased. `payload` then has only the fields that were not encrypted, or is
+   * `undefined` if there are none. For a fact that is declared personal, checking this narrows the type of `payload`.
    */
   readonly erased: Erased
-  /** Returns a copy of the stored bytes of the payload, for any content type. Never fails. */
+  /**
+   * Returns a copy of the payload's stored bytes, whatever the content type. It never fails, and neither decrypts nor
+   * upcasts.
+   */
   bytes(): Bytes
   /**
-   * Returns the stored payload as text.
+   * Returns the stored payload as text, whatever the content type. It neither decrypts nor upcasts.
    *
-   * @throws {TetralogError} ERR_PAYLOAD_DECODE if it is not valid UTF-8.
+   * @throws {TetralogError} `ERR_PAYLOAD_DECODE` if it is not valid UTF-8.
    */
   text(): string
   /**
-   * Returns the stored payload, parsed as JSON.
+   * Returns the stored payload parsed as JSON, whatever the content type. It neither decrypts nor upcasts.
    *
-   * @throws {TetralogError} ERR_PAYLOAD_DECODE if it is not valid JSON.
+   * @throws {TetralogError} `ERR_PAYLOAD_DECODE` if it is not valid JSON.
    */
   json(): unknown
-  /** Returns the stored payload, parsed as JSON, as a type that you vouch for. */
+  /** Returns the stored payload parsed as JSON, and typed as `T`. The type is not checked. */
   json<T>(): T
   /**
-   * A resume token, for a program that works through the log and continues later. A read that continues `after` it detects a
-   * log that has diverged because an older backup was restored.
+   * A token that you can pass as `after` to continue a read or subscription after this event. Unlike `position`, it
+   * detects that an older backup has been restored.
    */
   readonly checkpoint: Checkpoint
-  /** The event's hash in its entity's hash chain, 32 bytes. */
+  /** The event's 32-byte hash in its entity's hash chain. */
   readonly link: Bytes
-  /** The chain hash of the entity's previous event. For version 0 it is 32 zero bytes. */
+  /**
+   * The chain hash of the entity's previous event, or 32 zero bytes for version 0.
+   *
+   * @throws {TetralogError} `ERR_CORRUPT` if the previous event is damaged.
+   */
   readonly previousLink: Bytes
-  /** Returns a copy that keeps no batch in memory. Its byte fields own their ArrayBuffers. */
+  /**
+   * Returns a copy of the event that does not keep its batch in memory. The copy's byte fields have buffers of their
+   * own.
+   *
+   * @throws {TetralogError} `ERR_CORRUPT` if the entity's previous event is damaged.
+   */
   detach(): this
-  /** Returns a plain object, with clock and chain hashes in hex, bytes as `{ base64 }`, and times with microseconds. */
+  /**
+   * Returns the event as a plain object. Its payload is the stored one, neither decrypted nor upcast.
+   *
+   * @throws {TetralogError} `ERR_CORRUPT` if the entity's previous event is damaged.
+   */
   toJSON(): EventJson
 }
 
+/**
+ * A stored event, with the members of {@link EventView}. If `E` is a union, checking `event.fact` narrows the type of
+ * `event.payload`.
+ */
 export type RecordedEvent<E extends EventType = EventType> = E extends EventType
-  ? EventView<E['fact'], Value<E, 'payload'>, Value<E, 'metadata'>, IsErased<E>>
+  ? EventView<E['fact'], MemberType<E, 'payload'>, MemberType<E, 'metadata'>, IsErased<E>>
   : never
 
-/** An event as a plain object, as `JSON.stringify(event)` writes it. */
+/** An event as a plain object, which `event.toJSON()` returns and `JSON.stringify(event)` writes. */
 export interface EventJson {
+  /** The event's place in the whole log. */
   position: number
+  /** The event's place in its entity's stream. */
   version: number
+  /** The stream id. */
   entity: string
+  /** The event type. */
   fact: string
+  /** The scope, or `''` if the event has none. */
   scope: string
+  /** The bytes of the clock, in hexadecimal. */
   clock: string
-  /** The time of the clock, with microseconds. Present only if it has one. */
+  /** The clock in ISO 8601, with microseconds. Present only if the clock is an 8-byte time. */
   occurredAt?: string
+  /** The event's UUID. */
   id: string
+  /** The event's tags. */
   tags: string[]
+  /** When the store wrote the event, in ISO 8601 with microseconds. */
   recordedAt: string
+  /** The media type of the payload. */
   contentType: string
+  /** The stored payload. Bytes are written as `{ base64 }`. */
   payload?: unknown
+  /** The metadata. Bytes are written as `{ base64 }`. */
   metadata?: unknown
-  /** Present only if payload, metadata or tags were redacted. */
+  /** Present only if any of the payload, metadata or tags was redacted. */
   redacted?: true
+  /** The event's chain hash, in hexadecimal. */
   link: string
+  /** The chain hash of the entity's previous event, in hexadecimal. */
   previousLink: string
 }

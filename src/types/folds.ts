@@ -2,18 +2,19 @@
 import type { AppendCondition, AppendOptions, Receipt } from './appends.js'
 import type {
   AnyEvents,
-  ErasedMember,
+  ErasedMarker,
   EventType,
   NewEvent,
   OneOrMore,
   Own,
   RecordedEvent,
 } from './events.js'
-import type { Delivered, ExceptIn, KnownFields } from './personal.js'
+import type { ClearFieldsIn, DeliveredEvent, KnownFields } from './personal.js'
 import type { Apply, Filter, Picked, Query } from './reads.js'
 
 /**
- * A reducer that builds a state from events.
+ * A reducer that builds a state from events, for {@link Store.load}, {@link Store.execute} and {@link Store.project}.
+ * Write it as a plain object or a class instance.
  *
  * @example
  * ```ts
@@ -28,146 +29,191 @@ import type { Apply, Filter, Picked, Query } from './reads.js'
  *     if (event.fact === 'paid') state.paid = true
  *   },
  * }
- * const store = await Store.memory<OrderEvent>()
+ * await using store = await Store.memory<OrderEvent>()
  * await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 3 } })
  * console.log((await store.load(order, 'order:1')).state) // { total: 3, paid: false }
- * await store.close()
  * ```
  */
 export interface Fold<S, E extends EventType = EventType> {
   /** Returns the state before the first event. */
   readonly initial: () => S
-  /** Changes the state and returns nothing, or returns the next state. */
+  /**
+   * Applies one event. It either changes the state and returns nothing, or returns the next state. It must be
+   * synchronous. A redacted event arrives without its redacted data.
+   *
+   * Returning a number or boolean in place of an object is rejected, because that is usually the accidental result of a
+   * call such as `list.push(…)`.
+   */
   readonly apply: Apply<S, RecordedEvent<E>>
   /**
-   * The facts that the state is about. No other events are read for it, and `apply` gets no others. So a retention rule for
-   * other facts does not concern it. Default: all.
+   * The facts that the state depends on. Other events are not read, and retention rules for other facts do not affect
+   * the fold. List them if the entity has many unrelated events, or if any of its events can expire. Default: all
+   * facts.
    */
   readonly facts?: readonly E['fact'][] | undefined
   /**
-   * Names the snapshots, which avoid rereading old events; without a name there are none. The state must then survive
-   * `structuredClone()`: plain objects and arrays, `Map`, `Set`, `Date`, bytes, but no functions and no instances of classes.
+   * Enables snapshots, which are saved under this name so that a load reads only recent events. Use a different name
+   * for each fold. Two folds with the same name interfere with each other, and cause a warning.
+   *
+   * The state must then survive `structuredClone()`. Plain objects, arrays, `Map`, `Set`, `Date` and bytes do, but
+   * functions and class instances do not. A snapshot may have up to 8 MiB, and the state of a projection up to 512 MiB.
+   * Any other state is not saved, and causes a warning.
    */
   readonly name?: string | undefined
-  /** Raise it when `apply` or the shape of the state changes. Snapshots of other revisions are not used. Default: 1. */
+  /**
+   * Raise this whenever `apply`, the store's `upcast` or the shape of the state changes. Snapshots of other revisions
+   * are not used, unless `upgrade` converts them. Default: 1.
+   */
   readonly revision?: number | undefined
-  /** Converts a state of an older revision to the current one. Return `undefined` to fold the events again. */
+  /**
+   * Converts a saved state from an older revision to the current one. Return `undefined` to replay the events instead.
+   */
   readonly upgrade?: ((state: unknown, revision: number) => S | undefined) | undefined
-  /** Number of events after which the next snapshot is taken. Default: 200. */
+  /** The number of events between snapshots. Default: 200. */
   readonly snapshotEvery?: number | undefined
   /**
-   * With `false`, encrypted events appear erased to `apply`, which gets only their clear fields. The state then outlives
-   * erasures, and retention rules can rely on it. Default: `true`.
+   * Set this to `false` if the fold needs only unencrypted fields. `apply` then receives encrypted events as if they
+   * were erased. The state survives erasures, and retention rules can expire the events that its snapshots include.
+   * Default: `true`.
    */
   readonly decrypt?: boolean | undefined
 }
 
-/** A fold that names its facts inline, so that `apply` gets events of these alone. */
+/** A fold that lists its `facts` in the call, so that the compiler narrows the events of `apply` to those facts. */
 export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
   S,
   Picked<E, { readonly fact: F }>
 > & { readonly facts: readonly F[] }
 
-/** A fold for a store. It may have events of its own, but must expect erasures of the facts that the store declares personal. */
+/**
+ * A fold that a store with these `Events` accepts. It may have its own event type `E`, but `apply` must accept erased
+ * events of the facts that the store declares personal.
+ */
 export type FoldOn<Events extends EventType, S, E extends EventType> = Fold<S, E> & {
-  readonly apply: Apply<S, Delivered<Events, E>>
+  readonly apply: Apply<S, DeliveredEvent<Events, E>>
 }
 
+/** The options of {@link Store.load}. */
 export interface LoadOptions {
-  /** Loads the state as if the log ended with this position, or with what was recorded by this time. Default: the head. */
+  /**
+   * Loads an earlier state: as if the log ended at this position, or with the last event recorded by this time.
+   * Default: the head.
+   */
   readonly asOf?: number | Date | undefined
   /**
-   * Builds the state from the remaining events if retention rules have hidden others of the entity or query that no snapshot
-   * contains. By default, that rejects with ERR_HISTORY_HIDDEN.
+   * Builds the state from the remaining events if others have expired or were lost, and no snapshot includes them. Such
+   * a state is never saved as a snapshot. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. Default:
+   * `false`.
    */
   readonly partial?: boolean | undefined
 }
 
-/** The state of an entity. */
+/** The result of loading the state of an entity. */
 export interface Loaded<S> {
+  /** The state after the entity's events. */
   readonly state: S
-  /** The version of its newest event, or -1 if it has none. */
+  /** The version of the entity's newest event, even if the fold ignores its fact. It is -1 if there is none. */
   readonly version: number
 }
 
-/** The state of all events that match. */
+/** The result of loading a state over a query. */
 export interface LoadedOver<S> {
+  /** The state after the matching events. */
   readonly state: S
-  /** The newest position that was examined, or -1. */
+  /** The position up to which the log was read, or -1 if it is empty. */
   readonly head: number
-  /** An append condition: pass it to an append, which then fails if another event matches by then. */
+  /** A condition for an append that depends on this state. The append fails if a matching event has arrived since. */
   readonly unless: AppendCondition
 }
 
-type Without<E extends EventType, K extends string> = E extends EventType
-  ? E extends ErasedMember
+/** A new event without the fields `K`. */
+type NewEventWithout<E extends EventType, K extends string> = E extends EventType
+  ? E extends ErasedMarker
     ? never
     : Omit<NewEvent<E>, K>
   : never
 
-/** The outcome of a decision: one event or several, or nothing. */
+/**
+ * What `decide` returns: one event, an array of events, or nothing. The events omit the fields `K`, which `execute()`
+ * sets.
+ */
 export type Decision<E extends EventType, K extends string = 'entity' | 'expect' | 'id'> =
-  | OneOrMore<Without<E, K>>
+  | OneOrMore<NewEventWithout<E, K>>
   | undefined
   // biome-ignore lint/suspicious/noConfusingVoidType: functions that only check the state return nothing
   | void
 
-/** A decision whose names in `encrypt.except` are checked. */
-type CheckedDecision<E extends EventType, Name, K extends string = 'entity' | 'expect' | 'id'> =
-  | OneOrMore<Without<E, K> & KnownFields<E, Name>>
-  | Decision<never>
+/** A {@link Decision} in which the compiler also checks the field names in `encrypt.except`. */
+export type CheckedDecision<
+  E extends EventType,
+  Name,
+  K extends string = 'entity' | 'expect' | 'id',
+> = OneOrMore<NewEventWithout<E, K> & KnownFields<E, Name>> | Decision<never>
 
-type Awaitable<T> = T | Promise<T>
+/** A value, or a promise of one. */
+export type Awaitable<T> = T | Promise<T>
 
+/** The options of {@link Store.execute}. */
 export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
   /**
-   * A UUID as the command's idempotency key. If the command was executed before, `decide` is not called, and the original
-   * receipt is returned.
+   * A UUID that serves as the command's idempotency key. If a command with this id has already appended events,
+   * `decide` is not called, and the result has the current state and the original receipt with `duplicate: true`.
+   * {@link uuidFrom} derives a UUID from any text.
    */
   readonly id?: string | undefined
-  /** Maximum number of decisions before a conflict is thrown. Default: 10. */
+  /**
+   * How many times to decide before giving up. The last conflict rejects with `ERR_WRONG_EXPECTED_VERSION`, or over a
+   * query with `ERR_CONDITION_FAILED`. Default: 10.
+   */
   readonly attempts?: number | undefined
-  /** Stops before the append on an abort, and rejects with `signal.reason`. */
+  /** Aborting it before the append stops the command, which rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
-  /** Decides on the events that are left, as in {@link LoadOptions}. */
+  /** Decides on the remaining events if others have expired or were lost. See {@link LoadOptions.partial}. */
   readonly partial?: boolean | undefined
 }
 
-/** The state with the new events. `receipt` is undefined if nothing was decided. */
+/** The result of a command on an entity. Its state and version include the new events. */
 export interface Executed<S> extends Loaded<S> {
+  /** The receipt of the append, or `undefined` if `decide` returned no events. */
   readonly receipt: Receipt | undefined
 }
 
-/** The state with the new events. `receipt` is undefined if nothing was decided. */
+/** The result of a command over a query. */
 export interface ExecutedOver<S> {
+  /** The state, including the new events that match the query. */
   readonly state: S
+  /** The position up to which the state includes the matching events. */
   readonly head: number
+  /** The receipt of the append, or `undefined` if `decide` returned no events. */
   readonly receipt: Receipt | undefined
 }
 
 /**
- * A command handler: loads a state, calls `decide`, and appends its events if nothing has changed meanwhile; otherwise retries.
- * Over an entity, the condition is its version; over a query or filters, that no other event matches.
+ * The type of {@link Store.execute}, which runs a command: it loads a state, calls `decide`, and appends the returned
+ * events with optimistic concurrency.
  *
- * `decide` must not change the state, nor call `execute` on the same events: that would outdate its own state. Its errors
- * propagate unchanged, and nothing is appended.
+ * `decide` may be asynchronous, and may run several times. It must not change the state, and must not append to the
+ * events that it decides on, because that would make its own state out of date.
+ *
+ * The overloads differ in what the command covers, an entity or a query, and in where the event types come from.
  */
 export interface Execute<Events extends EventType = AnyEvents> {
-  // `_` is never passed. It keeps calls with type arguments out of these overloads.
+  // The unused type parameter `_` stops calls with explicit type arguments from selecting the first two overloads.
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
-   * and decides again.
+   * Runs a command over all events that match a query. It loads their state, calls `decide`, and appends the returned
+   * events unless a new event matches both the query and the fold's `facts`. After a conflict, it loads and decides
+   * again.
    *
    * @param fold The reducer that builds the state.
-   * @param over A query, or a list of filters.
-   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
-   *   errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param over A query, or an array of filters.
+   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
+   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <
     S,
     const F extends Own<Events>['fact'],
-    const D extends CheckedDecision<Own<Events>, ExceptIn<D>, 'id'>,
+    const D extends CheckedDecision<Own<Events>, ClearFieldsIn<D>, 'id'>,
     _,
   >(
     fold: FoldAbout<S, Own<Events>, F>,
@@ -176,19 +222,19 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
-   * and decides again.
+   * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
+   * the entity has changed meanwhile. After a conflict, it loads and decides again.
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
-   *   nothing. Its errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
+   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <
     S,
     const F extends Own<Events>['fact'],
-    const D extends CheckedDecision<Own<Events>, ExceptIn<D>>,
+    const D extends CheckedDecision<Own<Events>, ClearFieldsIn<D>>,
     _,
   >(
     fold: FoldAbout<S, Own<Events>, F>,
@@ -197,14 +243,15 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
-   * and decides again.
+   * Runs a command over all events that match a query. It loads their state, calls `decide`, and appends the returned
+   * events unless a new event matches both the query and the fold's `facts`. After a conflict, it loads and decides
+   * again.
    *
    * @param fold The reducer that builds the state.
-   * @param over A query, or a list of filters.
-   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
-   *   errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param over A query, or an array of filters.
+   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
+   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, E extends EventType, const D extends Decision<E, 'id'>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
@@ -213,14 +260,15 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides over all events that match, and appends the decision if no other event matches by then; otherwise loads the state
-   * and decides again.
+   * Runs a command over all events that match a query. It loads their state, calls `decide`, and appends the returned
+   * events unless a new event matches both the query and the fold's `facts`. After a conflict, it loads and decides
+   * again.
    *
    * @param fold The reducer that builds the state.
-   * @param over A query, or a list of filters.
-   * @param decide Receives the state and the newest position that was examined. Returns the events to append, or nothing. Its
-   *   errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param over A query, or an array of filters.
+   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
+   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
     fold: Fold<S, Own<Events>>,
@@ -229,14 +277,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
-   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
-   * and decides again.
+   * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
+   * the entity has changed meanwhile. After a conflict, it loads and decides again.
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
-   *   nothing. Its errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
+   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, E extends EventType, const D extends Decision<E>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
@@ -245,14 +293,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
   /**
-   * Decides on new events from an entity's state, and appends them if nothing has changed meanwhile; otherwise loads the state
-   * and decides again.
+   * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
+   * the entity has changed meanwhile. After a conflict, it loads and decides again.
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the version of the entity. Returns the events to append, without their entity, or
-   *   nothing. Its errors propagate, and nothing is appended.
-   * @param options `id` is an idempotency key, which makes the command safe to repeat.
+   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
+   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
     fold: Fold<S, Own<Events>>,
@@ -262,40 +310,47 @@ export interface Execute<Events extends EventType = AnyEvents> {
   ): Promise<Executed<S>>
 }
 
+/** The options of {@link Store.project}. */
 export interface ProjectOptions {
-  /** Closes the projection on an abort. */
+  /** Aborting it closes the projection. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Builds the state from the remaining events, as in {@link LoadOptions}. Default: the projection stops where others are
-   * missing, with ERR_HISTORY_HIDDEN.
+   * Rebuilds the state from the remaining events if others have expired or were lost. Without this option, the
+   * projection stops with `ERR_HISTORY_HIDDEN`. Default: `false`.
    */
   readonly partial?: boolean | undefined
-  /** Called while the events that were there at the beginning are read. `share` goes from 0 to 1. */
+  /**
+   * Called while the projection catches up with the events that were stored when it started. `share` goes from 0 to 1.
+   */
   readonly onProgress?:
     | ((progress: { readonly events: number; readonly share: number }) => void)
     | undefined
 }
 
-/** A read model: a state that follows the log. */
+/**
+ * A projection (read model): a state in this process's memory that is updated as events arrive. If `apply` throws, the
+ * projection stops, and `state` and `upTo()` throw that error.
+ */
 export interface Projection<S> extends AsyncDisposable {
-  /** The current state. Read it, and change it only in `apply`. */
+  /** The current state, which may lag behind the log. Only `apply` may change it. */
   readonly state: S
-  /** The state contains everything that matches up to this position; -1 is the start. */
+  /** The state includes every matching event up to this position. -1 is the start of the log. */
   readonly position: number
   /**
-   * How many events up to `position` are not in the state, because they expired before the projection reached them. Counted
-   * since it began in this process.
+   * The number of matching events that expired or were lost before the projection reached them, since it started in
+   * this process.
    */
   readonly missed: number
-  /** Whether the state contained everything at the last check of the log. */
+  /** Whether the state included every stored event when the projection last checked the log. */
   readonly live: boolean
-  /** Resolves when the projection is closed. Rejects with the error that stopped it, as an error of `apply`. */
+  /** Resolves when the projection is closed, or rejects with the error that stopped it. */
   readonly stopped: Promise<void>
   /**
-   * Returns the state once it contains everything up to a position; default: the current head. So a program reads its own
-   * writes.
+   * Returns the state once it includes every event up to a position. Call it after an append to read your own write.
+   *
+   * @param position Default: the head position at the time of the call.
    */
   upTo(position?: number): Promise<S>
-  /** Closes the projection, and saves its state if its fold has a name. */
+  /** Stops the projection, and saves its state if the fold has a name. `state` stays readable. */
   close(): Promise<void>
 }

@@ -1,52 +1,77 @@
 // Subscriptions.
 import type { Checkpoint, EventType, RecordedEvent } from './events.js'
 
+/** The options of {@link Store.subscribe}. Pass either `from` or `after`, not both. */
 export interface SubscribeOptions {
-  /** The first event that may come: the oldest, the next one after the call, or the one at a position. Default: `'start'`. */
-  readonly from?: 'start' | 'now' | number | undefined
   /**
-   * The last event that was handled before, by its position or checkpoint; -1 and `''` are the start. A position beyond the
-   * head is rejected with ERR_POSITION_AHEAD, the checkpoint of another event with ERR_CHECKPOINT_DIVERGED.
+   * Where to start: at the oldest event (`'start'`), at the first event after this call (`'now'`), or at a position.
+   * Default: `'start'`.
    */
+  readonly from?: 'start' | 'now' | number | undefined
+  /** The position or checkpoint of the last event that you handled. -1 and `''` start at the oldest event. */
   readonly after?: number | Checkpoint | undefined
-  /** Ends the subscription on an abort. Its loop throws `signal.reason`. */
+  /** Aborting it ends the subscription, and its loop throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }
 
 /**
- * A catch-up subscription: a position in the log that advances as events are taken. A loop over it waits for new events once it
- * has caught up. It ends on `break`, `close()` and the store's `close()`, and throws `signal.reason` on an abort.
+ * A catch-up subscription. A `for await` loop over it yields the stored events that match, and then waits for new ones.
+ * Events arrive in position order, without gaps or duplicates. The subscription reads on demand and holds at most two
+ * batches, so a slow loop does not affect the writer.
  *
- * All loops over a subscription share its position, and the first one that ends closes it.
+ * The loop ends on `break`, on `close()`, and when the store closes. Several loops over one subscription share its
+ * position, and the first to end closes it.
+ *
+ * The loop throws in these cases:
+ *
+ * - `ERR_POSITION_AHEAD` if the starting position is beyond the head.
+ * - `ERR_CHECKPOINT_DIVERGED` if the log has a different event at the starting checkpoint.
+ * - `ERR_CORRUPT` when it reaches damage, and `ERR_FORMAT` after the store is repaired.
+ * - `signal.reason` when its signal is aborted.
  */
 export interface Subscription<E extends EventType = EventType>
   extends AsyncIterable<RecordedEvent<E>, undefined>,
     AsyncDisposable {
   /**
-   * Yields the events in batches of about 512. A batch ends where an append ends, unless that append alone is larger. An empty
-   * batch means that the position advanced, and nothing matched.
+   * Yields the events in arrays of up to about 512. The events of one append stay in one batch, unless the append alone
+   * is larger than a batch.
+   *
+   * An empty batch means that the position has advanced without a match, or that the subscription has caught up, so you
+   * can save a checkpoint. One comes at the end of the log, and then at least every 4096 events.
    */
   batches(): AsyncIterable<readonly RecordedEvent<E>[], undefined>
-  /** Everything that matches up to this position has been delivered; -1 is the start. */
+  /** Every matching event up to this position has been delivered. -1 is the start of the log. */
   readonly position: number
-  /** The same position as a checkpoint, for `after`. Store it with the results of handling the events. */
+  /**
+   * `position` as a checkpoint. Save it together with the results of handling the events, and pass it as `after` to
+   * resume. On a remote store, accessing it throws before the first read, so await `caughtUp` first.
+   */
   readonly checkpoint: Checkpoint
   /**
-   * Number of matching events between its start and `position` that were never delivered, because they had expired. For purged
-   * events only entity and fact are known, so some may not have matched.
+   * The number of matching events between the start and `position` that expired or were lost before they could be
+   * delivered. After a compaction it is an estimate, as `docs/reference/reading.md` explains.
    */
   readonly missed: number
-  /** Whether everything had been delivered at the last check of the log. */
+  /**
+   * Whether every stored event had been delivered when it last checked the log. It is `false` while the server or the
+   * journal is unreachable.
+   */
   readonly live: boolean
-  /** Resolves when everything that was stored has been handled, and the loop asks for more, for the first time. Not within the loop. */
+  /**
+   * Resolves the first time that the loop has handled all stored events and asks for more. Do not await it inside the
+   * loop, because that deadlocks.
+   */
   readonly caughtUp: Promise<void>
-  /** Calls the listener whenever the subscription becomes live, or when more is waiting than one batch. */
+  /**
+   * Adds a listener, which receives the current position. `'caughtUp'` is emitted whenever the subscription becomes
+   * live, and `'fellBehind'` when more than one batch is waiting again.
+   */
   on(event: 'caughtUp' | 'fellBehind', listener: (position: number) => void): this
   /** Removes a listener. */
   off(event: 'caughtUp' | 'fellBehind', listener: (position: number) => void): this
-  /** Keeps the process alive while the subscription waits for events. This is the default, until `unref()`. */
+  /** Makes a waiting loop keep the process alive. This is the default. */
   ref(): this
-  /** Lets the process end while the subscription waits for events. */
+  /** Allows the process to exit while the subscription waits for events. */
   unref(): this
   /** Closes the subscription and ends its loops. */
   close(): Promise<void>

@@ -1,4 +1,5 @@
-// The public types of arguments and results.
+// The types of the public API. Their TSDoc comments are the source of the generated API reference, and CI runs their
+// examples. The package exports those that the root index.ts lists.
 export type * from './appends.js'
 export type * from './bucket.js'
 export type * from './cluster.js'

@@ -1,58 +1,66 @@
-// Declared indexes.
+// Secondary indexes.
 import type { AnyEvents, EventType, OneOrMore, Own } from './events.js'
 import type { Reading } from './reads.js'
 import type { Progress } from './transfer.js'
 
-/** What to index. */
+/** The definition of a secondary index. */
 export interface IndexDefinition<E extends EventType = EventType> {
+  /** The name of the index, of 1 to 256 bytes. */
   readonly name: string
-  /** `'id'`, or a path like `'payload.customer.id'` or `'metadata.user'`. An array of names serves members with dots. */
+  /**
+   * What to index: `'id'`, or one path such as `'payload.customer.id'` or `'metadata.user'`. If a name contains dots,
+   * pass the path as an array, such as `['payload', 'name.with.dots']`.
+   *
+   * A path passes through arrays of objects. It cannot reach encrypted fields, which you declare as `searchable`
+   * instead.
+   */
   readonly on: string | readonly string[]
-  /** Indexes only events of these facts. The index then serves only filters that name some of them. */
+  /** Indexes only events with these facts. The index is then used only by filters that are limited to those facts. */
   readonly fact?: OneOrMore<E['fact']> | undefined
 }
 
+/** The options of {@link Indexes.create}. */
 export interface IndexOptions {
-  /** Stops waiting on an abort. An index that is declared by then is still built in the background. */
+  /** Aborting it ends only the wait. An index that is already declared is still built in the background. */
   readonly signal?: AbortSignal | undefined
   /** Called while the existing events are indexed. */
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
-/** A declared index. */
+/** A secondary index, and how much of it has been built. */
 export interface IndexInfo extends IndexDefinition {
+  /** The facts that it covers, or `undefined` if it covers all. */
   readonly fact: readonly string[] | undefined
-  /** All events up to this position are indexed. It is the head, unless the index is being built. */
+  /** Every event up to this position is indexed. It is the head, unless the index is still being built. */
   readonly position: number
-  /** The size of its entries on disk. */
+  /** The size of the index on disk. It may be 0, because the newest events are indexed in memory. */
   readonly sizeBytes: number
 }
 
 /**
- * Secondary indexes on members of payload and metadata, and on ids. Filters use them automatically, and have the same
- * results without them.
+ * Manages secondary indexes on event ids, and on fields of the payload or metadata.
+ *
+ * Filters use an index automatically, in queries, subscriptions, deletions and append conditions. An index changes only
+ * their speed, never their results. All processes, nodes and backups of a store share its index definitions.
  *
  * @example
  * ```ts
- * import { Store } from 'tetralog'
- *
- * const store = await Store.memory()
  * await store.indexes.create({ name: 'customer', on: 'payload.customer' })
  * await store.append({ entity: 'order:1', fact: 'placed', payload: { customer: 'ada' } })
  * console.log(await store.query({ payload: { customer: 'ada' } }).count()) // 1
- * await store.close()
  * ```
  */
 export interface Indexes<Events extends EventType = AnyEvents> {
   /**
-   * Declares an index, or replaces the one of its name. Resolves when the existing events are indexed. The same definition
-   * changes nothing, so call it at every start.
+   * Creates an index, replacing any with the same name, and resolves when the existing events are indexed. Repeating a
+   * definition changes nothing, so you can call this at every start.
    *
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT, ERR_LIMIT_EXCEEDED beyond 32 indexes, ERR_READ_ONLY, ERR_DISK_FULL, ERR_CORRUPT.
+   * @throws {TetralogError} `ERR_LIMIT_EXCEEDED` beyond 32 indexes. Also `ERR_INVALID_ARGUMENT`, `ERR_READ_ONLY`,
+   *   `ERR_DISK_FULL` or `ERR_CORRUPT`.
    */
   create(index: IndexDefinition<Own<Events>>, options?: IndexOptions): Promise<void>
-  /** Lists the indexes by name. */
+  /** Lists the indexes, ordered by name. */
   list(): Reading<IndexInfo>
-  /** Removes an index. Returns whether there was one. */
+  /** Removes an index, and returns whether it existed. */
   delete(name: string): Promise<boolean>
 }

@@ -4,8 +4,8 @@ import type { EventType, NewEvent, OneOrMore } from './events.js'
 import type { OpenProgress } from './store.js'
 
 /**
- * A secret text, or where to get it: an environment variable, a file, or a function. The function is called once per opening,
- * and may ask a key management service.
+ * A secret, or where to find it: the text itself, the name of an environment variable, the path of a file, or a
+ * function. The function is called once each time the store is opened, so it can ask a key management service.
  */
 export type Secret =
   | string
@@ -14,87 +14,141 @@ export type Secret =
   | (() => string | PromiseLike<string>)
 
 /**
- * - `missing`: an option with keys is needed, and was not given.
- * - `unknown`: the key ring lacks the key, or the vault lacks the subject.
- * - `unprotected`: the option `integrity` was given for a store, or a part of one, that has no MACs.
- * - `erased`: the subject of an append was erased.
- * - `vault`: the vault is not the one that the store is bound to, or is an older copy of it.
+ * The reason for an `ERR_KEY` error.
+ *
+ * - `'missing'`: the store or the call needs keys, a signer or `encryption`, and that option was not set.
+ * - `'unknown'`: the key ring lacks the key that is needed, or the vault lacks the subject.
+ * - `'unprotected'`: `integrity` was set, but the store or a part of it has no MACs.
+ * - `'erased'`: the append is for a subject that has been erased.
+ * - `'vault'`: the vault is not the one that the store is bound to, or is an older copy of it.
  */
 export type KeyReason = 'missing' | 'unknown' | 'unprotected' | 'erased' | 'vault'
 
+/** The keys of a protected store, whose data is authenticated by MACs so that tampering is detected. */
 export interface IntegrityOptions {
-  /** Keys from `generateKey()`, separated by white space. The first one writes, and all of them read. */
+  /**
+   * The key ring: one or more keys from {@link generateKey}, separated by white space. New data is authenticated with
+   * the first key, and existing data may use any of them.
+   */
   readonly keys: Secret
-  /** Accepts the events without MACs that `Store.protect()` with `history: false` has left. Default: `false`. */
+  /**
+   * Accepts the older events that have no MACs because the store was protected with `history: false`. Default: `false`.
+   */
   readonly legacy?: boolean | undefined
-  /** The `signer` from `generateSigner()`, for `signHead()` and `proveEvent()`. */
+  /** The `signer` from {@link generateSigner}. {@link Store.signHead} and {@link Store.proveEvent} need it. */
   readonly signer?: Secret | undefined
-  /** A signed head that you trust. Opening rejects with ERR_CHECKPOINT_DIVERGED unless the log extends it. */
+  /**
+   * A signed head that you trust. Opening rejects with `ERR_CHECKPOINT_DIVERGED` unless the log extends it, which
+   * detects a rollback.
+   */
   readonly since?: string | undefined
 }
 
+/** The options of {@link Store.protect}. */
 export interface ProtectOptions extends Pick<IntegrityOptions, 'keys'> {
-  /** Whether the events so far get MACs too, which rewrites the whole log. Default: `true`. */
+  /**
+   * Whether the existing events get MACs too, which rewrites the whole log. With `false`, they remain as *legacy*
+   * events, and you must open the store with `integrity.legacy`. Default: `true`.
+   */
   readonly history?: boolean | undefined
-  /** Stops the work, and rejects with `signal.reason`. The next call does the rest. */
+  /** Aborting it stops the work, and the call rejects with `signal.reason`. The next call does the rest. */
   readonly signal?: AbortSignal | undefined
-  /** Called every 100 ms. `share` starts from 0 for each pass over the log. */
+  /** Called every 100 ms. `share` starts again from 0 for each pass over the log. */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
 
+/** The result of {@link Store.protect}. */
 export interface Protected {
-  /** The position from which on all events have a MAC. */
+  /** The first position from which every event has a MAC. */
   readonly from: number
 }
 
+/** The status of a protected store. */
 export interface IntegrityStats extends Protected {
-  /** The ids of the keys that the files need, in hex. */
+  /** The ids of the keys that the store's files depend on, in hexadecimal. */
   readonly keyIds: readonly string[]
 }
 
-/** A `Store`, of any event types. */
+/** An open {@link Store} that serves as a vault. This type accepts a store with any event type. */
 export interface VaultStore extends AsyncDisposable {
+  /** The store's UUID. */
   readonly id: string
 }
 
-/** `P` is the type of the declaration, as in `EncryptionOptions<typeof personal>`. Without it there can be none. */
+/**
+ * The settings for encrypting personal data. Each person (*subject*) has a data key, which is kept in the vault and is
+ * itself encrypted with a master key.
+ *
+ * @typeParam P The type of `personal`, as in `EncryptionOptions<typeof personal>`. Without it, `personal` is not
+ *   allowed.
+ */
 export interface EncryptionOptions<P = never> {
-  /** The master keys, from `generateKey()` and separated by white space. The first one wraps new data keys; all unwrap. */
+  /**
+   * The master keys: one or more keys from {@link generateKey}, separated by white space. The first encrypts new data
+   * keys, and any of them can decrypt existing ones. Do not use the same keys for `integrity`.
+   *
+   * Opening rejects with `ERR_KEY` if none of them decrypts the vault's newest data key.
+   */
   readonly keys: Secret
-  /** Another store, which keeps a data key for each subject. Close it after this one. */
+  /**
+   * Another open store, which holds the data keys. Use it for nothing else, set no schemas or retention rules on it,
+   * and close it after this store. Stores that share a vault also share its subjects and erasures.
+   */
   readonly vault: VaultStore
-  /** The facts that hold personal data. Every event of such a fact is encrypted. */
+  /**
+   * Declares the facts that hold personal data. Every new event with one of these facts is encrypted. Pass the same
+   * declaration in every process, because a process without it stores plaintext.
+   */
   readonly personal?: P | undefined
 }
 
-/** How the payload of an event is encrypted. */
+/** How to encrypt the payload of a single event. */
 export interface Encrypt {
-  /** An opaque id of the person whom the payload is about, of up to 255 bytes. It follows the rules for entities, and stays clear. */
+  /**
+   * The id of the person whom the payload is about. It is stored unencrypted, so use an opaque id rather than a name or
+   * address. It has up to 255 bytes, and otherwise follows the rules for entity names.
+   */
   readonly subject: string
-  /** Top-level fields of a JSON object that stay clear, and outlive an erasure. */
+  /** The top-level fields of a JSON object to leave unencrypted. Filters can see them, and they survive an erasure. */
   readonly except?: readonly string[] | undefined
 }
 
+/** The result of {@link Store.erase}. */
 export interface Erased {
-  /** Number of subjects whose keys this call has destroyed. */
+  /**
+   * The number of data keys that this call destroyed. 0 may mean that the subject was mistyped, or was already erased.
+   */
   readonly keys: number
-  /** The receipt of the option `append`. */
+  /** The receipt for the events in the option `append`, if you passed it. */
   readonly receipt?: Receipt
-  /** Entities whose state is lost, because only a snapshot with this personal data had their expired events. Rarely present. */
+  /**
+   * The entities whose state can no longer be loaded, because only a snapshot with the erased data included their
+   * expired events. Retention rules normally prevent this. Present only if there are any.
+   */
   readonly lostStates?: readonly string[]
 }
 
+/** The options of {@link Store.erase}. */
 export interface EraseOptions<E extends EventType = EventType> {
-  /** Events that record the erasure. They are appended once the subjects are erased, and only once if the call is repeated. */
+  /**
+   * Events that record the erasure, so that other systems can follow it. They are appended after the subjects are
+   * erased, and only once even if you repeat the call.
+   */
   readonly append?: OneOrMore<NewEvent<E>> | undefined
 }
 
+/** The options of {@link Store.acceptVault}. */
 export interface AcceptVaultOptions {
-  /** Only reports the subjects without keys. Default: `false`. */
+  /** Lists the subjects whose keys are missing, without binding the store to the vault. Default: `false`. */
   readonly dryRun?: boolean | undefined
 }
 
+/** The result of {@link Store.acceptVault}. */
 export interface AcceptedVault {
-  /** The subjects with events that this vault cannot decrypt, and that it has not erased. */
+  /**
+   * The subjects whose events this vault cannot decrypt, and which it does not record as erased. Their payloads throw
+   * `ERR_KEY`, and an append would create a second key for them. If you have no better backup, erase them before you
+   * start the service.
+   */
   readonly subjectsWithoutKeys: readonly string[]
 }

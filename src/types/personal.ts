@@ -1,36 +1,52 @@
-// The declaration of personal data, and what it means for the types of events.
+// The declaration of personal data, and its effect on event types.
 //
-// In a union of events, a declared fact has two members: the event as it was appended, and the event as an erasure leaves it.
-// So whatever selects events by their fact keeps both, and a union without the second one does not fit where it can occur.
+// In an event union, each fact that is declared personal has two members: the event as it was appended, and the event
+// after an erasure. Selecting events by fact keeps both members, so the compiler rejects code that ignores erased
+// events.
 //
-// Some types here have the form `(T extends unknown ? [X] : never)[0]`. If `T` is a type parameter of the application, the compiler
-// then evaluates `X` with the constraint of `T`, and generic code compiles. A bare conditional type would stay unresolved.
-import type { ErasedMember, EventType, EventView, Own, RecordedEvent, Value } from './events.js'
+// Some types here have the form `(T extends unknown ? [X] : never)[0]`. When `T` is a type parameter in the
+// application's code, this makes the compiler evaluate `X` with the constraint of `T`, so that generic code compiles. A
+// plain conditional type would stay unresolved.
+import type {
+  ErasedMarker,
+  EventType,
+  EventView,
+  MemberType,
+  Own,
+  RecordedEvent,
+} from './events.js'
 
 /**
- * Declares, for each fact that holds personal data, how its events are encrypted. Write a shared declaration with `as const` or
- * `satisfies Personal`, so that the compiler knows which fields outlive an erasure.
+ * Declares which facts hold personal data, and how each is encrypted. If you keep the declaration in a variable, write
+ * it with `as const` or `satisfies Personal`, so that the compiler can tell which fields survive an erasure.
  */
 export type Personal = { readonly [fact: string]: PersonalFact }
 
-/** How the events of one fact are encrypted. */
+/** How the events with one fact are encrypted. If it names any fields, the payload must be a JSON object. */
 export interface PersonalFact {
-  /** Where an event names the person whom it is about: `'entity'`, or a path like `'payload.customer'` or `'metadata.user'`. */
-  readonly subject: 'entity' | AnyString | Names
-  /** Top-level fields of the payload that stay clear, and outlive an erasure. */
-  readonly except?: Names | undefined
-  /** Encrypted top-level fields that filters and conditions can match by their exact value. */
-  readonly searchable?: Names | undefined
+  /**
+   * Where to find the id of the person whom an event is about: `'entity'`, or a path such as `'payload.customer'` or
+   * `'metadata.user'`. The value is a string or a whole number, and is stored unencrypted. An event without one is
+   * rejected.
+   */
+  readonly subject: 'entity' | AnyString | StringList
+  /** The top-level fields of the payload to leave unencrypted. Filters can see them, and they survive an erasure. */
+  readonly except?: StringList | undefined
+  /**
+   * The encrypted top-level fields that filters and conditions can match by exact value, through a blind index. Each
+   * field uses one of the event's 64 tags, and one more for each of its values.
+   */
+  readonly searchable?: StringList | undefined
 }
 
-/** Unlike `string`, it does not absorb the literals in a union. */
+/** Any string. Unlike `string`, it does not absorb the literal types in a union. */
 type AnyString = string & {}
-/** Any list of strings. The two empty alternatives make `satisfies` infer a tuple of literals. */
-type Names = readonly [] | readonly ('' | AnyString)[]
+/** Any array of strings. The alternatives `[]` and `''` make `satisfies` infer a tuple of literal types. */
+type StringList = readonly [] | readonly ('' | AnyString)[]
 
 /**
- * A union of events together with a declaration of personal data. An event of a declared fact has its whole payload only after a
- * check of `erased`. With schemas, use `EventsOf` instead.
+ * Combines an event union with a declaration of personal data. The compiler then allows access to an encrypted field
+ * only after you check `event.erased`. If you have schemas, use {@link EventsOf} instead.
  *
  * @example
  * ```ts
@@ -60,34 +76,35 @@ export type WithPersonal<E extends EventType, P extends Personal> = [P] extends 
       : never
     : never
 
+/** The union member that describes an erased event, for each fact in `F`. */
 type AfterErasure<E, P, F extends string & keyof P> = F extends unknown
   ? {
       readonly fact: F
-      readonly payload: Remainder<Value<E, 'payload'>, ExceptOf<P[F]>>
-      readonly metadata: Value<E, 'metadata'>
+      readonly payload: ErasedPayload<MemberType<E, 'payload'>, ExceptOf<P[F]>>
+      readonly metadata: MemberType<E, 'metadata'>
       readonly '~erased': true
       readonly '~declaration': P
     }
   : never
 
-type ExceptOf<Fact> = Fact extends PersonalFact ? Value<Fact, 'except'> : never
+type ExceptOf<Fact> = Fact extends PersonalFact ? MemberType<Fact, 'except'> : never
 
-/** What an erasure leaves of a payload. If the compiler does not know the list, any field may be gone. */
-type Remainder<Payload, Except> = Except extends undefined | readonly []
+/** What remains of a payload after an erasure. If `Except` is not a list of literals, any field may be missing. */
+type ErasedPayload<Payload, Except> = Except extends undefined | readonly []
   ? undefined
   : unknown extends Payload
     ? Payload
     : Except extends readonly [string, ...string[]]
       ? string extends Except[number]
         ? Partial<Payload>
-        : Only<Payload, Except[number]>
+        : PickFields<Payload, Except[number]>
       : Partial<Payload> | undefined
 
-type Only<Payload, Field> = Payload extends object
+type PickFields<Payload, Field> = Payload extends object
   ? { [K in keyof Payload as K extends Field ? K : never]: Payload[K] }
   : never
 
-/** The top-level fields that a payload can have. */
+/** The names of a payload's top-level fields. */
 type FieldOf<Payload> = unknown extends Payload
   ? string
   : Payload extends Uint8Array | readonly unknown[]
@@ -98,22 +115,24 @@ type FieldOf<Payload> = unknown extends Payload
         : `${keyof Payload & (string | number)}`
       : never
 
-/** The fields of the payloads of one fact, or of all. */
-type FieldIn<E extends EventType, F = string> = E extends ErasedMember
+/** The names of the top-level payload fields of the fact `F`, or by default of all facts. */
+type FieldIn<E extends EventType, F = string> = E extends ErasedMarker
   ? never
   : [E['fact'] & F] extends [never]
     ? never
-    : FieldOf<Value<E, 'payload'>>
+    : FieldOf<MemberType<E, 'payload'>>
 
-/** Lets a name pass if the compiler knows only that it is a string. The store checks it at run time. */
+/** Accepts a name whose type is only `string`, which the store checks at run time. For a literal it is `never`. */
 type IfWidened<Name> = string extends Name ? Name : never
-type Item<List> = List extends readonly (infer Name)[] ? Name : never
+type ItemOf<List> = List extends readonly (infer Name)[] ? Name : never
 
-/** A declaration if it is right, or else what it should be, so that the compiler points at the mistake. */
-export type IfValid<P, E extends EventType> = [P] extends [Valid<P, E>] ? P : NoInfer<Valid<P, E>>
+/** `P` if the declaration is valid. Otherwise it is the expected type, so that the compiler points at the mistake. */
+export type CheckedDeclaration<P, E extends EventType> = [P] extends [ValidDeclaration<P, E>]
+  ? P
+  : NoInfer<ValidDeclaration<P, E>>
 
-/** The type that a declaration has if these events have all the facts and fields that it names. */
-type Valid<P, E extends EventType> = {
+/** The type that a declaration has if every fact and field that it names exists in `E`. */
+type ValidDeclaration<P, E extends EventType> = {
   readonly [F in keyof P]: [E['fact'] & F] extends [never]
     ? 'The store has no events of this fact.'
     : ValidFact<P[F], FieldIn<E, F>>
@@ -121,9 +140,9 @@ type Valid<P, E extends EventType> = {
 
 type ValidFact<D, Field extends string> = {
   readonly [K in keyof D]: K extends 'subject'
-    ? SubjectPath<Field> | IfWidened<Extract<D[K], string>> | readonly IfWidened<Item<D[K]>>[]
+    ? SubjectPath<Field> | IfWidened<Extract<D[K], string>> | readonly IfWidened<ItemOf<D[K]>>[]
     : K extends 'except' | 'searchable'
-      ? readonly (Field | IfWidened<Item<D[K]>>)[] | undefined
+      ? readonly (Field | IfWidened<ItemOf<D[K]>>)[] | undefined
       : 'A fact is declared with subject, except and searchable.'
 } & { readonly subject: unknown }
 
@@ -136,51 +155,65 @@ type SubjectPath<Field extends string> =
   | readonly ['payload', Field, ...string[]]
   | readonly ['metadata', string, ...string[]]
 
-/** Stands where a type is expected, so that the compiler's error says what to do. */
-type Undeclared =
+/** Used in place of an expected type, so that the compiler's error message tells the user what to do. */
+type MissingDeclarationMessage =
   'Add the declaration to the event type: WithPersonal<Events, typeof personal>, or EventsOf<typeof schemas, typeof personal>.'
 
-type ErasedIn<Events extends EventType> = Extract<Own<Events>, ErasedMember>
+/** The members of a store's event union that describe erased events. */
+type ErasedIn<Events extends EventType> = Extract<Own<Events>, ErasedMarker>
 
-/** The declaration that the events of a store were typed with. An untyped store takes any. */
+/** The declaration of personal data that a store's event type contains. An untyped store accepts any declaration. */
 export type DeclarationOf<Events extends EventType> = 0 extends 1 & Events
   ? Personal
   : [ErasedIn<Events>] extends [never]
     ? string extends Events['fact']
       ? never
-      : Undeclared
-    : IfValid<Value<ErasedIn<Events>, '~declaration'>, Events> & {
-        readonly [F in Exclude<Events['fact'], ErasedIn<Events>['fact']>]?: Undeclared
+      : MissingDeclarationMessage
+    : CheckedDeclaration<MemberType<ErasedIn<Events>, '~declaration'>, Events> & {
+        readonly [F in Exclude<
+          Events['fact'],
+          ErasedIn<Events>['fact']
+        >]?: MissingDeclarationMessage
       }
 
-/** What a fold or handler for `E` gets: those events, and the store's erased events of the same facts. */
-export type Delivered<Events extends EventType, E extends EventType> =
+/**
+ * The event that a fold or handler for `E` receives. It includes the erased form of each fact that the store declares
+ * personal.
+ */
+export type DeliveredEvent<Events extends EventType, E extends EventType> =
   | RecordedEvent<E>
   | (Events extends unknown
       ? [RecordedEvent<E> | ErasedViews<ErasedIn<Events>, NoInfer<E>>]
       : never)[0]
 
+/** The recorded events for those members of `Erased` whose fact is in `E`. */
 type ErasedViews<Erased, E extends EventType> = Erased extends EventType
   ? E extends { readonly fact: infer F }
     ? Erased['fact'] extends F
-      ? EventView<Erased['fact'], Erased['payload'], Value<E, 'metadata'>, true>
+      ? EventView<Erased['fact'], Erased['payload'], MemberType<E, 'metadata'>, true>
       : never
     : never
   : never
 
 /**
- * A message if `E` hides that the store's events of the same facts can be erased, and else `never`. A read requires it as a key
- * of its type argument.
+ * A compile-time check on the type argument of a read. It is `never` if `E` allows for the erased events that the store
+ * may return. Otherwise it is a message, which the compiler shows in its error.
  */
 export type IgnoredErasure<Events extends EventType, E extends EventType> = (Events extends unknown
-  ? [Complaint<ErasedViews<ErasedIn<Events>, E>, E>]
+  ? [MessageUnlessCovered<ErasedViews<ErasedIn<Events>, E>, E>]
   : never)[0]
 
-type Complaint<Erased, E extends EventType> = Erased extends RecordedEvent<E> ? never : Undeclared
+type MessageUnlessCovered<Erased, E extends EventType> =
+  Erased extends RecordedEvent<E> ? never : MissingDeclarationMessage
 
-/** Refuses a name in an event's `encrypt.except` that no payload of the store has. `Name` is inferred from the call. */
+/**
+ * A compile-time check on a new event. It rejects a name in `encrypt.except` that no payload of the store has. `Name`
+ * is inferred from the call.
+ */
 export interface KnownFields<Events extends EventType, Name> {
+  /** The event type. */
   readonly fact: string
+  /** The event's `encrypt`, with `except` limited to known fields. */
   readonly encrypt?:
     | {
         readonly except?:
@@ -194,11 +227,11 @@ export interface KnownFields<Events extends EventType, Name> {
     | undefined
 }
 
-/** The names in `encrypt.except` of one event or several. */
-export type ExceptIn<Given> = Given extends readonly (infer One)[]
-  ? ExceptIn<One>
-  : Given extends { readonly encrypt?: infer Option }
+/** The field names in `encrypt.except` of an event, or of an array of events. */
+export type ClearFieldsIn<Events> = Events extends readonly (infer One)[]
+  ? ClearFieldsIn<One>
+  : Events extends { readonly encrypt?: infer Option }
     ? Option extends { readonly except?: infer List }
-      ? Item<List>
+      ? ItemOf<List>
       : never
     : never

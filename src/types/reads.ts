@@ -3,94 +3,114 @@ import type { AppendCondition } from './appends.js'
 import type { Checkpoint, ClockInput, EventType, OneOrMore, RecordedEvent } from './events.js'
 
 /**
- * A pattern for names. A string may end in a star (`'user:*'`, `'org:acme/*'`). `exact` and `prefix` take their string
- * literally, so they are safe for untrusted input.
+ * A pattern that matches entities or scopes.
+ *
+ * - `'user:1'` matches exactly that name.
+ * - `'*'` matches everything. In a string, only a trailing `*` is a wildcard.
+ * - For entities, `'user:*'` matches every name with that prefix.
+ * - For scopes, `'org:acme/*'` matches `org:acme` and everything below it, but not `org:acme2`. A scope such as
+ *   `'org:acme*'` is rejected, because it would match too much.
+ * - `{ exact }` and `{ prefix }` take their text literally, so use them for untrusted input.
+ * - `{ glob }` is a {@link Glob}.
  */
 export type Pattern = string | { readonly exact: string } | { readonly prefix: string } | Glob
 
-/** A pattern with wildcards: `*` is any text, `?` is one code point, and a backslash escapes the next character. */
+/** A pattern with wildcards anywhere, such as `{ glob: 'order-*-eu' }`. */
 export interface Glob {
+  /**
+   * The pattern, of up to 4096 bytes. `*` matches any text, including `/`. `?` matches one code point, and a backslash
+   * escapes the next character.
+   */
   readonly glob: string
 }
 
 /**
- * Bounds on the clock, compared bytewise. `from` and `to` are inclusive, `before` is exclusive. A Date covers its
- * whole millisecond. One before 1970 comes before all clocks, one later than 2554 after them.
+ * A range of event times. Clocks are compared byte by byte. A `Date` covers its whole millisecond. A date before 1970
+ * sorts before every clock, and one after 2554 sorts after every clock.
  */
 export interface ClockRange {
-  /** The first clock. */
+  /** The start of the range, inclusive. */
   readonly from?: ClockInput
-  /** The last clock. */
+  /** The end of the range, inclusive. */
   readonly to?: ClockInput
-  /** The first clock after the range, instead of `to`. */
+  /** The end of the range, exclusive. Use it instead of `to`. */
   readonly before?: ClockInput
 }
 
+/** A single value that a {@link JsonMatch} compares with a stored one. */
 export type Scalar = string | number | bigint | boolean | null
 
-/** A number that is compared with all its digits, as `JSON.rawJSON()` makes it. `query.filters` has bigints in this form. */
+/**
+ * A number that is compared with all its digits, in the form that `JSON.rawJSON()` returns. In `query.filters`, bigints
+ * appear in this form.
+ */
 export interface ExactNumber {
+  /** The digits of the number, as JSON text. */
   readonly rawJSON: string
 }
 
 /**
- * Members that stored JSON must have. Each must be there and equal, or equal to one of a list. An object is matched member by
- * member. If the stored value is an array, one of its items must match all members.
+ * The fields that a JSON payload or metadata must have. For example,
+ * `{ customer: 'ada', status: ['open', 'late'], address: { city: 'Oslo' } }` requires all three fields.
  *
- * A `number` is compared as JavaScript reads the stored one, which rounds long numbers. With a bigint every digit counts, so pass
- * 64-bit ids that way.
- *
- * `{}` and an explicit undefined are rejected.
+ * - A single value is compared with `===`, and an array means any one of its values.
+ * - An object is matched field by field, down to 100 levels.
+ * - If the stored value is an array of objects, one element must match all the fields, as in
+ *   `{ lines: { sku: 7, count: 1 } }`. However, `{ labels: 'red' }` does not match a stored `['red']`.
+ * - A `number` is compared after JavaScript has rounded the stored one. A bigint is compared with all its digits, so
+ *   use one for 64-bit ids.
+ * - `{}` and fields that are `undefined` are rejected.
  */
 export interface JsonMatch {
   readonly [member: string]: Scalar | readonly (Scalar | ExactNumber)[] | JsonMatch
 }
 
 /**
- * A filter for events. Every coordinate that is given must match. In a list, one item must match, so an empty list matches
- * nothing. An explicit undefined is rejected, because it would match everything.
+ * Selects events. An event must match every key of the filter. Where a key has an array, the event must match one of
+ * its items, so an empty array matches nothing. A key that is `undefined` is rejected, because ignoring it would match
+ * too much.
+ *
+ * Without a secondary index, the keys `payload`, `metadata` and `id` are checked by reading every event that the other
+ * keys select.
  *
  * @example
  * ```ts
- * import { Store } from 'tetralog'
- *
- * const store = await Store.memory()
  * await store.append({ entity: 'order:1', fact: 'placed', payload: { customer: 'ada', total: 3 } })
  * console.log(await store.query({ fact: 'placed', payload: { customer: 'ada' } }).count()) // 1
- * await store.close()
  * ```
  */
 export interface Filter<E extends EventType = EventType> {
-  /** The entity (stream id), or one of a list. `'user:*'` matches all with that prefix. */
+  /** The entity (stream id), or several. `'user:*'` matches every entity with that prefix. */
   readonly entity?: OneOrMore<Pattern>
-  /** The fact (event type), or one of a list. */
+  /** The fact (event type) or a glob, or several. */
   readonly fact?: OneOrMore<E['fact'] | Glob>
-  /** The scope, or one of a list. `'org:acme/*'` includes everything below it. */
+  /** The scope, or several. `'org:acme/*'` matches that scope and everything below it. */
   readonly scope?: OneOrMore<Pattern>
-  /** The event time. */
+  /** A range for the event time. */
   readonly clock?: ClockRange
-  /** Tags of which the event has one, or all. */
+  /** The event must have at least one of the tags in `any`, and every tag in `all`. */
   readonly tags?: { readonly any?: readonly string[]; readonly all?: readonly string[] }
-  /** Members of a JSON payload. Other payloads, and those that cannot be read, match nothing. */
+  /** Fields of a JSON payload. Text, binary and undecodable payloads never match. */
   readonly payload?: JsonMatch
-  /** Members of JSON metadata. */
+  /** Fields of JSON metadata. */
   readonly metadata?: JsonMatch
-  /** The event's UUID, or one of a list. */
+  /** The event's UUID, or several. */
   readonly id?: OneOrMore<string>
 }
 
+/** The facts that a filter, or an array of filters, can match. */
 type FactsOf<F> = F extends readonly (infer I)[]
   ? FactsOf<I>
   : F extends { readonly fact: infer K }
     ? K extends readonly (infer J)[]
-      ? Named<J>
-      : Named<K>
+      ? FactsMatchedBy<J>
+      : FactsMatchedBy<K>
     : string
 
-/** A glob may match any fact. */
-type Named<K> = K extends Glob ? string : K
+/** The facts that one value of a filter's `fact` can match: that fact, or any string if it is a glob. */
+export type FactsMatchedBy<K> = K extends Glob ? string : K
 
-/** The event types that a filter selects, as far as its facts determine them. */
+/** The members of the event union `E` that the filter `F` can match, judging by its facts. */
 export type Picked<E extends EventType, F> = E extends EventType
   ? string extends E['fact']
     ? E
@@ -99,135 +119,171 @@ export type Picked<E extends EventType, F> = E extends EventType
       : never
   : never
 
-/** The same under the name that declarations of read models and consumers use. */
+/** Another name for {@link Filter}. */
 export type Where<E extends EventType = EventType> = Filter<E>
 
-/** One or more filters, one of which must match. A query represents its filters, and must not have a window. */
+/** A filter, a query without a window, or an array of these. An event must match at least one of them. */
 export type Match<E extends EventType = EventType> = OneOrMore<
   Filter<E> | { readonly filters: readonly Filter[] }
 >
 
-/** The window of a read. Numbers are positions. In `stream()` they are versions, except for `asOf`. */
+/**
+ * The *window* of a read: where it starts and ends, and its direction. `from` and `after` are positions, except in
+ * {@link Store.stream}, where they are versions.
+ *
+ * A read that starts beyond the head is empty, except that a backwards read by position then starts at the newest
+ * event.
+ */
 export interface ReadOptions {
-  /** The first event to read. Default: the beginning, or the head if backwards. */
+  /** The first event to read. Default: the oldest, or with `backwards` the newest. */
   readonly from?: number | undefined
   /**
-   * The last event that was read before (the page token). The read continues after it in reading order; -1 is the start. A
-   * checkpoint refers to the whole log, in `stream()` too. The read rejects with ERR_CHECKPOINT_DIVERGED if the log does not
-   * have its event.
+   * Continues after this event, in the direction and order of the read. Use it for pagination, by passing the last
+   * event of the previous page. -1 and `''` mean the start. It cannot be combined with `from`.
+   *
+   * It also accepts an event's `checkpoint`, even in `stream()`. The read then rejects with `ERR_CHECKPOINT_DIVERGED`
+   * if the log no longer has that event, as after restoring an older backup.
    */
   readonly after?: number | Checkpoint | undefined
-  /** Reads as if the log ended with this position, or with what was recorded by this time. Default: the head. */
+  /**
+   * Reads as if the log ended at this position, or with the last event recorded by this time, whatever the events'
+   * clocks say. A number is always a position, and one beyond the head rejects with `ERR_POSITION_AHEAD`. Default: the
+   * head.
+   */
   readonly asOf?: number | Date | undefined
-  /** The maximum number of events to read. 0 returns nothing. */
+  /** The maximum number of events to read. With 0, the read is empty. */
   readonly limit?: number | undefined
-  /** Returns the newest event first. */
+  /** Returns the newest event first. Default: `false`. */
   readonly backwards?: boolean | undefined
-  /** Stops the read on an abort, and rejects it with `signal.reason`. */
+  /** Aborting it stops the read, which rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }
 
+/** The options of {@link Store.query}: a window and an order. */
 export interface QueryOptions extends ReadOptions {
-  /** Default: `'position'`. In the order of clocks, equal clocks are ordered by position. */
+  /**
+   * Orders events by `'position'` or by `'clock'`. Events with equal clocks are ordered by position. Default:
+   * `'position'`.
+   */
   readonly orderBy?: 'position' | 'clock' | undefined
 }
 
-/** Changes the state and returns nothing, or returns the next state. Must not be async. */
-// biome-ignore lint/suspicious/noConfusingVoidType: functions that are declared to return nothing fit too
+/**
+ * A reducer function. It either changes the state and returns nothing, or returns the next state. It must be
+ * synchronous.
+ */
+// biome-ignore lint/suspicious/noConfusingVoidType: a function that is declared to return void must be accepted
 export type Apply<S, T> = (state: S, item: T) => S | void
 
-/** A lazy, repeatable read result. Each loop and each method call reads again, up to the head at its start. */
+/**
+ * The lazy result of a read. Nothing is read until you loop over it with `for await` or call one of its methods, and
+ * `console.log()` only describes it. Each use reads again, and sees the log as it was when that use began. Leaving a
+ * loop with `break` frees its resources.
+ *
+ * A read rejects with `ERR_CLOSED` if the store closes, and with `signal.reason` if it is aborted. If it reaches
+ * damage, it yields everything before the damage, and then rejects with `ERR_CORRUPT`.
+ */
 export interface Reading<T> extends AsyncIterable<T, undefined> {
-  /** Yields batches of up to 512 items and about 1 MiB, never empty. This is the fastest loop. */
+  /** Yields the items in non-empty arrays of up to 512 items and about 1 MiB. This is the fastest way to loop. */
   batches(): AsyncIterable<readonly T[], undefined>
-  /** Returns all items in a list. */
+  /** Returns all items in an array. */
   toArray(): Promise<T[]>
   /**
-   * Applies the items to a state, in order, and returns the final state.
+   * Applies each item to a state, in order, and returns the final state.
+   *
+   * @param apply Changes the state and returns nothing, or returns the next state.
+   * @param initial The state before the first item.
    *
    * @example
    * ```ts
-   * import { Store } from 'tetralog'
-   *
-   * const store = await Store.memory()
    * await store.append({ entity: 'account:1', fact: 'deposited', payload: 30 })
    * await store.append({ entity: 'account:1', fact: 'deposited', payload: 12 })
    * const events = store.stream<{ fact: 'deposited'; payload: number }>('account:1')
    * console.log(await events.reduce((sum, event) => sum + event.payload, 0)) // 42
-   * await store.close()
    * ```
    */
   reduce<S>(apply: Apply<S, T>, initial: S): Promise<S>
   /** Returns the first item, or `undefined` if there is none. */
   first(): Promise<T | undefined>
-  /** Returns the number of items, from the indexes where possible. */
+  /** Returns the number of items. The indexes can often supply it without reading any events. */
   count(): Promise<number>
 }
 
-type Narrow<E extends EventType, F> = string extends E['fact']
+/** The members of the event union `E` that have one of the facts `F`. */
+export type NarrowByFact<E extends EventType, F> = string extends E['fact']
   ? E
   : Extract<E, { readonly fact: F }>
 
 /**
- * A query. It is immutable, so each method returns a new one. Each coordinate can be given once, `tagged()` any number of
- * times. A method of the window replaces the value that was given earlier.
+ * A read by filters, which you can refine with chained methods. A query is immutable, so each of these methods returns
+ * a new one.
+ *
+ * A method that filters applies to every filter of the query. It can set each key only once, except that you may call
+ * `tagged()` repeatedly. A method that sets an option of the read, such as `limit()`, replaces any earlier value.
  */
 export interface Query<E extends EventType = EventType> extends Reading<RecordedEvent<E>> {
-  /** Events with any of these facts. */
-  fact<const F extends E['fact'] | Glob>(...anyOf: readonly F[]): Query<Narrow<E, Named<F>>>
-  /** Events of any of these entities. `'user:*'` matches all with that prefix. */
+  /** Selects events with any of these facts. */
+  fact<const F extends E['fact'] | Glob>(
+    ...anyOf: readonly F[]
+  ): Query<NarrowByFact<E, FactsMatchedBy<F>>>
+  /** Selects events of any of these entities. `'user:*'` matches every entity with that prefix. */
   entity(...anyOf: readonly Pattern[]): Query<E>
-  /** Events in any of these scopes. `'org:acme/*'` includes everything below it. */
+  /** Selects events in any of these scopes. `'org:acme/*'` matches that scope and everything below it. */
   scope(...anyOf: readonly Pattern[]): Query<E>
-  /** Sets the `from` of a {@link ClockRange}, which is inclusive. */
+  /** Selects events whose clock is at or after this time. */
   since(clock: ClockInput): Query<E>
-  /** Sets the `to` of a {@link ClockRange}, which is inclusive. With a Date it includes the whole millisecond. */
+  /** Selects events whose clock is at or before this time. A `Date` includes its whole millisecond. */
   until(clock: ClockInput): Query<E>
-  /** Events that have all of these tags. */
+  /** Selects events that have all of these tags. */
   tagged(...allOf: readonly string[]): Query<E>
-  /** Events that have any of these tags. */
+  /** Selects events that have at least one of these tags. */
   taggedAny(...anyOf: readonly string[]): Query<E>
-  /** Begins with the event at this position. */
+  /** Starts with the event at this position. */
   from(position: number): Query<E>
-  /** Continues after a position or checkpoint: the page token from the last event of a page. */
+  /** Continues after a position or checkpoint, such as that of the last event of the previous page. */
   after(position: number | Checkpoint): Query<E>
-  /** Reads as if the log ended with this position, or with what was recorded by this time. */
+  /** Reads as if the log ended at this position, or with the last event recorded by this time. */
   asOf(position: number | Date): Query<E>
   /** Returns at most this many events. */
   limit(count: number): Query<E>
   /** Returns the newest event first. */
   backwards(): Query<E>
-  /** Orders the events by position (append order) or by clock. */
+  /** Orders the events by position, which is the order of appending, or by clock. */
   orderBy(order: 'position' | 'clock'): Query<E>
-  /** Stops the read on an abort, and rejects it with `signal.reason`. */
+  /** Stops the read when the signal is aborted. The read then rejects with `signal.reason`. */
   signal(signal: AbortSignal): Query<E>
-  /** The query's filters, of which an event must match one. */
+  /** The query's filters, frozen. An event must match at least one of them. */
   readonly filters: readonly Filter[]
   /**
-   * Reads all matching events up to the head. Pass `unless` to an append, so that it fails if another event matches by
-   * then.
+   * Reads all matching events, for a decision that depends on them.
    *
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the query has a window.
+   * @returns The `events`, the `head` position up to which the log was read, and the condition `unless`. Pass that to
+   *   an append, which then fails if another matching event has arrived since.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the query has a window.
    */
   boundary(): Promise<{ events: RecordedEvent<E>[]; head: number; unless: AppendCondition }>
-  /** Returns a human-readable query plan. It names the indexes that were used, or suggests one. */
+  /**
+   * Runs the query, and returns a description of its `plan` and the number of records that it examined. The plan names
+   * the indexes that were used. Beyond 100,000 records, it suggests an index if one would help.
+   */
   explain(): Promise<{ plan: string; recordsTouched: number }>
 }
 
-/** The events of one correlation, and what has caused what. */
+/** The events that share a correlation id, and which of them caused which. */
 export interface Lineage<E extends EventType = EventType> {
-  /** In position order. */
+  /** The events, in position order. */
   readonly events: readonly RecordedEvent<E>[]
-  /** Pairs of positions. */
+  /** Pairs of positions in which the effect's `metadata.causationId` is the id of the cause. */
   readonly edges: readonly (readonly [cause: number, effect: number])[]
-  /** Returns the graph in the language of Graphviz. */
+  /** Returns the graph in the DOT language, for drawing with Graphviz. */
   toDot(): string
 }
 
-/** An entity that has events. */
+/** An entity that has visible events. */
 export interface EntityInfo {
+  /** The stream id. */
   readonly entity: string
-  /** Number of its events. */
+  /** The number of its visible events. */
   readonly events: number
   /** The version of its newest event. */
   readonly version: number
@@ -235,34 +291,41 @@ export interface EntityInfo {
   readonly position: number
 }
 
-/** A fact, and the number of events that have it. */
+/** A fact that is in use. */
 export interface FactInfo {
+  /** The event type. */
   readonly fact: string
+  /** The number of visible events with this fact. */
   readonly events: number
 }
 
-/** A scope, and the number of events in it, without those below it. Events without a scope are in `''`. */
+/** A scope that is in use. */
 export interface ScopeInfo {
+  /** The scope. Events without one are counted under `''`. */
   readonly scope: string
+  /** The number of visible events in exactly this scope, excluding the scopes below it. */
   readonly events: number
 }
 
-/** A tag, and the number of events that have it. */
+/** A tag that is in use. */
 export interface TagInfo {
+  /** The tag. */
   readonly tag: string
+  /** The number of visible events with this tag. */
   readonly events: number
 }
 
-/** Which names to list. */
+/** The options for listing entities, facts, scopes or tags. */
 export interface NameOptions {
-  /** Lists names that start with this text. */
+  /** Lists only the names that start with this text. */
   readonly prefix?: string | undefined
-  /** The last name that was read before (the page token). */
+  /** Continues after this name. Use it for pagination, by passing the last name of the previous page. */
   readonly after?: string | undefined
   /** The maximum number of names to list. */
   readonly limit?: number | undefined
-  /** Ends the reading on an abort. */
+  /** Aborting it stops the listing. */
   readonly signal?: AbortSignal | undefined
 }
 
+/** Another name for {@link NameOptions}. */
 export type EntityOptions = NameOptions

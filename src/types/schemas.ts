@@ -1,10 +1,10 @@
-// Schemas of payloads, and the types of the events that they describe.
+// Payload schemas, and the event types that are inferred from them.
 import type { AnyEvents, Bytes, EventType } from './events.js'
-import type { DeclarationOf, IfValid, Personal, WithPersonal } from './personal.js'
+import type { CheckedDeclaration, DeclarationOf, Personal, WithPersonal } from './personal.js'
 
 /**
- * A schema of any library that follows Standard Schema, as zod, valibot and arktype do. The interface is copied from
- * https://standardschema.dev, whose authors recommend that.
+ * A schema from any library that implements Standard Schema, such as zod, valibot or arktype. This interface is copied
+ * from https://standardschema.dev, as its authors recommend.
  */
 export interface StandardSchemaV1<Input = unknown, Output = Input> {
   readonly '~standard': {
@@ -17,30 +17,39 @@ export interface StandardSchemaV1<Input = unknown, Output = Input> {
   }
 }
 
+/** The result of validating a value with a {@link StandardSchemaV1}: the output value, or the problems found. */
 export type StandardSchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly StandardSchemaIssue[] }
 
-interface StandardSchemaIssue {
+/** A problem as a {@link StandardSchemaV1} reports it. */
+export interface StandardSchemaIssue {
+  /** A description of the problem. */
   readonly message: string
+  /** The keys that lead to the invalid value. */
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
 }
 
-/** An issue that a schema found in a payload. The path leads from the payload to the field. */
+/** A problem that a schema found in a payload, as listed in the `issues` of `ERR_INVALID_ARGUMENT`. */
 export interface PayloadIssue {
+  /** The schema's description of the problem. */
   readonly message: string
+  /** The keys that lead from the payload to the invalid field. */
   readonly path: readonly PropertyKey[]
 }
 
-/** The schema of each fact's payload. */
+/** A payload schema for each fact. */
 export type Schemas = { readonly [fact: string]: StandardSchemaV1 }
 
 type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['input']
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
 
 /**
- * The events that schemas describe, for folds and functions that are defined outside the store. If the store declares personal
- * data, pass that declaration too: `EventsOf<typeof schemas, typeof personal>`.
+ * The event union that a set of schemas describes. Use it to type folds and functions that you define apart from the
+ * store. If the store declares personal data, pass that declaration too: `EventsOf<typeof schemas, typeof personal>`.
+ *
+ * `append()` accepts each schema's input type. Reads return its output type as JSON preserves it, so a `Date` becomes a
+ * string.
  *
  * @example
  * ```ts
@@ -52,28 +61,30 @@ type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>
  *   initial: () => 0,
  *   apply: (total, event) => (event.fact === 'placed' ? total + event.payload.total : total),
  * }
- * const store = await Store.memory({ schemas })
+ * await using store = await Store.memory({ schemas })
  * await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 3 } })
  * console.log((await store.load(total, 'order:1')).state) // 3
- * await store.close()
  * ```
  */
 export type EventsOf<S extends Schemas, P extends Personal = never> = {
   [F in keyof S & string]: WithPersonal<
     {
       readonly fact: F
-      /** What is read. */
-      readonly payload: Stored<OutputOf<S[F]>>
-      // biome-ignore lint/suspicious/noExplicitAny: folds and functions for events with or without metadata fit then
+      /** The payload that reads return. */
+      readonly payload: AfterStorage<OutputOf<S[F]>>
+      // biome-ignore lint/suspicious/noExplicitAny: this accepts folds and functions with or without a metadata type
       readonly metadata?: any
-      /** What `append()` takes in place of `payload`, in a list. No event has this member. */
+      /** The payload type that `append()` accepts, wrapped in a tuple. This member exists only in the type. */
       readonly '~input'?: readonly [InputOf<S[F]>]
     },
     P
   >
 }[keyof S & string]
 
-/** The type of `encryption.personal` when a store is opened. The store's event type decides it, or else its schemas. */
+/**
+ * The type that `encryption.personal` must have when a store is opened. It is checked against the store's event type if
+ * you pass one, and otherwise against its schemas.
+ */
 export type CheckedPersonal<
   P,
   S extends Schemas,
@@ -81,15 +92,15 @@ export type CheckedPersonal<
 > = 0 extends 1 & Events
   ? string extends keyof S
     ? Personal
-    : IfValid<P, EventsOf<S>>
+    : CheckedDeclaration<P, EventsOf<S>>
   : DeclarationOf<Events>
 
-/** What is read of a value that was stored: of a Date, which JSON has as text, a string. */
-type Stored<T> = 0 extends 1 & T ? T : T extends Uint8Array ? Bytes : InJson<T>
-type InJson<T> = T extends string | number | boolean | null | undefined
+/** The type of a value after it is stored and read back. For example, a `Date` becomes a string. */
+type AfterStorage<T> = 0 extends 1 & T ? T : T extends Uint8Array ? Bytes : AfterJson<T>
+type AfterJson<T> = T extends string | number | boolean | null | undefined
   ? T
   : T extends { toJSON(...rest: never): infer J }
     ? J
     : T extends object
-      ? { [K in keyof T]: InJson<T[K]> }
+      ? { [K in keyof T]: AfterJson<T[K]> }
       : T

@@ -1,44 +1,64 @@
 // Serving a store to other processes and machines.
 
+/** The options of {@link Store.serve}. */
 export interface ServeOptions {
-  /** The address to listen on. Default: `127.0.0.1` and `::1`. Any beyond loopback needs `tls` and authentication, or `insecure`. */
+  /**
+   * The address to listen on. Any address other than loopback requires both `tls` and a form of authentication
+   * (`tokens`, `jwt` or `tls.ca`), or else `insecure`. Default: `127.0.0.1` and `::1`.
+   */
   readonly host?: string | undefined
-  /** Default: 2113. With 0 the system chooses one. */
+  /** The port to listen on. With 0, the system picks a free one. Default: 2113. */
   readonly port?: number | undefined
   /**
-   * Paths of the certificate chain and of its key, in PEM. With `ca`, only clients with a certificate of that authority can connect
-   * (mTLS). The files are read again when they change.
+   * Enables TLS. `cert` and `key` are the paths of the certificate chain and its private key, in PEM. If you also set
+   * the path `ca`, only clients with a certificate from that authority can connect (mTLS). The files are reloaded when
+   * they change.
    */
   readonly tls?:
     | { readonly cert: string; readonly key: string; readonly ca?: string | undefined }
     | undefined
   /**
-   * The path of a file with a line for each token: its permission, the token, and a name, as in `append Zk3v… shop`. It is read
-   * again when it changes. With this file, every caller needs a token.
+   * The path of the token file. Each line has a permission, a token and a name, as in `append Zk3v… shop`. With this
+   * option, every caller needs a token. The file is reloaded when it changes.
    */
   readonly tokens?: string | undefined
-  /** Accepts signed tokens (JWT). Then every caller needs a token. */
+  /**
+   * Accepts signed tokens (JWT). Set `secret`, or `jwks` with `issuer` and `audience`, or both. With this option, every
+   * caller needs a token.
+   */
   readonly jwt?:
     | {
         /** The path of a file with the secret for HS256. */
         readonly secret?: string | undefined
-        /** The path or URL of an identity provider's key set. It needs `issuer` and `audience`. */
+        /** The path or URL of an identity provider's key set. Requires `issuer` and `audience`. */
         readonly jwks?: string | undefined
-        /** The `iss` of the provider's tokens, or several of which any counts. */
+        /** The `iss` that the provider's tokens must have, or a list of accepted values. */
         readonly issuer?: string | readonly string[] | undefined
-        /** The same for their `aud`, or for the `client_id` of a token without one. */
+        /** The accepted `aud`, or a list of them. For a token without `aud`, its `client_id` is checked. */
         readonly audience?: string | readonly string[] | undefined
-        /** The claim with their permission. A dot leads into an object, as in `app_metadata.tetralog`. Default: `tetralog`. */
+        /**
+         * The claim that holds the token's permission. It may be a path such as `app_metadata.tetralog`. Default:
+         * `tetralog`.
+         */
         readonly claim?: string | undefined
       }
     | undefined
-  /** The origins whose pages may call with a bearer token (CORS), like `https://app.example.org` or `capacitor://localhost`. */
+  /**
+   * The origins whose web pages may call the server with a bearer token (CORS), such as `https://app.example.org` or
+   * `capacitor://localhost`.
+   */
   readonly origins?: readonly string[] | undefined
-  /** The path of a module whose default export has a schema for each fact. They validate the appends of all clients. */
+  /**
+   * The path of a module whose default export has a schema for each fact. The server loads it at the start, and
+   * validates the appends and imports of all clients with it.
+   */
   readonly schemas?: string | URL | undefined
-  /** What the console calls the store, like `staging`. Callers see it without a token. */
+  /** The store's name in the web console, such as `staging`. It is visible without a token. */
   readonly name?: string | undefined
-  /** Serves beyond loopback without `tls` or without `tokens`. Without `tokens`, whoever reaches the port may read and append. */
+  /**
+   * Allows a `host` other than loopback without TLS or without authentication. Without authentication, anyone who can
+   * reach the port may read and append. Default: `false`.
+   */
   readonly insecure?: boolean | undefined
 }
 
@@ -46,8 +66,8 @@ export interface ServeOptions {
 export interface Serving {
   /** The server's address, such as `http://localhost:2113`. */
   readonly url: string
-  /** A token with `admin` permission, generated at the start. */
+  /** A token with `admin` permission. A new one is generated each time the server starts. */
   readonly token: string
-  /** Stops accepting calls, lets running ones finish, and ends streams. The store stays open. */
+  /** Stops accepting requests, waits for running ones, and ends open streams. The store stays open. */
   close(): Promise<void>
 }

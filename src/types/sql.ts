@@ -2,56 +2,84 @@
 import type { EventType, RecordedEvent } from './events.js'
 import type { ProjectOptions } from './folds.js'
 
-/** An attempt that has failed, and will be repeated. */
+/** A failed attempt to update the tables, which will be retried. */
 export interface SqlFailure<Event = RecordedEvent> {
-  /** The event at which `apply` failed. It is undefined if something else failed, such as the connection or the commit. */
+  /**
+   * The event for which `apply` threw. It is `undefined` if something else failed, such as the connection or the
+   * commit.
+   */
   readonly event: Event | undefined
-  /** The number of failures in a row, from 1. */
+  /** The number of consecutive failures, starting at 1. */
   readonly attempt: number
+  /** The error that was thrown. */
   readonly error: unknown
 }
 
-/** `Sql` is the driver's connection, inside a transaction. */
+/**
+ * The options of `projectInto()`.
+ *
+ * @typeParam Sql The database driver's connection, inside a transaction.
+ */
 export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
-  /** Identifies the projection in its database: up to 200 letters, digits, and any of `_ - . : /`. */
+  /** The name of the projection in its database: up to 200 letters, digits and any of `_ - . : /`. */
   readonly name: string
-  /** Raise it when `match`, `reset` or `apply` changes, and the tables are rebuilt. Default: 1. */
+  /** Raise this to rebuild the tables, whenever `match`, `reset` or `apply` changes. Default: 1. */
   readonly revision?: number | undefined
   /** Drops and creates the tables. It runs once for each revision, in a transaction. */
   readonly reset: (sql: Sql) => unknown
-  /** Writes one event to the tables. It must return or await its queries. If it throws, the transaction is rolled back and retried. */
+  /**
+   * Writes one event to the tables. It must return or await its queries. If it throws, the transaction is rolled back
+   * and retried, with a delay that grows to 5 seconds.
+   */
   readonly apply: (sql: Sql, event: Event) => unknown
-  /** Allows tables that lack expired events. By default, the projection stops with ERR_HISTORY_HIDDEN. */
+  /**
+   * Builds the tables from the remaining events if others have expired. Without this option, the projection stops with
+   * `ERR_HISTORY_HIDDEN`. Default: `false`.
+   */
   readonly partial?: boolean | undefined
-  /** Called until the events that were stored at the start are in the tables. `events` counts those that this process has applied. */
+  /**
+   * Called while the projection catches up with the events that were stored when it started. `events` counts those that
+   * this process has applied.
+   */
   readonly onProgress?: ProjectOptions['onProgress']
-  /** Called after each failed attempt. Without it, a failure raises a warning. */
+  /** Called after each failed attempt. Without this listener, a failure raises a warning. */
   readonly onRetry?: ((failure: SqlFailure<Event>) => void) | undefined
-  /** Closes the projection on an abort. While it waits for the database at its start, `projectInto()` rejects instead. */
+  /**
+   * Aborting it closes the projection. If `projectInto()` is still waiting for the database, that call rejects instead.
+   */
   readonly signal?: AbortSignal | undefined
 }
 
-/** Tables that follow the log. */
+/** A running projection that keeps SQL tables up to date with the log. */
 export interface SqlProjection extends AsyncDisposable {
-  /** Its name in `store.consumers`: the projection's name, `@`, and the id that the database keeps for it. */
+  /** Its name in `store.consumers`: the projection's name, an `@`, and an id that is stored in the database. */
   readonly consumer: string
-  /** Whether this process applies the events. The others are on standby. */
+  /** Whether this process applies the events. Other processes that run the same projection are standbys. */
   readonly active: boolean
-  /** The tables contain everything that matches up to this position, as far as this process knows. */
+  /** The last position up to which this process has seen the tables contain every matching event. */
   readonly position: number
-  /** Whether it is active, and was caught up at the last check of the log. */
+  /** Whether it is active, and had applied every stored event when it last checked the log. */
   readonly live: boolean
   /**
-   * Resolves when the tables contain everything up to a position; default: the current head. It works in every process, and waits
-   * through retries and outages.
+   * Waits until the tables contain every matching event up to a position. It also works on a standby, and keeps waiting
+   * through retries and outages. Do not await it in `apply`.
+   *
+   * @param position Default: the head position at the time of the call.
+   * @throws {TetralogError} `ERR_POSITION_AHEAD` if the position is beyond the head.
    */
   upTo(position?: number): Promise<void>
-  /** Resolves when the projection is closed. Rejects with the error that stopped it. */
+  /**
+   * Resolves when the projection is closed, or rejects with the error that stopped it. Such an error also raises the
+   * warning `TETRALOG_PROJECTION_STOPPED`.
+   */
   readonly stopped: Promise<void>
-  /** Lets the projection keep the process alive until it is closed. This is the default, until `unref()`. */
+  /** Makes the projection keep the process alive until it is closed. This is the default. */
   ref(): this
-  /** Lets the process end while the projection waits for events. */
+  /** Allows the process to exit while the projection waits for events. */
   unref(): this
-  /** Stops it, and rolls back a batch that is under way. The database stays open. */
+  /**
+   * Stops the projection, and rolls back any batch in progress. The database stays open. Call this, or `store.close()`,
+   * before you close the database.
+   */
   close(): Promise<void>
 }

@@ -1,4 +1,4 @@
-// Opening, checking and repairing a store.
+// The options and reports of opening, verifying and repairing a store.
 
 import type { Durability } from './appends.js'
 import type { ClusterStats, Journal, NodeLink } from './cluster.js'
@@ -8,184 +8,273 @@ import type { Schemas } from './schemas.js'
 import type { BucketOptions, BucketStats } from './uploads.js'
 
 /**
- * Returns the payload that a program sees instead of the stored one, which is `event.payload` here; `undefined` leaves it as it
- * is. Called when a payload is first read. Reads, folds and subscriptions see its result; `bytes()`, `text()`, `json()`,
- * `toJSON()`, filters and exports see the stored payload.
+ * Converts the payload of an old event to the shape that your program expects. It receives the event with its stored
+ * payload, and returns the new payload, or `undefined` to keep the stored one.
+ *
+ * It is called when a payload is first accessed. Reads, folds and subscriptions see its result. Filters, exports,
+ * `bytes()`, `text()`, `json()` and `toJSON()` see the stored payload.
  */
 export type Upcast = (event: RecordedEvent) => unknown
 
-/** The options of `Store.memory()`. With personal data, name the declaration: `MemoryOptions<typeof personal>`. */
+/**
+ * The options of {@link Store.memory}.
+ *
+ * @typeParam P The type of `encryption.personal`, as in `MemoryOptions<typeof personal>`.
+ */
 export interface MemoryOptions<P = never> {
-  /** Default: 16 MiB. At most 48 MiB. */
+  /** The size of the largest payload that an append accepts, up to 48 MiB. Default: 16 MiB. */
   readonly maxPayloadBytes?: number | undefined
-  /** Default: 256 MiB. From 1 MiB to 4 GiB - 1. */
+  /** The maximum size of one log file (*segment*), from 1 MiB to one byte less than 4 GiB. Default: 256 MiB. */
   readonly segmentMaxBytes?: number | undefined
-  /** Converts old payloads to the shapes that the program expects. */
+  /** Converts old payloads to the shapes that your program expects, when they are read. */
   readonly upcast?: Upcast | undefined
   /**
-   * A payload schema per fact, from any Standard Schema library. Every append is validated, and the schema's output is stored.
-   * Facts without a schema are rejected. Reads are not validated.
+   * A payload schema for each fact, from any Standard Schema library. The store infers its event type from them.
+   *
+   * Every append through this `Store` object is validated, and the schema's output is stored. A fact without a schema
+   * is rejected. Metadata and events that are already stored are not validated.
    */
   readonly schemas?: Schemas | undefined
-  /** Encrypts the facts in `personal` and events with `encrypt`, decrypts their payloads, and enables `erase()`. */
+  /**
+   * Encrypts personal data with a key for each person, and enables {@link Store.erase} and {@link Store.rewrap}. Only
+   * this `Store` object sees the plaintext.
+   */
   readonly encryption?: EncryptionOptions<P> | undefined
   /**
-   * The keys of a protected store, whose bytes have MACs that every read checks. A store that is created with them is protected
-   * for good. An existing one needs `Store.protect()` first.
+   * The keys of a protected store, whose data is authenticated by MACs that every read checks. A store that is created
+   * with this option is protected permanently. To protect an existing store, call {@link Store.protect} first.
    */
   readonly integrity?: IntegrityOptions | undefined
-  /** A fake clock from `manualTime()`, which only the test advances. Default: the system clock. */
+  /** A fake clock from {@link manualTime}, for tests. Several stores can share one. Default: the system clock. */
   readonly time?: ManualTime | undefined
 }
 
-/** A fake clock for in-memory stores in tests. See `manualTime()`. */
+/** A fake clock for in-memory stores, which moves only when a test advances it. Create one with {@link manualTime}. */
 export interface ManualTime {
+  /** The current time of the clock. */
   readonly now: Date
   /**
-   * Moves the time forwards. The promise resolves when everything that falls due until then is done, in order. The time has
-   * moved when the call returns.
+   * Moves the clock forwards, and runs everything that becomes due, in order. The promise resolves when that work is
+   * done.
+   *
+   * Normally the clock shows the new time as soon as the call returns. While a consumer with timers runs, the clock
+   * stops at each due time instead, so that handlers see and record that time. It then reaches the end only when the
+   * promise resolves.
+   *
+   * @param ms The number of milliseconds to advance.
    */
   advance(ms: number): Promise<void>
 }
 
-/** The options of `Store.open()`. With personal data, name the declaration: `StoreOptions<typeof personal>`. */
+/**
+ * The options of {@link Store.open}. They are not stored, so pass them each time you open the store.
+ *
+ * @typeParam P The type of `encryption.personal`, as in `StoreOptions<typeof personal>`.
+ */
 export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> {
-  /** Default: `'sync'`. With a journal it applies only to the node's local copy, and defaults to `'interval'`. */
+  /**
+   * When an append resolves. Default: `'sync'`.
+   *
+   * On a cluster node, an acknowledged append is always in the journal. This option then applies only to the local
+   * copy, and defaults to `'interval'`.
+   */
   readonly durability?: Durability | undefined
-  /** Opens the store read-only. Any number of read-only instances may follow a store that another process writes. */
+  /**
+   * Opens an existing store without taking its lock or writing anything. Any number of read-only instances can run
+   * beside the writer, and they see its new events. It cannot be combined with `shared`, `journal` or
+   * `compressAfterBytes`. Default: `false`.
+   */
   readonly readOnly?: boolean | undefined
   /**
-   * Lets any number of processes and threads write the store, if all of them set this option. One of them writes for all, and
-   * another one takes over when it ends. Default: `false`.
+   * Allows several processes and threads on one machine to write to the store, if all of them set this option. One of
+   * them writes on behalf of all, and another takes over when it closes or dies. Default: `false`.
    */
   readonly shared?: boolean | undefined
   /**
-   * A replication log that makes the store a cluster node. Each node has a full copy, and they agree through this journal. The
-   * store closes it. A node keeps its process alive until then.
+   * The replication log that makes this store a node of a cluster. Each node has a full copy of the store, and accepts
+   * writes. A node keeps its process alive until you close the store, which also closes the journal.
    */
   readonly journal?: Journal | undefined
-  /** How long a write waits for the journal, before ERR_JOURNAL. Default: 10,000. */
+  /**
+   * How long a write waits for the journal without progress before it rejects with `ERR_JOURNAL`, in milliseconds.
+   * Default: 10,000.
+   */
   readonly journalTimeoutMs?: number | undefined
   /**
-   * This node's peer address. It lets nodes forward their appends to the one that writes, instead of alternating as the writer.
-   * Each node must serve the store at its address.
+   * This node's address, at which it must serve the store, and its credentials for the other nodes. With it, nodes
+   * forward appends to one writer instead of competing for the journal, and a new node can clone a running one.
    */
   readonly link?: NodeLink | undefined
   /**
-   * Backs the store up continuously, to S3 or another bucket. An empty directory is restored from it. Only the process that writes
-   * uploads, so with `readOnly` the option has no effect.
+   * Backs the store up continuously to S3 or another bucket. If the directory is empty, the store is first restored
+   * from the bucket. A failing bucket does not stop appends.
+   *
+   * Only the writing process uploads. With `shared`, set the option in every process, because any may become the
+   * writer. With `readOnly`, it is needed only to read events that `localBytes` has moved off the disk.
    */
   readonly bucket?: BucketOptions | undefined
-  /** Whether a store is created if there is none. With `false` a mistyped path is an error. Default: `true`. */
+  /**
+   * Whether to create a store if the path has none. Set it to `false` so that a mistyped path is an error, and nothing
+   * is created. Default: `true`.
+   */
   readonly create?: boolean | undefined
-  /** The longest time between syncs with durability `'interval'`. Default: 100. */
+  /** With durability `'interval'`: the longest delay before a sync, from 1 to 3,600,000 milliseconds. Default: 100. */
   readonly fsyncIntervalMs?: number | undefined
-  /** The largest number of events between syncs with durability `'interval'`. Default: 1000. */
+  /** With durability `'interval'`: the number of unsynced events that triggers a sync. Default: 1000. */
   readonly fsyncEventCount?: number | undefined
-  /** The bytes that may wait for the writer. Further appends fail with ERR_OVERLOADED. Default: 256 MiB. */
+  /**
+   * How many bytes may be waiting to be written before further appends reject with `ERR_OVERLOADED`. A single append
+   * may be larger. Default: 256 MiB.
+   */
   readonly maxInFlightBytes?: number | undefined
   /**
-   * Compresses, in the background, the full segments that end at least this many bytes before the end of the log. They take about
-   * half the disk or less, and are slower to read. Earlier releases cannot open the store afterwards. Default: off.
+   * Compresses old log files in the background: every full file that ends at least this many bytes before the end of
+   * the log. With 0, all full files are compressed. They then take about half the disk space or less, and are slower to
+   * read.
+   *
+   * Releases without this option cannot open the store afterwards. Default: no compression.
    */
   readonly compressAfterBytes?: number | undefined
-  /** Memory for decompressed blocks of compressed segments. Default: 64 MiB. At least 1 MiB. */
+  /**
+   * The memory for caching blocks of compressed or cold log files, at least 1 MiB. It is not used while the store has
+   * no such files. Default: 64 MiB.
+   */
   readonly cacheBytes?: number | undefined
   /**
-   * How long to wait for another writer to close the store, before ERR_LOCKED. Default: 0. With `shared`, it is how long calls
-   * wait for an unresponsive writer, and defaults to 30 seconds.
+   * How long to wait for another writer to close the store before rejecting with `ERR_LOCKED`, in milliseconds.
+   * Default: 0.
+   *
+   * With `shared`, it is how long calls wait for an unresponsive writer or a failover, and 0 means 30 seconds.
    */
   readonly lockTimeoutMs?: number | undefined
   /**
-   * Allows a directory on NFS or SMB, which is rejected by default. It is safe only if a single machine uses the store, and the
-   * server keeps its locks and the data that it was asked to sync.
+   * Allows a directory on NFS or SMB. That is safe only if a single machine uses the store, and the file server
+   * reliably keeps its locks and synced data. Default: `false`.
    */
   readonly networkFileSystem?: boolean | undefined
-  /** Cancels opening on an abort, and rejects with `signal.reason`. The store is left unchanged. */
+  /** Aborting it cancels opening, which rejects with `signal.reason`. The store is left unchanged. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Called every 100 ms while opening reads the part of the log that no index covers, after a crash or when index files
-   * are missing, while an empty directory is restored, and while a node catches up with its journal. Otherwise it is not called.
+   * Called every 100 ms if opening has lengthy work to do: replaying the log after a crash or without index files,
+   * restoring from a bucket, or catching up with the journal. A replay ends with `share: 1`.
    */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
 
 /**
- * - `connected`: calls are answered, and followers receive new events.
- * - `degraded`: the node answers, but does not follow its journal. Reads may be stale, and the client searches for another node.
- * - `reconnecting`: the connection is lost, and the client tries to make another. Calls wait.
- * - `disconnected`: the server has refused the client, as for its token. The next call tries again.
- * - `closed`: the store is closed.
+ * The state of a remote store's connection.
+ *
+ * - `'connected'`: calls are answered, and subscriptions receive new events.
+ * - `'degraded'`: the node responds, but has stopped replicating. Reads may be stale, and the client is looking for
+ *   another node.
+ * - `'reconnecting'`: the connection was lost, and calls wait while the client reconnects.
+ * - `'disconnected'`: the server rejected the client, for example because of its token. The next call tries again, but
+ *   you must restart subscriptions, projections and consumers.
+ * - `'closed'`: the store is closed.
  */
 export type ConnectionState = 'connected' | 'degraded' | 'reconnecting' | 'disconnected' | 'closed'
 
-/** The connection of a store to its server, at one moment. */
+/** The status of a remote store's connection at one moment. */
 export interface Connection {
+  /** Whether the connection works. */
   readonly state: ConnectionState
-  /** The server that it is connected to, or has tried last. */
+  /** The address of the server that the client is connected to, or tried last. */
   readonly url: string
-  /** Why the state is not `connected`. */
+  /** Why the state is not `'connected'`. */
   readonly problem: string | undefined
 }
 
-/** The options of `Store.connect()`. With personal data, name the declaration: `ConnectOptions<typeof personal>`. */
+/**
+ * The options of {@link Store.connect}.
+ *
+ * @typeParam P The type of `encryption.personal`, as in `ConnectOptions<typeof personal>`.
+ */
 export interface ConnectOptions<P = never>
   extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'encryption'> {
   /**
-   * The access token, which grants a permission on the server. On the server's own machine, reading and appending may need
-   * none. A function is called for each connection, so it can return a renewed token.
+   * The access token. A server that listens only on loopback may allow reading and appending without one.
+   *
+   * If you pass a function, it is called for each connection, so it can return a renewed token. If it throws, that
+   * attempt fails as it would in an outage.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
-  /** The CA certificate that signed the server's, in PEM or DER. Default: those that Node.js trusts. */
+  /**
+   * The CA certificate that signed the server's certificate, as PEM text, or PEM or DER bytes. It replaces the
+   * authorities that Node.js trusts.
+   */
   readonly ca?: string | Uint8Array | undefined
-  /** The client certificate for a server that requires one, in PEM or DER. In PEM, intermediate certificates may follow it. */
+  /**
+   * A client certificate, in PEM or DER, if the server requires one. In PEM, intermediate certificates may follow it.
+   */
   readonly cert?: string | Uint8Array | undefined
   /** The private key of `cert`, in PEM and without a password. */
   readonly key?: string | Uint8Array | undefined
-  /** Learns the other nodes' addresses (their `link.url`) from the connected one, for failover. Default: false. */
+  /**
+   * Asks the connected node for the other nodes' addresses (their `link.url`), and uses them for failover. Default:
+   * `false`.
+   */
   readonly discover?: boolean | undefined
-  /** A call's timeout while the server is silent. A transfer that makes progress never times out. Default: 30000. */
+  /**
+   * How long a call waits for a silent server before it rejects with `ERR_UNREACHABLE`, in milliseconds. A transfer
+   * that makes progress never times out. Default: 30,000.
+   */
   readonly timeoutMs?: number | undefined
-  /** The timeout per connection attempt and address. Default: 10000, or 4000 with several addresses, and at most `timeoutMs`. */
+  /**
+   * The timeout for each attempt to connect to an address, in milliseconds, and never more than `timeoutMs`. Default:
+   * 10,000, or 4000 with several addresses.
+   */
   readonly connectTimeoutMs?: number | undefined
-  /** Called whenever the state of `store.connection` changes. Without it, a long outage is a warning. */
+  /**
+   * Called whenever `store.connection.state` changes. Without this listener, an outage of 10 seconds raises the warning
+   * `TETRALOG_CONNECTION`.
+   */
   readonly onConnectionChange?: ((connection: Connection) => void) | undefined
-  /** Cancels the initial connection on an abort, and rejects with `signal.reason`. */
+  /** Aborting it cancels the first connection, and the call rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** Progress of reading the log, for opening, a repair, or an index that is built again. */
+/** The progress of a pass over the log, as when opening, repairing or restoring a store, or rebuilding an index. */
 export interface OpenProgress {
-  /** Events read so far. */
+  /** The number of events read so far. */
   readonly events: number
-  /** Bytes of log read so far. */
+  /** The number of bytes read so far. */
   readonly bytes: number
-  /** The estimated share that is done, from 0 to 1. */
+  /** The estimated fraction that is done, from 0 to 1. */
   readonly share: number
 }
 
-/** A damaged range of the log, in bytes of a segment, with its positions and entities as far as they are known. */
+/** A damaged range of bytes in a store's files. */
 export interface Damage {
-  /** The damaged file, if it is one of `state/`. Then `segment` is one of the log of values there. */
+  /** The damaged file, if it belongs to the state log in `state/`. `segment` then refers to that log. */
   readonly file?: string
+  /** The number of the log file, or 0 for the manifest. */
   readonly segment: number
+  /** The offset of the first damaged byte. */
   readonly offset: number
+  /** The number of damaged bytes. 0 means that the damage extends to the end of the file. */
   readonly length: number
+  /** A description of the damage. */
   readonly reason: string
-  /** Present if the checksum holds and the MAC does not, which no failing disk explains. */
+  /** Present if the checksum is valid but the MAC is not. A failing disk cannot cause that. */
   readonly tampered?: true
+  /** The first and last affected position, if they are known. */
   readonly positions?: { readonly from: number; readonly to: number }
+  /** Up to 100 of the affected entities, as far as they are known. */
   readonly entities: readonly string[]
 }
 
+/** The options of {@link Store.verify}. */
 export interface VerifyOptions {
-  /** Verifies only this entity's chain. Default: the whole store. */
+  /** Verifies only this entity's events. Default: the whole store. */
   readonly entity?: string | undefined
-  /** A signed head that you trust, and that the log must extend. This needs no keys. */
+  /**
+   * A signed head that you trust. If the log is intact but does not extend it, the call rejects with
+   * `ERR_CHECKPOINT_DIVERGED`. This check needs no keys.
+   */
   readonly since?: string | undefined
-  /** Stops the verification on an abort, and rejects it with `signal.reason`. */
+  /** Aborting it stops the verification, which rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
-  /** Called after each slice of the work. `share` goes from 0 to 1. */
+  /** Called repeatedly with the events and bytes verified so far. `share` goes from 0 to 1. */
   readonly onProgress?:
     | ((progress: { events: number; bytes: number; share: number }) => void)
     | undefined
@@ -193,80 +282,97 @@ export interface VerifyOptions {
 
 /** An event whose chain hash does not match. */
 export interface BrokenLink {
+  /** The event's position. */
   readonly position: number
+  /** The event's version. */
   readonly version: number
+  /** The event's entity. */
   readonly entity: string
-  /** The reason in words. */
+  /** A description of the mismatch. */
   readonly reason: string
 }
 
-/** The result of verifying the hash chains of exported events. */
+/** The result of {@link verifyLinks}. */
 export interface LinkReport {
   /** Whether every chain hash matches, and no event is missing between two others. */
   readonly ok: boolean
-  /** Number of events that were checked. */
+  /** The number of events that were checked. */
   readonly events: number
-  /** Number of their entities. */
+  /** The number of entities that they belong to. */
   readonly entities: number
   /** The first 1000 events whose chain hashes do not match. */
   readonly broken: readonly BrokenLink[]
-  /** Number of gaps where events of an entity are missing between two others, because they were deleted or left out. */
+  /** How often events are missing between two others of the same entity, because they were deleted or left out. */
   readonly gaps: number
-  /** Number of events that say that they were redacted. What is left of them cannot be checked. */
+  /** The number of events that are marked as redacted. What remains of them cannot be verified. */
   readonly redacted: number
 }
 
+/** The options of {@link Store.repair}. */
 export interface RepairOptions {
-  /** Only reports the steps and losses, and changes nothing. */
+  /** Reports the steps and losses of a repair, and changes nothing. */
   readonly dryRun?: boolean | undefined
-  /** Ends the log before the first damage that cannot be corrected, and drops the intact events after it. */
+  /**
+   * Truncates the log at the first damage that cannot be corrected. The log then has no gaps, but loses all later
+   * events, even intact ones.
+   */
   readonly cut?: boolean | undefined
-  /** The store's bucket. Damaged segments are fetched from it, so that their events and values are not lost. */
+  /**
+   * The store's bucket, from which damaged log files are fetched. Pass it to the first repair, because a repair without
+   * it gives up the damaged events permanently.
+   */
   readonly bucket?: BucketOptions | undefined
-  /** The keys of a protected store. Only bytes whose MAC holds are kept. */
+  /** The keys of a protected store. Only data with a valid MAC is kept. */
   readonly keys?: Secret | undefined
-  /** As in the option `integrity`. */
+  /** Accepts older events without MACs. See {@link IntegrityOptions.legacy}. */
   readonly legacy?: boolean | undefined
-  /** Stops the repair on an abort before the first change, and rejects it with `signal.reason`. */
+  /** Aborting it before the first change stops the repair, which rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
-  /** Called every 100 ms while the store is read and verified. `share` starts from 0 for each reading. */
+  /** Called every 100 ms while the store is read and verified. `share` starts again from 0 for each pass. */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
 
-/** A value in `state/` that is lost, or may be. Setting or removing it ends that. */
+/** A value of the state log in `state/` that is lost, or may be. Setting or removing the value clears this. */
 export interface LostValue {
-  /** `waiting` is a consumer's waiting key or a page of its timers, `model` what is known of a read model. */
+  /**
+   * What the value belongs to. `'waiting'` is a consumer's waiting key or a page of its timers, and `'model'` is the
+   * store's record of a projection.
+   */
   readonly kind: 'meta' | 'snapshot' | 'consumer' | 'waiting' | 'retention' | 'model'
-  /** Missing for all others of the kind that may be lost, whose names nobody knows. */
+  /**
+   * The name of the value. If it is absent, the entry stands for any other values of this kind, whose names are
+   * unknown.
+   */
   readonly name?: string
 }
 
-/** Events that were lost with damage. Those that were deleted or had expired do not count. */
+/** The events that were lost to damage. Events that were already deleted or expired do not count. */
 export interface LostEvents {
+  /** The number of lost events. */
   readonly events: number
-  /** Their positions, in order. Both ends of a range are lost. */
+  /** Their positions, as inclusive ranges in ascending order. */
   readonly ranges: readonly { readonly from: number; readonly to: number }[]
-  /** Their entities, as far as these are known. */
+  /** Their entities, as far as they are known. */
   readonly entities: readonly string[]
-  /** Number of those whose entity is unknown. A state can lack them without being refused. */
+  /** The number of lost events whose entity is unknown. A state that lacks these events loads without an error. */
   readonly unattributed: number
 }
 
 /** One step of a repair. */
 export interface RepairStep {
   /**
-   * The last three can lose events, the others nothing.
+   * What the step does. Only the last three actions can lose events.
    *
-   * - `correct`: changed bytes, or the first page of a segment, are corrected, as checksums prove.
-   * - `seal`, `manifest`: it is written again from the intact data.
-   * - `fetch`: the segment is restored from the bucket.
-   * - `rename`: the file gets the name of the segment that it contains.
-   * - `deletions`: what was deleted, redacted or hidden by a rule would be seen again, so it is hidden again.
-   * - `clear`: a damaged record without events is replaced by one that does nothing. It may have been a deletion.
-   * - `copy`: the values in `state/` that are intact are copied into new files.
-   * - `salvage`: the segment is written again with its intact events, and with stubs for the lost ones.
-   * - `cut`: the log ends here.
-   * - `remove`: the file is removed, because it lies after the cut.
+   * - `'correct'`: restores changed bytes, or the first page of a log file, where checksums prove the original.
+   * - `'seal'`, `'manifest'`: rewrites a log file's seal, or the manifest, from intact data.
+   * - `'fetch'`: restores a log file from the bucket.
+   * - `'rename'`: renames a file after the segment that it contains.
+   * - `'deletions'`: restores tombstones, so that deleted, redacted or expired data stays hidden.
+   * - `'clear'`: replaces a damaged record that has no events with one that does nothing. It may have been a deletion.
+   * - `'copy'`: copies the intact values in `state/` to new files.
+   * - `'salvage'`: rewrites a log file with its intact events, and with stubs in place of the lost ones.
+   * - `'cut'`: truncates the log here.
+   * - `'remove'`: removes a file that lies after the cut, or the record of lost values.
    */
   readonly action:
     | 'correct'
@@ -280,99 +386,116 @@ export interface RepairStep {
     | 'salvage'
     | 'cut'
     | 'remove'
-  /** The name of the file in the store's directory, as it was found. */
+  /** The name of the file in the store's directory before the repair. */
   readonly file: string
-  /** Number of the segment; 0 for the manifest. */
+  /** The number of the log file, or 0 for the manifest. */
   readonly segment: number
-  /** The first byte that the step changes. */
+  /** The offset of the first byte that the step changes. */
   readonly offset: number
-  /** Number of bytes that are written again; 0 for `cut` and `remove`. */
+  /** The number of bytes that are rewritten. It is 0 for `'cut'` and `'remove'`. */
   readonly length: number
 }
 
-/** The result of a repair, or of a dry run. */
+/** The result of {@link Store.repair}. After a dry run, it describes what a repair would do. */
 export interface RepairReport {
+  /** Whether this was a dry run. */
   readonly dryRun: boolean
   /** All damage that was found. */
   readonly damage: readonly Damage[]
-  /** The steps in order. Empty if nothing was damaged. */
+  /** The steps of the repair, in order. It is empty if nothing was damaged. */
   readonly steps: readonly RepairStep[]
-  /** Number of events in the store after the repair. */
+  /** The number of events in the store after the repair. */
   readonly events: number
+  /** What the repair could not save. The optional fields are present only if they apply. */
   readonly lost: {
-    /** Number of events that this repair replaces by stubs, or cuts off. */
+    /** The number of events that were replaced by stubs or cut off. */
     readonly events: number
     /**
-     * Number of those whose records are intact: they are after a cut, or their position or one of their names is lost. The
-     * files kept aside have them.
+     * How many of those have intact records, but come after a cut, or have lost their position or one of their names.
+     * The original files in `kept` still contain them.
      */
     readonly whole: number
-    /** The first and the last of them. Events between them may be kept. */
+    /** The first and last lost position. Events between them may have been kept. */
     readonly positions?: { readonly from: number; readonly to: number }
-    /** The events that are replaced by stubs. Their positions are not reused. Present only if there are some. */
+    /** The events that were replaced by stubs. Their positions are not reused. */
     readonly replaced?: LostEvents
-    /** The positions that are cut off the end of the log. New events get them. Present only if there are some. */
+    /** The positions that were cut off the end of the log. New events reuse them. */
     readonly cut?: { readonly from: number; readonly to: number }
-    /** Number of kept events whose recorded time is an estimate. Present only if there are some. */
+    /** The number of kept events whose recorded time had to be estimated. */
     readonly recordedTimes?: number
     /**
-     * Deletions, redactions and what retention rules have hidden since this time may be lost, so that it is seen again. Present
-     * only if any can be.
+     * Tombstones written since this time may be lost, so data that was deleted, redacted or expired since then may be
+     * visible again. Repeat those deletions.
      */
     readonly deletionsSince?: Date
     /**
-     * In a protected store, the first position whose chain hash is lost, even if its event was deleted. Signed heads that cover it
-     * no longer verify, so sign under a new name from now on. Present only if there is one.
+     * In a protected store, the first position whose chain hash is lost, even if its event was deleted. Signed heads
+     * that cover this position no longer verify, so sign under a new name from now on.
      */
     readonly signedHeadsFrom?: number
-    /** The values in `state/` that are lost, now or since earlier damage. Present only if there are some. */
+    /** The values in `state/` that were lost, to this damage or to earlier damage. */
     readonly values?: readonly LostValue[]
   }
-  /** The directory with the original files, if any were changed. */
+  /** The directory in which the originals of the changed files are kept, or `undefined` if none changed. */
   readonly kept: string | undefined
 }
 
+/** The result of {@link Store.verify}. */
 export interface VerifyReport {
+  /** Whether no damage was found. */
   readonly ok: boolean
+  /** The number of events in the intact parts of the log. */
   readonly events: number
+  /** The number of entities that were verified. */
   readonly entities: number
-  /** Number of events whose MAC was checked; 0 without the keys. Present only if the store is protected. */
+  /** The number of events whose MAC was checked, which is 0 without the keys. Present only for a protected store. */
   readonly authenticated?: number
+  /** The damage that was found. */
   readonly damage: readonly Damage[]
-  /** The events that repairs have replaced by stubs. They are no damage. Present only if there are some. */
+  /** The events that earlier repairs replaced by stubs. They do not count as damage. Present only if there are any. */
   readonly lost?: LostEvents
 }
 
+/** The result of {@link Store.stats}. */
 export interface StoreStats {
+  /** The number of events. Damaged events count, but deleted ones do not. */
   readonly events: number
+  /** The number of entities. */
   readonly entities: number
-  /** The newest visible position; -1 if there is none. */
+  /** The position of the newest event, or -1 if the log is empty. */
   readonly head: number
+  /** The position of the newest event that is synced to disk. */
   readonly syncedPosition: number
-  /** The size of the log before compression, without indexes. */
+  /** The size of the log before compression, excluding indexes. */
   readonly bytes: number
-  /** The size of the log on disk: less than `bytes` if segments are compressed or cold. */
+  /** The size of the log on disk, excluding indexes. It is less than `bytes` if log files are compressed or cold. */
   readonly diskBytes: number
-  /** The part of `bytes` that is in cold segments, whose events are read from the bucket. */
+  /** The part of `bytes` that exists only in the bucket. */
   readonly coldBytes: number
+  /** The number of log files. */
   readonly segments: number
+  /** The number of appends through this `Store` object that have not settled yet. */
   readonly pendingAppends: number
+  /** The number of bytes that are waiting to be written. */
   readonly pendingBytes: number
-  /** Progress of building a damaged index again. Present only while that lasts. */
+  /** The progress of rebuilding a damaged index. Present only while that runs. */
   readonly rebuilding?: OpenProgress
-  /** Present only if the store is protected. */
+  /** The MACs and keys in use. Present only for a protected store. */
   readonly integrity?: IntegrityStats
-  /** Present only if the store is a node. */
+  /** The replication status. Present only for a cluster node. */
   readonly cluster?: ClusterStats
-  /** Present only if the store's writer has a bucket. */
+  /** The status of the continuous backup. Present only if the store's writer has a bucket. */
   readonly bucket?: BucketStats
 }
 
-/** A report of the work that opening a store had to do. */
+/** The crash recovery that was performed when a store was opened. */
 export interface Recovery {
-  /** Whether the last writer closed the store. */
+  /** Whether the store is new, or its last writer closed it properly. */
   readonly clean: boolean
-  /** Number of bytes cut off the end, of appends that were never acknowledged. */
+  /**
+   * The number of bytes that were cut off the end of the log. They belonged to appends that were never acknowledged.
+   */
   readonly tornBytes: number
+  /** The number of events that were read again because no index file covered them. */
   readonly replayedEvents: number
 }

@@ -7,157 +7,190 @@ import type { Deleted } from './deletion.js'
 import type { Recovery } from './store.js'
 import type { Backup } from './transfer.js'
 
-/** The fields of every trace. `durationMs` and those that follow are there when the work has ended. */
-interface Trace {
-  /** The store's directory; undefined for a store in memory. */
+/**
+ * The fields that every trace has. A trace is the message of a tracing channel in `node:diagnostics_channel`.
+ * `durationMs`, `error` and `result` are set when the operation ends.
+ */
+export interface TraceBase {
+  /** The store's directory, or `undefined` if it has none. */
   readonly path: string | undefined
-  /** How long it took, in milliseconds. */
+  /** How long the operation took, in milliseconds. */
   readonly durationMs?: number
-  /** The error, if it failed. The `code` of a TetralogError says why. */
+  /** The error, if the operation failed. */
   readonly error?: unknown
 }
 
-/** An append: the channel `tetralog:append`. */
-export interface AppendTrace extends Trace {
-  /** Number of events to append. */
+/** The trace of an append, on the tracing channel `tetralog:append`. */
+export interface AppendTrace extends TraceBase {
+  /** The number of events in the append. */
   readonly events: number
+  /** The receipt, if the append succeeded. */
   readonly result?: Receipt
 }
 
 /**
- * A read of any number of events, from the first call until all is read, or the reader has stopped: the channel
- * `tetralog:read`. Reads of single events and versions have no trace.
+ * The trace of a read, on the tracing channel `tetralog:read`. It lasts from the first request until the read ends or
+ * the reader stops. Reads of a single event or version are not traced.
  */
-export interface ReadTrace extends Trace {
-  /** Number of items that were read so far. */
+export interface ReadTrace extends TraceBase {
+  /** The number of items read so far. */
   readonly items: number
 }
 
-/** A batch of a subscription: the channel `tetralog:subscription`. The time to wait for news is included. */
-export interface SubscriptionTrace extends Trace {
-  /** Number of events in the batch. */
+/**
+ * The trace of one batch of a subscription, on the tracing channel `tetralog:subscription`. It includes the time spent
+ * waiting for new events.
+ */
+export interface SubscriptionTrace extends TraceBase {
+  /** The number of events in the batch. */
   readonly events: number
-  /** The position after the batch. */
+  /** The subscription's position after the batch. */
   readonly position: number
-  /** Whether nothing more was waiting. */
+  /** Whether the subscription had caught up after this batch. */
   readonly live: boolean
 }
 
-/** A call of a consumer's handler: the channel `tetralog:consumer`. */
-export interface ConsumerTrace extends Trace {
+/** The trace of one call of a consumer's handler, on the tracing channel `tetralog:consumer`. */
+export interface ConsumerTrace extends TraceBase {
   /** The name of the consumer. */
   readonly name: string
   /** The event's position. */
   readonly position: number
+  /** The number of the attempt, starting at 1. */
   readonly attempt: number
 }
 
-/** The saving of a state: the channel `tetralog:snapshot`. */
-export interface SnapshotTrace extends Trace {
+/** The trace of saving a fold's state, on the tracing channel `tetralog:snapshot`. */
+export interface SnapshotTrace extends TraceBase {
   /** The name of the fold. */
   readonly name: string
-  /** The version of the newest event in it, or the position if it is a state over filters. */
+  /** The version of the newest event in the state, or its position if the state is over a query. */
   readonly version: number
+  /** The size of the saved state. */
   readonly bytes: number
 }
 
-/** The removal of deleted events from the files: the channel `tetralog:compaction`. */
-export interface CompactionTrace extends Trace {
+/** The trace of a compaction, on the tracing channel `tetralog:compaction`. */
+export interface CompactionTrace extends TraceBase {
+  /** What was purged, if the compaction succeeded. */
   readonly result?: Compacted
 }
 
-/** The opening of a store in a directory: the channel `tetralog:opening`. */
-export interface OpeningTrace extends Trace {
+/** The trace of opening a store's directory, on the tracing channel `tetralog:opening`. */
+export interface OpeningTrace extends TraceBase {
+  /** Whether the store is being opened with `readOnly`. */
   readonly readOnly: boolean
-  /** The work that it had to do. */
+  /** The crash recovery that opening performed, as in {@link Store.recovery}. */
   readonly result?: Recovery
 }
 
-/** The closing of such a store, with all that it waits for: the channel `tetralog:closing`. */
-export interface ClosingTrace extends Trace {
+/**
+ * The trace of closing a store's directory, on the tracing channel `tetralog:closing`. It includes the wait for pending
+ * writes and consumers.
+ */
+export interface ClosingTrace extends TraceBase {
+  /** Whether the store was read-only. */
   readonly readOnly: boolean
 }
 
-/** A deletion, a redaction, or the undoing of one: the channel `tetralog:deletion`. Dry runs have none. */
-export interface DeletionTrace extends Trace {
+/**
+ * The trace of `delete()`, `redact()` or `undelete()`, on the tracing channel `tetralog:deletion`. Dry runs are not
+ * traced.
+ */
+export interface DeletionTrace extends TraceBase {
+  /** The method that was called. */
   readonly kind: 'delete' | 'redact' | 'undelete'
+  /** The result of the call, if it succeeded. */
   readonly result?: Deleted
 }
 
-/** The application of a retention rule: the channel `tetralog:retention`. */
-export interface RetentionTrace extends Trace {
+/** The trace of one run of a retention rule, on the tracing channel `tetralog:retention`. */
+export interface RetentionTrace extends TraceBase {
   /** The name of the rule. */
   readonly name: string
-  /** Number of events that it has hidden so far. */
+  /** The number of events that this run has expired so far. */
   readonly events: number
 }
 
-/** A backup: the channel `tetralog:backup`. */
-export interface BackupTrace extends Trace {
+/** The trace of a backup to a directory, on the tracing channel `tetralog:backup`. */
+export interface BackupTrace extends TraceBase {
   /** The directory of the backup. */
   readonly target: string
+  /** The result of the backup, if it succeeded. */
   readonly result?: Backup
 }
 
-/**
- * Something that happens to a consumer, at one moment: the channel `tetralog:consumer-change`. It is a plain channel, not
- * one for tracing.
- */
+/** A change in a consumer's status, on the plain channel `tetralog:consumer-change`. */
 export interface ConsumerChange {
-  /** The store's directory; undefined for a store in memory. */
+  /** The store's directory, or `undefined` if it has none. */
   readonly path: string | undefined
   /** The name of the consumer. */
   readonly name: string
   /**
-   * - `begin`, `end`: it runs from now on, or has ended. `error` is what has stopped it, if something has.
-   * - `pause`, `resume`: nothing succeeds any more, so that retries are throttled, or something has succeeded again.
-   * - `park`: an event is dead-lettered after its last attempt, with those of its `key` that come later.
+   * What happened.
+   *
+   * - `'begin'`: the consumer started running.
+   * - `'end'`: it closed, or was stopped by `error`.
+   * - `'pause'`: it detected an outage, and now throttles its retries.
+   * - `'resume'`: an attempt succeeded, which ended the pause.
+   * - `'park'`: it dead-lettered an event, which holds back the later events of `key`.
    */
   readonly change: 'begin' | 'end' | 'pause' | 'resume' | 'park'
-  /** The position of the consumer's checkpoint. With `pause` and `park`, the position of the event that has failed. */
+  /** The position of the consumer's checkpoint. For `'pause'` and `'park'`, the position of the event that failed. */
   readonly position: number
-  /** The entity or scope that is parked. */
+  /** The key of the dead-lettered event. */
   readonly key?: string
-  /** The error of the handler, or what has stopped the consumer. */
+  /** The error that the handler threw, or that stopped the consumer. */
   readonly error?: unknown
 }
 
-/** A put of an item into the journal: the channel `tetralog:journal`. */
-export interface JournalTrace extends Trace {
-  /** The number of the item. */
+/** The trace of a node writing an entry to the journal, on the tracing channel `tetralog:journal`. */
+export interface JournalTrace extends TraceBase {
+  /** The number of the entry. */
   readonly item: number
+  /** The size of the entry. */
   readonly bytes: number
-  /** False if another node was faster. */
+  /** Whether the entry was stored. It is `false` if another node wrote an entry with this number first. */
   readonly result?: boolean
 }
 
-/** A node's problem has appeared, changed or cleared: the plain channel `tetralog:node-change`. */
+/** Reports that a node's problem appeared, changed or cleared, on the plain channel `tetralog:node-change`. */
 export interface NodeChange {
   /** The node's directory. */
   readonly path: string
-  /** The last item that it has applied. */
+  /** The number of the last journal entry that it has applied. */
   readonly item: number
+  /** Why the node has stopped replicating, or `undefined` if it has resumed. */
   readonly problem: NodeProblem | undefined
 }
 
-/** What a node sees of its cluster has changed: the plain channel `tetralog:cluster-change`. */
+/** A change in the cluster that a node has observed, on the plain channel `tetralog:cluster-change`. */
 export interface ClusterChange {
-  /** The directory of the node that sees it. */
+  /** The directory of the observing node. */
   readonly path: string
-  /** `up`: a node reports itself. `down`: it has closed, or was silent for 30 seconds. `writer`: it writes the appends now. `cloning`: this node asks it for a copy. */
+  /**
+   * What happened to `node`.
+   *
+   * - `'up'`: it started sending heartbeats.
+   * - `'down'`: it closed, or has been silent for 30 seconds.
+   * - `'writer'`: it now writes the appends.
+   * - `'cloning'`: the observing node is asking it for a copy of the store.
+   */
   readonly change: 'up' | 'down' | 'writer' | 'cloning'
-  /** The id of that node. */
+  /** The id of the node that the change concerns. */
   readonly node: string
 }
 
-/** A subscription has begun or ended: the plain channel `tetralog:subscription-change`. */
+/** Reports that a subscription began or ended, on the plain channel `tetralog:subscription-change`. */
 export interface SubscriptionChange {
-  /** The store's directory; undefined for a store in memory or on a server. */
+  /** The store's directory, or `undefined` for an in-memory or remote store. */
   readonly path: string | undefined
-  /** The same for the beginning and the end of one subscription. */
+  /** Identifies the subscription. Its `'begin'` and `'end'` messages have the same id. */
   readonly id: number
+  /** What happened. */
   readonly change: 'begin' | 'end'
+  /** The subscription's position at that moment. */
   readonly position: number
-  /** What has ended it, if it has failed. */
+  /** The error that ended the subscription, if it failed. */
   readonly error?: unknown
 }

@@ -1,7 +1,7 @@
 // Backups, exports and imports.
 import type {
   ClockInput,
-  ErasedMember,
+  ErasedMarker,
   EventJson,
   EventType,
   NewEvent,
@@ -9,75 +9,100 @@ import type {
 } from './events.js'
 import type { Match } from './reads.js'
 
-/** The progress of work on a whole store or file. */
+/** The progress of a long operation on a whole store or file. */
 export interface Progress {
-  /** Events handled so far, where they are counted. */
+  /** The number of events processed so far, if the operation counts them. */
   readonly events?: number
-  /** Bytes read or written so far. */
+  /** The number of bytes read or written so far. */
   readonly bytes: number
-  /** The estimated share that is done, from 0 to 1. It stays 0 for a stream, whose end is not known. */
+  /** The estimated fraction that is done, from 0 to 1. When importing a stream, it stays 0 until the end. */
   readonly share: number
 }
 
+/** The options of {@link Store.backup}. */
 export interface BackupOptions {
-  /** Stops on an abort, and rejects with `signal.reason`. */
+  /**
+   * Aborting it stops the operation, which rejects with `signal.reason`. An import stores the events that it has
+   * already read, and destroys its stream.
+   */
   readonly signal?: AbortSignal | undefined
-  /** Called every 100 ms, and at the end with `share: 1`. */
+  /** Called every 100 ms, and once at the end with `share: 1`. */
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
-/** The result of a backup. */
+/** The result of {@link Store.backup}. */
 export interface Backup {
-  /** The newest position that it has; -1 if it has no events. */
+  /** The position of the newest event in the backup, or -1 if it has none. */
   readonly position: number
-  /** Bytes of the log that it has. */
+  /** The size of the log in the backup. */
   readonly bytes: number
-  /** The part of them that was copied this time. */
+  /** The number of bytes that this call copied. */
   readonly copied: number
 }
 
+/** The options of {@link Store.import}, which {@link Store.export} also takes. */
 export interface TransferOptions extends BackupOptions {
-  /** `'ndjson'` (default) has the `toJSON()` of an event on each line, `'cloudevents'` has CloudEvents 1.0 in JSON. */
+  /**
+   * The file format. `'ndjson'` has one `event.toJSON()` on each line, and `'cloudevents'` is CloudEvents in JSON.
+   * `docs/reference/import-export.md` specifies both. Default: `'ndjson'`.
+   */
   readonly format?: 'ndjson' | 'cloudevents' | undefined
 }
 
-/** What an import reads: a file, the text of one in pieces, as from a stream, or events, which may come one by one. */
+/**
+ * What an import reads.
+ *
+ * - A path or a `file:` URL.
+ * - A stream of text or bytes, such as `process.stdin` or the body of a `fetch()` response.
+ * - An iterable of events, such as an array, a database cursor or another store's `all()`. They have the fields of a
+ *   {@link NewEvent} except `expect`, and may use text for times and `null` for missing fields.
+ *
+ * A file or stream may be compressed with zstd or gzip.
+ */
 export type ImportSource<E extends EventType = EventType> =
   | string
   | URL
-  | Iterable<Importable<E>>
-  | AsyncIterable<Importable<E>>
+  | Iterable<ImportItem<E>>
+  | AsyncIterable<ImportItem<E>>
 
-type Importable<E extends EventType> =
+/** One item of an iterable source: a chunk of a file, or an event. */
+type ImportItem<E extends EventType> =
   | string
   | Uint8Array
-  | GivenEvent<E>
+  | ImportedEvent<E>
   | RecordedEvent<E>
   | EventJson
 
-/** An event as `append()` takes it, whose clock may also be a time in ISO 8601, and whose id any text or number. */
-type GivenEvent<E extends EventType> = E extends ErasedMember
+/** A new event whose clock may also be an ISO 8601 time, and whose id may be any text or number. */
+type ImportedEvent<E extends EventType> = E extends ErasedMarker
   ? never
   : Omit<NewEvent<E>, 'clock' | 'expect' | 'id'> & {
       readonly clock?: ClockInput | string | undefined
       readonly id?: NewEvent<E>['id'] | number
     }
 
+/** The options of {@link Store.export}. */
 export interface ExportOptions<E extends EventType = EventType> extends TransferOptions {
-  /** Exports only the events that match. Default: all. */
+  /** Exports only the events that match these filters or this query. Default: all events. */
   readonly match?: Match<E> | undefined
-  /** Exports only the events of this person, decrypted. Needs the store's option `encryption`. */
+  /**
+   * Exports one person's data, decrypted: the events encrypted for this subject, and the subject's older unencrypted
+   * events of declared facts. Requires the store's option `encryption`.
+   *
+   * Subjects are not indexed, so in a large store also pass a `match` that names the personal facts. An explicit
+   * `undefined` is rejected, because ignoring it would export everyone's events.
+   */
   readonly subject?: string
 }
 
 /** The result of an export or import. */
 export interface Transferred {
-  /** Number of events that were written. */
+  /** The number of events that were written. */
   readonly events: number
-  /** Number of events that an import found in the store already. */
+  /** The number of events that an import skipped because they were already stored. */
   readonly skipped: number
   /**
-   * The number of them that are deleted in the store, or hidden by a retention rule. They stay so. Present only if there are
+   * How many of the skipped events are deleted or expired in the store. They stay hidden. Present only if there are
    * any.
    */
   readonly deleted?: number

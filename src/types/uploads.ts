@@ -2,58 +2,84 @@
 import type { BucketCredentials, BucketReason } from './bucket.js'
 import type { OpenProgress, StoreOptions } from './store.js'
 
-/** A prefix of a bucket, which holds the backup of one store. */
+/** The location of one store's continuous backup. Each store needs a prefix of its own. */
 export interface BucketAddress {
   /**
-   * `s3://bucket/prefix`, with the optional parameters `endpoint`, `region` and `auth=aws`; the `file:` URL of a folder; or the
-   * path of a module whose default export is a {@link BucketBackend}.
+   * Where the backup is kept.
+   *
+   * - `s3://bucket/prefix` is an existing bucket in Amazon S3 or a compatible service. The parameter `region` defaults
+   *   to `AWS_REGION`, and then to `us-east-1`. `endpoint` defaults to `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`. Add
+   *   `auth=aws` to use an IAM role or a profile, which requires `@aws-sdk/credential-provider-node`.
+   * - A `file:` URL is a folder, such as a network share. Its parent must exist.
+   * - A path is a module whose default export is a {@link BucketBackend}.
    */
   readonly url: string | URL
-  /** Default: the variables `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. */
+  /**
+   * The credentials for S3. Default: the environment variables `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and
+   * `AWS_SESSION_TOKEN`.
+   */
   readonly credentials?: BucketCredentials | undefined
 }
 
+/** The settings of a continuous backup. */
 export interface BucketOptions extends BucketAddress {
-  /** The time between uploads, if anything has changed. Default: 1000. */
+  /**
+   * The time between uploads while there are changes, in milliseconds, up to a day. Each upload first syncs the log,
+   * whatever the store's durability. Default: 1000.
+   */
   readonly intervalMs?: number | undefined
-  /** How far back a restore can go. Default: 7 days. */
+  /**
+   * How far back a restore can go, in milliseconds. It can never go back before the last {@link Store.compact}.
+   * Default: 7 days.
+   */
   readonly historyMs?: number | undefined
   /**
-   * Above this size of the segments on disk, the oldest become cold: their events stay only in the bucket, and are read from there.
-   * Default: all segments stay on disk.
+   * How many bytes of the newest log files to keep on disk. Older files become *cold*: they exist only in the bucket,
+   * and reads fetch their events from there. With 0, every full file becomes cold. Indexes always stay on disk.
+   * Default: no limit.
    */
   readonly localBytes?: number | undefined
 }
 
+/** The status of a continuous backup. */
 export interface BucketStats {
-  /** The URL, without secrets. */
+  /** The bucket's URL, without secrets. */
   readonly url: string
-  /** The newest event in the bucket; -1 if there is none, or the bucket has not answered yet. */
+  /** The position of the newest uploaded event. It is -1 if there is none, or the bucket has not responded yet. */
   readonly position: number
-  /** The most time for which a write has been waiting for its upload. It is 0 if the bucket has everything. */
+  /** How long the oldest write that is not uploaded has been waiting, in milliseconds. It is 0 if there is none. */
   readonly lagMs: number
-  /** The size of the cold segments before compression. */
+  /** The uncompressed size of the log files that exist only in the bucket. */
   readonly coldBytes: number
-  /** Why uploads fail. The reason is `'local'` if the store cannot be read, for example because it is damaged. */
+  /**
+   * Why uploads are failing, or `undefined` if they work. The reason is `'local'` if the store itself cannot be read,
+   * for example because it is damaged.
+   */
   readonly problem:
     | { readonly reason: BucketReason | 'local'; readonly message: string }
     | undefined
 }
 
+/** The options of {@link Store.restore}. */
 export interface RestoreOptions {
-  /** Restores the last upload up to this time or position. Default: the newest. */
+  /**
+   * Restores the last upload at or before this time or position. A deletion has no position, so pass a time to go back
+   * before one. Default: the newest upload.
+   */
   readonly asOf?: Date | number | undefined
-  /** The keys of a protected store, to check its MACs too. */
+  /**
+   * The keys of a protected store, so that its MACs are checked too. Set `since` to detect a rollback of the bucket.
+   */
   readonly integrity?: StoreOptions['integrity']
-  /** Stops on an abort, and rejects with `signal.reason`. A directory is left empty. */
+  /** Aborting it stops the restore, which rejects with `signal.reason`. A target directory is left empty. */
   readonly signal?: AbortSignal | undefined
-  /** Called every 100 ms, while the store is downloaded and verified. */
+  /** Called every 100 ms while the store is downloaded and verified. */
   readonly onProgress?: ((progress: OpenProgress) => void) | undefined
 }
 
-/** A moment to which a store can be restored. */
+/** A state of the store that a bucket can restore. Each upload creates one. */
 export interface RestorePoint {
-  /** The newest event; -1 if there is none. */
+  /** The position of the newest event, or -1 if there is none. */
   readonly position: number
   /** When the store was in this state. */
   readonly at: Date
