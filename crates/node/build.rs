@@ -1,5 +1,5 @@
-//! Links the addon with Node. On Linux with glibc it makes sure that the addon loads with the
-//! oldest glibc that Node supports.
+//! Links the addon for Node.js. On Linux with glibc, it also makes sure that the addon loads with the oldest
+//! glibc that Node.js supports.
 
 use std::{env, error::Error, fs, process::Command};
 
@@ -28,13 +28,13 @@ const MOVED: [(&str, &str, &[&str]); 3] = [
     ("libdl.so.2", "GLIBC_2.2.5", &["dladdr", "dlopen", "dlsym"]),
 ];
 
-/// Creates empty libraries with the old names and versions where the linker looks first. When the
-/// addon is loaded, it finds the real ones.
+/// Creates stub libraries with the old names and symbol versions, in a folder that the linker searches first.
+/// At run time the addon finds the real libraries instead.
 #[expect(clippy::disallowed_methods, reason = "files of the build, not of a store")]
 fn link_old_libraries() -> Result<(), Box<dyn Error>> {
     let folder = env::var("OUT_DIR")?;
     let compiler = env::var("RUSTC_LINKER").unwrap_or_else(|_| "cc".to_owned());
-    // For this processor, glibc began with a later version.
+    // On arm64, the oldest symbol version of glibc is 2.17.
     let is_newer = env::var("CARGO_CFG_TARGET_ARCH")? == "aarch64";
     for library in ["libpthread.so.0", "libdl.so.2"] {
         let mut code = String::new();
@@ -64,12 +64,12 @@ fn link_old_libraries() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Leaves the names of functions out, which triple the size of the addon. The linker has to do that:
-/// stripping a finished addon breaks its signature on macOS.
+/// Strips the symbols, which would triple the size of the addon. The linker has to do this, because stripping a
+/// finished addon breaks its signature on macOS.
 fn strip(os: &str, toolchain: &str) {
     let arguments: &[&str] = match (os, toolchain) {
         ("macos", _) => &["-Wl,-S", "-Wl,-x"],
-        // Microsoft's linker puts them into a file of their own.
+        // Microsoft's linker already writes symbols to a separate file.
         (_, "msvc") => &[],
         _ => &["-Wl,--strip-all"],
     };
@@ -85,7 +85,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-env-changed=TETRALOG_BUILT_FROM");
     let sources = env::var("TETRALOG_BUILT_FROM").unwrap_or_else(|_| "unknown".to_owned());
     println!("cargo::rustc-env=TETRALOG_BUILT_FROM={sources}");
-    // A profiler needs the names.
+    // A profiler needs the symbols.
     println!("cargo::rerun-if-env-changed=TETRALOG_SYMBOLS");
     if env::var("PROFILE")? == "release" && env::var_os("TETRALOG_SYMBOLS").is_none() {
         strip(&os, &toolchain);

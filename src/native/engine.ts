@@ -1,8 +1,8 @@
-// The engine as everything above the log reads it: the addon of this process, or a server over RPC. What changes a store goes
-// to its writer instead (src/log/writer.ts).
-import type { NativeStore } from './binding.js'
+// The read interface of a store's engine, which is either the addon in this process or a server over RPC. Changes go
+// through the store's writer instead (src/log/writer.ts).
+import type { NativeRead, NativeStore } from './binding.js'
 
-/** Calls that answer by promise. */
+/** The methods that return a promise. */
 export type EngineCall =
   | 'head'
   | 'versionAsync'
@@ -21,8 +21,8 @@ export type EngineCall =
   | 'stateGetMany'
   | 'stateList'
 
-/** What an engine knows at once. Over RPC, it is as new as the last answer. */
-type Known =
+/** The members that are available synchronously. Over RPC, they are as recent as the server's last reply. */
+type CachedMember =
   | 'info'
   | 'newest'
   | 'deletionEpoch'
@@ -31,8 +31,8 @@ type Known =
   | 'hasLost'
   | 'catchUpNow'
 
-/** Ways of the addon that answer at once if they can, and so spare the switch to another thread. */
-type FastWay =
+/** Synchronous shortcuts that only the addon has. They avoid a switch to another thread when the data is at hand. */
+type FastPath =
   | 'readNow'
   | 'begun'
   | 'countNow'
@@ -44,15 +44,16 @@ type FastWay =
   | 'changeCountNow'
 
 export interface Engine
-  extends Pick<NativeStore, EngineCall | Known | 'read' | 'verify' | 'close'>,
-    Partial<Pick<NativeStore, FastWay>> {
+  extends Pick<NativeStore, EngineCall | CachedMember | 'verify' | 'close'>,
+    Partial<Pick<NativeStore, FastPath>> {
+  read(spec: Uint8Array): NativeRead
   hasExpiredBy(rule: string): boolean | Promise<boolean>
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
-  /** Returns the newest position as it is at this call, where `newest` may be older. */
+  /** Returns the newest position as of this call, whereas `newest()` may be out of date. */
   askNewest?(): Promise<number>
-  /** True for the server of an earlier release, which cannot read a list of positions. */
+  /** True for a server of an earlier release, which cannot read a list of positions. */
   readonly lacksPositionReads?: boolean
-  /** Set over RPC, where the server signs. */
+  /** Set over RPC, where the server holds the signing key. */
   readonly server?: {
     signHead(): Promise<string>
     proveEvent(position: number, size: number | undefined): Promise<string>

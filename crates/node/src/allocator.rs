@@ -1,7 +1,8 @@
-//! Maps large blocks of memory one by one, and keeps only a few of them when they are freed.
+//! A global allocator that maps each large block separately, and caches a few freed blocks.
 //!
-//! The allocator of glibc keeps all after a burst, however long nobody needs them. But a fresh mapping costs a
-//! page fault for every 4 KiB, which is a fifth of the time of a batch of appends.
+//! The allocator of glibc keeps all its memory after a burst of work, however long it stays unused. Unmapping
+//! every block would be slow, though: a fresh mapping costs a page fault for every 4 KiB, which is a fifth of
+//! the time of a batch of appends.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ptr::null_mut;
@@ -31,13 +32,13 @@ fn mapped(size: usize) -> usize {
     if size <= CACHED_MAX { size.next_power_of_two() } else { size }
 }
 
-/// The slots of the cache for large blocks of a size.
+/// Returns the cache slots for large blocks of this size. There are none above [`CACHED_MAX`].
 fn slots(size: usize) -> &'static [AtomicPtr<u8>] {
     let class = CACHE.get((mapped(size) / LARGE).ilog2() as usize);
     class.filter(|_| size <= CACHED_MAX).map_or(&[], |slots| slots)
 }
 
-/// Maps fresh memory, which has zeros.
+/// Maps fresh, zeroed memory.
 fn map(size: usize) -> *mut u8 {
     let (access, kind) =
         (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);

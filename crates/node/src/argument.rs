@@ -1,4 +1,4 @@
-//! Names the arguments in errors as programs in JavaScript write them.
+//! Names arguments in error messages the way a JavaScript caller writes them.
 
 use tetralog_core::{Argument, EventField, FilterField, Setting};
 

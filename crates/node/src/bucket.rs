@@ -1,11 +1,11 @@
-//! What the backup to a bucket needs of the engine.
+//! The engine calls that the continuous backup to a bucket, and a restore from it, are built on.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
-#![expect(missing_docs, reason = "the fields are those of the engine's types")]
+#![expect(missing_docs, reason = "some fields need no more than their names")]
 
 use std::sync::Arc;
 
 use napi::Result;
-use napi::bindgen_prelude::{AsyncTask, Buffer};
+use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
 use parking_lot::Mutex;
 use tetralog_core::fs::SegmentForm;
@@ -14,47 +14,59 @@ use tetralog_core::{CompressedRange, Error, LogEnd, Offloading, Pin, RestorePoin
 use crate::convert::to_js;
 use crate::objects::NativeProblem;
 use crate::store::{NativeStore, to_u64};
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// A [`LogEnd`].
+/// The end of the event log or the state log at a restore point.
 #[napi(object)]
 pub struct NativeLogEnd {
+    /// The log's manifest, which lists only the last segment.
     pub manifest: Buffer,
+    /// The number of events in the log.
     pub events: f64,
 }
 
-/// A [`RestorePoint`].
+/// Everything that a restore needs besides the segments.
 #[napi(object)]
 pub struct NativePoint {
     pub log: NativeLogEnd,
     pub state: Option<NativeLogEnd>,
+    /// The contents of the file `state/CURRENT`.
     pub current: Option<Buffer>,
 }
 
-/// A pinned file.
+/// A pinned segment of the event log or the state log.
 #[napi(object)]
 pub struct NativeFile {
+    /// The path inside the store's directory, with forward slashes.
     pub name: String,
+    /// The salt of the file's checksums. It changes when the file is rewritten.
     pub salt: Buffer,
+    /// The length in bytes, which may differ from the exact one by a seal.
     pub length: f64,
     pub is_sealed: bool,
+    /// Also true for a cold segment.
     pub is_compressed: bool,
     pub is_cold: bool,
 }
 
-/// A [`CompressedRange`].
+/// A compressed range of a file.
 #[napi(object)]
 pub struct NativeRange {
     pub bytes: Buffer,
+    /// The offset in the file at which the range ends.
     pub end: f64,
+    /// Whether the range reaches the end of the file.
     pub is_last: bool,
 }
 
-/// A [`tetralog_core::Lineage`].
+/// Identifies a prefix of a log. Two logs with the same lineage have the same history up to that point.
 #[napi(object)]
 pub struct NativeLineage {
+    /// The first 8 bytes of the last event's link.
     pub link: Option<Buffer>,
+    /// The id of the last tombstone.
     pub tombstone: Option<String>,
+    /// The number of events that were lost to damage.
     pub lost: f64,
 }
 
@@ -66,7 +78,7 @@ fn range(CompressedRange { bytes, end, is_last }: CompressedRange) -> NativeRang
     NativeRange { bytes: bytes.into(), end: end as f64, is_last }
 }
 
-/// The files of a store at one moment.
+/// A consistent view of a store's files. They stay readable, and keep their disk space, until it is released.
 #[napi]
 pub struct NativePin {
     pin: Mutex<Option<Arc<Pin>>>,
@@ -82,7 +94,7 @@ impl NativePin {
         self.pin().map_err(|error| to_js(&error))
     }
 
-    /// What a restore of this moment needs.
+    /// Returns the restore point for the pinned moment.
     #[napi(catch_unwind)]
     pub fn point(&self) -> Result<NativePoint> {
         let end = |end: &LogEnd| NativeLogEnd {
@@ -98,13 +110,13 @@ impl NativePin {
         })
     }
 
-    /// Number of the tombstones in the log.
+    /// Returns the number of tombstones in the log.
     #[napi(catch_unwind)]
     pub fn tombstones(&self) -> Result<f64> {
         Ok(self.held()?.tombstones as f64)
     }
 
-    /// The files from a name on.
+    /// Returns the files whose names sort at or after `from`, in order.
     #[napi(catch_unwind)]
     pub fn files(&self, from: String) -> Result<Vec<NativeFile>> {
         let pin = self.held()?;
@@ -122,13 +134,13 @@ impl NativePin {
         Ok(files.collect())
     }
 
-    /// The lineage of the log up to a number of events and of tombstones; null if it has fewer.
+    /// Returns the lineage of the log up to a number of events and tombstones, or null if the log has fewer.
     #[napi(catch_unwind)]
     pub fn lineage(
         &self,
         events: f64,
         tombstones: f64,
-    ) -> AsyncTask<Work<Option<tetralog_core::Lineage>, Option<NativeLineage>>> {
+    ) -> AsyncWork<Option<tetralog_core::Lineage>, Option<NativeLineage>> {
         let pin = self.pin();
         Work::start(
             move || pin?.lineage(to_u64(events), to_u64(tombstones) as usize),
@@ -142,90 +154,89 @@ impl NativePin {
         )
     }
 
-    /// The beginning of the last link among a number of the state log's events; null if it has fewer.
+    /// Returns the first 8 bytes of the state log's link after this many events, or null if it has fewer.
     #[napi(catch_unwind)]
-    pub fn state_link(&self, events: f64) -> AsyncTask<Work<Option<[u8; 8]>, Option<Buffer>>> {
+    pub fn state_link(&self, events: f64) -> AsyncWork<Option<[u8; 8]>, Option<Buffer>> {
         let pin = self.pin();
         Work::start(move || pin?.state_link(to_u64(events)), |link| link.map(|link| buffer(&link)))
     }
 
-    /// The last bytes of a file before an offset; null if it ends earlier.
+    /// Returns the last 8 bytes before an offset in a file, or null if the file ends earlier.
     #[napi(catch_unwind)]
     pub fn fingerprint(
         &self,
         name: String,
         offset: f64,
-    ) -> AsyncTask<Work<Option<[u8; 8]>, Option<Buffer>>> {
+    ) -> AsyncWork<Option<[u8; 8]>, Option<Buffer>> {
         let pin = self.pin();
         let read = move || pin?.fingerprint(&name, to_u64(offset));
         Work::start(read, |bytes| bytes.map(|bytes| buffer(&bytes)))
     }
 
-    /// Verifies and compresses about `wanted` bytes of a file.
+    /// Verifies and compresses whole frames from `offset` on, until they cover `wanted` bytes or the file ends.
     #[napi(catch_unwind)]
     pub fn read(
         &self,
         name: String,
         offset: f64,
         wanted: f64,
-    ) -> AsyncTask<Work<CompressedRange, NativeRange>> {
+    ) -> AsyncWork<CompressedRange, NativeRange> {
         let pin = self.pin();
         Work::start(move || pin?.read(&name, to_u64(offset), to_u64(wanted)), range)
     }
 
-    /// Compresses a file that belongs to a sealed segment; null if there is none.
+    /// Compresses a file that belongs to a sealed segment: its index, its cold file or a value file. Returns
+    /// null if the file does not exist.
     #[napi(catch_unwind)]
     pub fn read_companion(
         &self,
         name: String,
-    ) -> AsyncTask<Work<Option<CompressedRange>, Option<NativeRange>>> {
+    ) -> AsyncWork<Option<CompressedRange>, Option<NativeRange>> {
         let pin = self.pin();
         Work::start(move || pin?.read_companion(&name), |file| file.map(range))
     }
 
-    /// The files of declared indexes, each after the name of its segment.
-    #[napi(catch_unwind)]
+    /// Lists the files of declared indexes, each with the name of its segment.
+    #[napi(catch_unwind, ts_return_type = "[segment: string, name: string][]")]
     pub fn value_files(&self) -> Result<Vec<(String, String)>> {
         Ok(self.held()?.value_files())
     }
 
-    /// The key of a cold segment's object; null for any other file.
+    /// Returns the object key of a cold segment, or null for any other file.
     #[napi(catch_unwind)]
-    pub fn cold_key(&self, name: String) -> AsyncTask<Work<Option<String>, Option<String>>> {
+    pub fn cold_key(&self, name: String) -> AsyncWork<Option<String>, Option<String>> {
         let pin = self.pin();
         Work::start(move || pin?.cold_key(&name), |key| key)
     }
 
-    /// The segments that have to become cold, oldest first.
+    /// Lists the segments to offload so that at most `local_bytes` of segments stay local, oldest first.
     #[napi(catch_unwind)]
-    pub fn due_for_offloading(
-        &self,
-        local_bytes: f64,
-    ) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+    pub fn due_for_offloading(&self, local_bytes: f64) -> AsyncWork<Vec<String>, Vec<String>> {
         let pin = self.pin();
         Work::start(move || pin?.due_for_offloading(to_u64(local_bytes)), |names| names)
     }
 
-    /// Verifies the object of a segment, and makes its cold file.
+    /// Verifies a segment's object as downloaded from the bucket, and builds the cold file that replaces the
+    /// segment.
     #[napi(catch_unwind)]
     pub fn cold_file(
         &self,
         name: String,
         key: String,
         object: &[u8],
-    ) -> AsyncTask<Work<CompressedRange, NativeRange>> {
+    ) -> AsyncWork<CompressedRange, NativeRange> {
         let (pin, object) = (self.pin(), object.to_vec());
         Work::start(move || pin?.cold_file(&name, &key, object), range)
     }
 
-    /// Replaces a segment by its cold file. It may have to wait for a compaction.
+    /// Replaces a segment with the bytes that `cold_file()` returned. This may wait for a compaction.
     #[napi(catch_unwind)]
-    pub fn offload(&self, name: String, cold_file: &[u8]) -> AsyncTask<Work<(), ()>> {
+    pub fn offload(&self, name: String, cold_file: &[u8]) -> AsyncWork<(), ()> {
         let (pin, cold_file) = (self.pin(), cold_file.to_vec());
         Work::start(move || pin?.offload(&name, &cold_file), |()| ())
     }
 
-    /// Lets go of the files.
+    /// Unpins the files.
     #[napi(catch_unwind)]
     pub fn release(&self) {
         drop(self.pin.lock().take());
@@ -234,22 +245,23 @@ impl NativePin {
 
 #[napi]
 impl NativeStore {
-    /// Pins the files as far as they are synced.
+    /// Pins the synced part of the store's files. Except on a node, it syncs first.
     #[napi(catch_unwind)]
-    pub fn pin(&self) -> AsyncTask<Work<Pin, NativePin>> {
+    pub fn pin(&self) -> AsyncWork<Pin, NativePin> {
         let store = self.engine();
         Work::start(move || store?.pin(), |pin| NativePin { pin: Mutex::new(Some(Arc::new(pin))) })
     }
 
-    /// Makes writes fail, because the bucket belongs to another writer or history. Without a problem they succeed
-    /// again.
+    /// Makes writes fail with `ERR_BUCKET`, because the bucket belongs to another writer or history. Call it
+    /// without a problem to allow writes again.
     #[napi(catch_unwind)]
     pub fn fence(&self, problem: Option<NativeProblem>) -> Result<()> {
-        self.live()?.store.fence(problem.map(Into::into));
+        self.resources()?.store.fence(problem.map(Into::into));
         Ok(())
     }
 
-    /// Says how offloading goes, so that a compaction can wait for it.
+    /// Reports the state of offloading. A compaction of cold segments waits for offloading, and fails with its
+    /// problem.
     #[napi(catch_unwind)]
     pub fn note_offloading(&self, local_bytes: f64, problem: Option<NativeProblem>) {
         let (local_bytes, problem) = (to_u64(local_bytes), problem.map(Into::into));
@@ -258,7 +270,7 @@ impl NativeStore {
         }
     }
 
-    /// Whether segments have to become cold.
+    /// Whether segments must be offloaded so that at most `local_bytes` of segments stay local.
     #[napi(catch_unwind)]
     pub fn has_offloading_due(&self, local_bytes: f64) -> bool {
         let due = self.engine().and_then(|store| store.has_offloading_due(to_u64(local_bytes)));
@@ -266,14 +278,9 @@ impl NativeStore {
     }
 }
 
-/// Decompresses bytes into a file of a store that is being restored.
+/// Decompresses bytes into a file of a store that is being restored. At offset 0 it creates the file.
 #[napi(catch_unwind)]
-pub fn restore_range(
-    path: String,
-    offset: f64,
-    length: f64,
-    bytes: &[u8],
-) -> AsyncTask<Work<(), ()>> {
+pub fn restore_range(path: String, offset: f64, length: f64, bytes: &[u8]) -> AsyncWork<(), ()> {
     let (offset, length, bytes) = (to_u64(offset), to_u64(length), bytes.to_vec());
     Work::start(
         move || tetralog_core::restore_range(path.as_ref(), offset, length, &bytes),
@@ -281,9 +288,9 @@ pub fn restore_range(
     )
 }
 
-/// Makes a store of the restored files in a directory.
+/// Syncs the restored files in a directory, and turns them into a store.
 #[napi(catch_unwind)]
-pub fn finish_restore(directory: String, point: NativePoint) -> AsyncTask<Work<(), ()>> {
+pub fn finish_restore(directory: String, point: NativePoint) -> AsyncWork<(), ()> {
     let end = |end: NativeLogEnd| LogEnd {
         manifest: end.manifest.to_vec(),
         next_position: to_u64(end.events),

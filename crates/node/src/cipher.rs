@@ -1,8 +1,5 @@
-//! AES-256-GCM for encrypted payloads, data keys and saved states. A call of `node:crypto` takes
-//! ten times as long as encrypting a short payload.
-//!
-//! A sealed text is a nonce, the ciphertext and a tag. `work` begins with the key, which the
-//! associated data follows up to `end`.
+//! AES-256-GCM for encrypted payloads, data keys and saved states. It is here because one call of `node:crypto`
+//! takes ten times as long as encrypting a short payload.
 #![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
 use aes_gcm::aead::consts::U12;
@@ -16,7 +13,7 @@ use crate::convert::panicked;
 use crate::direct::{self, bytes_from, number_of};
 use crate::store::to_u64;
 
-/// GCM needs no round keys for decryption.
+/// GCM uses only AES encryption, so the round keys for decryption are not computed.
 type Cipher = AesGcm<Aes256Enc, U12>;
 
 const KEY_BYTES: usize = 32;
@@ -24,19 +21,30 @@ const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
 /// Returns the functions by name. Both take `bytes`, the range of the sealed text in it, `work` and `end`.
-#[napi(catch_unwind)]
+#[napi(
+    catch_unwind,
+    ts_return_type = "{ \
+        encrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): void; \
+        decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): 0 | 1 \
+    }"
+)]
+/// Returns the two AES-256-GCM functions.
+///
+/// The range of `bytes` between `from` and `to` holds the sealed text: a nonce, the ciphertext and a tag.
+/// `work` starts with the key, followed by the associated data up to `end`. The two arrays must not overlap.
+///
+/// - `encrypt()` works in place, on a range that holds the nonce, the plaintext and room for the tag.
+/// - `decrypt()` writes the plaintext to `work` from `end` on. It returns 1 if the text is authentic, else 0.
 pub fn cipher(env: &Env) -> Result<Object<'_>> {
     direct::functions(env, &[("encrypt", encrypt), ("decrypt", decrypt)])
 }
 
-/// Encrypts in place. The range has the nonce, the plaintext and room for the tag.
 unsafe extern "C" fn encrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
     with_arguments(env, info, |sealed, work, end| {
         seal(sealed, work, end).map(|()| true).ok_or_else(panicked)
     })
 }
 
-/// Decrypts into `work`, after the associated data. Returns 1 if the text is authentic, otherwise 0.
 unsafe extern "C" fn decrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
     with_arguments(env, info, |sealed, work, end| Ok(open(sealed, work, end).is_some()))
 }
@@ -65,8 +73,8 @@ fn seal(sealed: &mut [u8], work: &[u8], end: usize) -> Option<()> {
 }
 
 fn open(sealed: &[u8], work: &mut [u8], end: usize) -> Option<()> {
-    let (given, room) = work.split_at_mut_checked(end)?;
-    let (key, associated) = given.split_first_chunk::<KEY_BYTES>()?;
+    let (header, room) = work.split_at_mut_checked(end)?;
+    let (key, associated) = header.split_first_chunk::<KEY_BYTES>()?;
     let (nonce, rest) = sealed.split_first_chunk::<NONCE_BYTES>()?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
     let text = room.get_mut(..ciphertext.len())?;

@@ -1,7 +1,7 @@
-//! A store as a node. What waits for the disk runs on a thread of its own, because the pool may be busy with
-//! reads while all appends of a cluster wait for this.
+//! The calls of a store that is a cluster node. Those that wait for the disk run on a dedicated thread. Every
+//! append in the cluster waits for them, so they must not queue behind reads in Node's thread pool.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
-#![expect(clippy::redundant_closure_for_method_calls, reason = "a method is for one lifetime only")]
+#![expect(clippy::redundant_closure_for_method_calls, reason = "a method path fixes one lifetime")]
 
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -18,18 +18,24 @@ use tetralog_core::{ChangedValue, Error, Extent, Lanes, Node, Proposal, Store};
 use crate::convert::to_js;
 use crate::outcomes::unpack_outcomes;
 use crate::store::{NativeStore, to_u64};
-use crate::work::{Job, promised, spawn};
+use crate::work::{Job, job_with_promise, spawn};
 
-/// A change that the node wants to put.
+/// A change that the node proposes to append to the journal.
 #[napi(object)]
-#[expect(clippy::struct_excessive_bools, reason = "each says something else of the change")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct NativeProposal {
     pub change: Uint8Array,
+    /// The number of waiting appends whose outcomes this change decides.
     pub appends: u32,
+    /// The same for commands, which write values or tombstones.
     pub decisions: u32,
+    /// Whether the change would write nothing.
     pub is_empty: bool,
+    /// Whether the change contains appended events.
     pub has_appends: bool,
+    /// Whether a retention rule hides events with this change.
     pub expires: bool,
+    /// Whether any outcome reports stored events, from this change or an earlier one.
     pub has_receipts: bool,
 }
 
@@ -45,42 +51,46 @@ fn changed_json(values: Vec<ChangedValue>) -> String {
     pairs.collect::<serde_json::Value>().to_string()
 }
 
-/// The calls of a node, which `tetralog_core::Node` describes. Those that return a promise run in their order.
+/// The replication interface of a store, which `crates/core/src/replication` explains. Calls that return a
+/// promise run in call order. An applied index is text that the engine stores without interpreting it.
 #[napi]
 pub struct NativeNode {
-    live: Mutex<Option<(Arc<Store>, Sender<Job>)>>,
+    resources: Mutex<Option<(Arc<Store>, Sender<Job>)>>,
 }
 
 #[napi]
 impl NativeStore {
-    /// Returns the store as a node. `on_work` is called when work comes.
+    /// Returns the store's replication interface. `on_work` is called when an append or command starts to wait
+    /// for the journal.
     #[napi(catch_unwind)]
     pub fn node(&self, on_work: Function<'_, (), ()>) -> Result<NativeNode> {
-        let store = self.live()?.store;
+        let store = self.resources()?.store;
         let wake = on_work.build_threadsafe_function::<()>().weak::<true>().build()?;
         let wake = move || _ = wake.call((), ThreadsafeFunctionCallMode::NonBlocking);
         store.node().map_err(|error| to_js(&error))?.listen(Some(Box::new(wake)));
         let (jobs, queued) = channel::<Job>();
         spawn("tetralog-node", Box::new(move || queued.into_iter().for_each(|job| job())))?;
-        Ok(NativeNode { live: Mutex::new(Some((store, jobs))) })
+        Ok(NativeNode { resources: Mutex::new(Some((store, jobs))) })
     }
 }
 
 impl NativeNode {
+    /// Runs a call on the JavaScript thread.
     fn now<T>(&self, call: impl FnOnce(Node<'_>) -> T) -> Result<T> {
-        let live = self.live.lock();
-        let store = live.as_ref().map(|(store, _)| store).ok_or(Error::Closed);
+        let resources = self.resources.lock();
+        let store = resources.as_ref().map(|(store, _)| store).ok_or(Error::Closed);
         store.and_then(|store| store.node().map(call)).map_err(|error| to_js(&error))
     }
 
+    /// Queues a call for the node's thread, and returns its promise.
     fn later<'env, T: Send + 'static, J: ToNapiValue + 'static>(
         &self,
         env: &'env Env,
         call: impl FnOnce(Node<'_>) -> tetralog_core::Result<T> + Send + 'static,
         convert: fn(T) -> J,
     ) -> Result<Object<'env>> {
-        let (store, jobs) = self.live.lock().clone().ok_or_else(|| to_js(&Error::Closed))?;
-        let (job, promise) = promised(env, move || call(store.node()?), convert)?;
+        let (store, jobs) = self.resources.lock().clone().ok_or_else(|| to_js(&Error::Closed))?;
+        let (job, promise) = job_with_promise(env, move || call(store.node()?), convert)?;
         jobs.send(job).map_err(|_| to_js(&Error::Closed))?;
         Ok(promise)
     }
@@ -88,8 +98,9 @@ impl NativeNode {
 
 #[napi]
 impl NativeNode {
-    /// As JSON: the extent of the log, its last recorded time, and whether it is marked as a node.
-    #[napi(catch_unwind)]
+    /// Returns JSON with the extent of the log, its last recorded time, its number of repair stubs, and whether
+    /// the store is marked as a node.
+    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
     pub fn describe<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let describe = |node: Node<'_>| {
             let ((Extent { events, tombstone_count }, recorded), marked) =
@@ -101,17 +112,21 @@ impl NativeNode {
         self.later(env, describe, |value| value.to_string())
     }
 
-    #[napi(catch_unwind)]
+    /// Returns the last saved applied index, or null if there is none or it was lost to damage.
+    #[napi(catch_unwind, ts_return_type = "Promise<Uint8Array | null>")]
     pub fn resume<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         self.later(env, |node| node.resume(), |applied_index| applied_index.map(Uint8Array::from))
     }
 
-    #[napi(catch_unwind)]
+    /// Marks the store as a node, which cannot be written without a journal, or removes the mark.
+    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
     pub fn mark<'env>(&self, env: &'env Env, is_node: bool) -> Result<Object<'env>> {
         self.later(env, move |node| node.mark(is_node), |()| ())
     }
 
-    #[napi(catch_unwind)]
+    /// Makes the store a node that continues from `applied_index`, where the log had this many events and
+    /// tombstones. With `was_empty` its values are cleared, because the journal will supply them again.
+    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
     pub fn begin<'env>(
         &self,
         env: &'env Env,
@@ -128,25 +143,29 @@ impl NativeNode {
         )
     }
 
-    #[napi(catch_unwind)]
+    /// Makes the store an ordinary one, from the next time it is opened.
+    #[napi(catch_unwind, ts_return_type = "Promise<void>")]
     pub fn leave<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         self.later(env, |node| node.leave(), |()| ())
     }
 
-    #[napi(catch_unwind)]
+    /// Validates up to this many waiting appends and commands as the next change, without writing anything.
+    /// `keep()` or `lose()` must follow.
+    #[napi(catch_unwind, ts_return_type = "Promise<NativeProposal>")]
     pub fn propose<'env>(
         &self,
         env: &'env Env,
         appends: u32,
         commands: u32,
     ) -> Result<Object<'env>> {
-        let most = Lanes { appends: appends as usize, commands: commands as usize };
-        self.later(env, move |node| node.propose(most), proposal)
+        let limits = Lanes { appends: appends as usize, commands: commands as usize };
+        self.later(env, move |node| node.propose(limits), proposal)
     }
 
-    /// Returns the kinds and names of changed values as JSON. `is_confirmed` is given for the node's own
-    /// proposal, which is then kept.
-    #[napi(catch_unwind)]
+    /// Applies changes from the journal, and returns the kinds and names of changed values as JSON. `is_due`
+    /// saves the applied index even if no value changed. Pass `is_confirmed` only for the node's own proposal,
+    /// which is then kept as by `keep()`.
+    #[napi(catch_unwind, ts_return_type = "Promise<string>")]
     pub fn apply<'env>(
         &self,
         env: &'env Env,
@@ -155,7 +174,7 @@ impl NativeNode {
         is_due: bool,
         is_confirmed: Option<bool>,
     ) -> Result<Object<'env>> {
-        // JavaScript may change its memory while another thread reads.
+        // Copied, because JavaScript may change its memory while the other thread reads.
         let changes: Vec<Vec<u8>> = changes.iter().map(|change| change.to_vec()).collect();
         let apply = move |node: Node<'_>| {
             let changes: Vec<&[u8]> = changes.iter().map(Vec::as_slice).collect();
@@ -169,44 +188,51 @@ impl NativeNode {
         self.later(env, apply, changed_json)
     }
 
-    /// The appends and the commands that wait to be validated, and all that have no outcome yet.
+    /// Returns three counts: the appends that await validation, the commands that do, and all work without an
+    /// outcome.
     #[napi(catch_unwind)]
     pub fn waiting(&self) -> Result<Vec<u32>> {
         let (Lanes { appends, commands }, all) = self.now(|node| node.waiting())?;
         Ok(vec![appends as u32, commands as u32, all as u32])
     }
 
+    /// Records that the proposal was applied, or changes nothing. If the journal has confirmed it, its outcomes
+    /// are delivered.
     #[napi(catch_unwind)]
     pub fn keep(&self, is_confirmed: bool) -> Result<()> {
         self.now(|node| node.keep(is_confirmed))
     }
 
+    /// Records that the proposal did not reach the journal, so its work is validated again.
     #[napi(catch_unwind)]
     pub fn lose(&self) -> Result<()> {
         self.now(|node| node.lose())
     }
 
+    /// Packs the waiting appends, to forward them to another node. `take_back()` must follow.
     #[napi(catch_unwind)]
     pub fn lend(&self) -> Result<Uint8Array> {
         self.now(|node| node.lend().into())
     }
 
+    /// Delivers the outcomes that the other node returned. Appends without an outcome wait again.
     #[napi(catch_unwind)]
     pub fn take_back(&self, outcomes: &[u8]) -> Result<()> {
         self.now(|node| node.take_back(unpack_outcomes(outcomes)))
     }
 
-    /// The errors are JSON.
+    /// Fails all work that has waited for `after_ms`: with `unknown` if it may be in the journal, and otherwise
+    /// with `not_written`. Both errors are JSON.
     #[napi(catch_unwind)]
     pub fn give_up(&self, after_ms: f64, not_written: String, unknown: String) -> Result<()> {
         let after = Duration::from_millis(to_u64(after_ms));
         self.now(|node| node.give_up(after, &Error::Relayed(not_written), &Error::Relayed(unknown)))
     }
 
-    /// Lets go of the store, and ends the thread.
+    /// Releases the store, and ends the node's thread.
     #[napi(catch_unwind)]
     pub fn stop(&self) {
         let _ = self.now(|node| node.listen(None));
-        *self.live.lock() = None;
+        *self.resources.lock() = None;
     }
 }

@@ -1,5 +1,5 @@
-//! The threads on which reads wait for the bucket. In Node's pool they would hold up local reads, and the DNS lookups
-//! that their own requests need.
+//! A thread pool for reads that wait for the bucket. In Node's pool they would block local reads, and the DNS
+//! lookups that their own requests need.
 
 use std::collections::VecDeque;
 use std::time::Duration;

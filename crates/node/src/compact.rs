@@ -1,4 +1,4 @@
-//! Compactions, and the compression of old segments.
+//! Compaction, and the compression of old segments.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -10,10 +10,15 @@ use serde_json::json;
 use tetralog_core::{Compacted, Compaction, OpenProgress, Progress};
 
 use crate::opening::NativeOpening;
-use crate::store::{Live, NativeStore, Outcomes, to_u64};
-use crate::work::{Writing, promised, spawn, writing};
+use crate::store::{NativeStore, Outcomes, StoreResources, to_u64};
+use crate::work::{WriteTask, job_with_promise, spawn, start_write};
 
-/// A [`Compaction`] by its name.
+/// What a compaction purges.
+///
+/// - `all`: everything that is hidden or outdated.
+/// - `expired`: only what retention rules have hidden.
+/// - `final`: only what another node's compaction has made final.
+/// - `rekey`: the same as `all`, and it also rewrites the files that use older keys.
 #[napi(string_enum = "lowercase")]
 #[derive(Clone, Copy)]
 pub enum NativeCompaction {
@@ -23,7 +28,8 @@ pub enum NativeCompaction {
     Rekey,
 }
 
-/// Cancels work when the store's object is gone, as after a worker was terminated. Otherwise it would keep the lock.
+/// Cancels work once the store's JavaScript object is gone, as after a worker is terminated. Otherwise the work
+/// would keep the store locked.
 #[derive(Debug)]
 struct WhileInUse(Weak<Outcomes>);
 
@@ -35,24 +41,27 @@ impl Progress for WhileInUse {
 
 #[napi]
 impl NativeStore {
-    /// Whether `compress_next` may have work. Makes no system call.
+    /// Whether `compress_next()` may have work. This makes no system call.
     #[napi(catch_unwind)]
     pub fn has_compression_due(&self, after_bytes: f64) -> bool {
         self.engine().is_ok_and(|store| store.has_compression_due(to_u64(after_bytes)))
     }
 
-    /// Compresses one segment, and resolves to whether there was one. It has a thread of its own, because reads
-    /// need the pool, and a process that exits waits for the pool's threads.
-    #[napi(catch_unwind)]
+    /// Compresses the oldest uncompressed segment that ends at least `after_bytes` before the head. Returns
+    /// false if there is none, or if a compaction is running.
+    ///
+    /// It runs on its own thread, because reads need Node's pool, and an exiting process waits for that pool.
+    #[napi(catch_unwind, ts_return_type = "Promise<boolean>")]
     pub fn compress_next<'env>(&self, env: &'env Env, after_bytes: f64) -> Result<Object<'env>> {
-        let Live { store, outcomes, .. } = self.live()?;
+        let StoreResources { store, outcomes, .. } = self.resources()?;
         let in_use = WhileInUse(Arc::downgrade(&outcomes));
         let compress = move || store.compress_next(to_u64(after_bytes), &in_use);
-        let (job, promise) = promised(env, compress, |was_due| was_due)?;
+        let (job, promise) = job_with_promise(env, compress, |was_due| was_due)?;
         spawn("tetralog-zstd", job).map(|()| promise)
     }
 
-    /// Removes from the files what readers do not see any more. Returns the result as JSON.
+    /// Purges hidden data from the files, except for deletions after `deletion_epoch`. Returns the result as
+    /// JSON.
     #[napi(catch_unwind)]
     pub fn compact<'env>(
         &self,
@@ -61,8 +70,8 @@ impl NativeStore {
         deletion_epoch: u32,
         dry_run: bool,
         opening: &NativeOpening,
-    ) -> Writing<'env, String, String> {
-        let (store, watched) = (self.engine(), opening.watched());
+    ) -> WriteTask<'env, String, String> {
+        let (store, shared_progress) = (self.engine(), opening.shared_progress());
         let what = match what {
             NativeCompaction::All => Compaction::All,
             NativeCompaction::Expired => Compaction::Expired,
@@ -71,13 +80,13 @@ impl NativeStore {
         };
         let compact = move || {
             let Compacted { events, bytes, segments, files_left } =
-                store?.compact_up_to(what, deletion_epoch as usize, dry_run, &*watched)?;
-            let mut told = json!({ "events": events, "bytes": bytes, "segments": segments });
+                store?.compact_up_to(what, deletion_epoch as usize, dry_run, &*shared_progress)?;
+            let mut report = json!({ "events": events, "bytes": bytes, "segments": segments });
             if files_left > 0 {
-                told["filesLeft"] = files_left.into();
+                report["filesLeft"] = files_left.into();
             }
-            Ok(told.to_string())
+            Ok(report.to_string())
         };
-        writing(env, self.is_node() || self.has_cold(), compact, |text| text)
+        start_write(env, self.is_node() || self.has_cold(), compact, |text| text)
     }
 }

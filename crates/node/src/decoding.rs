@@ -1,25 +1,26 @@
-//! Inspects packed appends and changes, so that the package needs no second decoder.
+//! Inspects packed appends and changes, so that the TypeScript code needs no decoder of its own.
 
 use napi::bindgen_prelude::{Uint8Array, Uint32Array};
 use napi_derive::napi;
 use tetralog_core::StateKind;
 
-/// Returns the offset of each event of an append, and the end of the last.
+/// Returns the offset of each event in a packed append, followed by the end of the last one. The result is
+/// empty if the append is malformed.
 #[napi(catch_unwind)]
 pub fn event_bounds(append: &[u8]) -> Uint32Array {
     tetralog_core::event_bounds(append).into_iter().map(|at| at as u32).collect::<Vec<_>>().into()
 }
 
-/// A value that a change sets or removes.
+/// A value of the state log that a change sets or removes.
 #[napi(object)]
 pub struct NodeValue {
-    /// Its name.
+    /// The value's name.
     pub name: String,
-    /// Missing if it is removed.
+    /// Absent if the change removes the value.
     pub value: Option<Uint8Array>,
 }
 
-/// Returns the values of the kind `node` in an encoded change.
+/// Returns the values of the kind `node` that an encoded change sets or removes.
 #[napi(catch_unwind)]
 pub fn node_values(change: &[u8]) -> Vec<NodeValue> {
     tetralog_core::values_of_change(change)

@@ -1,9 +1,9 @@
-//! Deletions and retention. Each runs on a thread of the pool.
+//! Deletion, redaction and retention.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use napi::Env;
 use napi::Result;
-use napi::bindgen_prelude::{AsyncTask, Uint8Array};
+use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -13,11 +13,11 @@ use tetralog_core::{
 };
 
 use crate::convert::to_js;
-use crate::lent::Lent;
 use crate::read::NativeRead;
+use crate::revocable::Revocable;
 use crate::state::{NativeFencingToken, fencing_tokens_of};
 use crate::store::{NativeStore, to_u64};
-use crate::work::{Work, Writing, writing};
+use crate::work::{AsyncWork, Work, WriteTask, start_write};
 
 fn deleted_json(deleted: &Deleted) -> String {
     let Deleted { id, events, entities, at_risk } = deleted;
@@ -44,7 +44,7 @@ fn newest_expired(
     Ok(version.map_or(-1.0, |version| version as f64))
 }
 
-/// What a redaction takes out of events. If it names nothing, that is payload and metadata.
+/// The members and tags that a redaction removes. If it names none, it removes the whole payload and metadata.
 #[napi(object)]
 pub struct NativeRedaction {
     pub members: Vec<String>,
@@ -60,14 +60,16 @@ fn removal_of(store: &Store, redaction: Option<NativeRedaction>) -> Removal {
     Removal::Redact(members.into_iter().map(Field::Member).chain(tags).collect())
 }
 
-/// A state, as far as that decides which hidden events it needs.
+/// Describes a fold's state, so that the engine can decide which expired events it depends on.
 #[napi(object)]
 pub struct NativeNeeds {
-    /// The name of its snapshots.
+    /// The name of the state's snapshots, if it has any.
+    #[napi(ts_type = "string | undefined")]
     pub snapshot: Option<String>,
-    /// The facts that it is about.
+    /// The facts that the fold handles. Absent means all.
+    #[napi(ts_type = "readonly string[] | undefined")]
     pub facts: Option<Vec<String>>,
-    /// Rules that are known to have hidden nothing of this.
+    /// Rules that an older release applied, and that are known to have hidden nothing that this state needs.
     pub unrelated: Vec<String>,
 }
 
@@ -77,13 +79,13 @@ impl From<NativeNeeds> for StateNeeds {
     }
 }
 
-/// The events from which a state of an entity would be made again.
+/// The events from which an entity's state would be rebuilt.
 #[napi(object)]
 pub struct NativeNeededEvents {
     pub entity: String,
-    /// The version before the first one.
+    /// The version before the first event.
     pub after: f64,
-    /// The version of the last one.
+    /// The version of the last event.
     pub last: f64,
     pub needs: NativeNeeds,
 }
@@ -94,7 +96,7 @@ impl From<NativeNeededEvents> for NeededEvents {
     }
 }
 
-/// An event that a retention rule is about to hide.
+/// Locates an event that is about to expire, or that was lost to damage.
 #[napi(object)]
 pub struct NativeFound {
     pub position: f64,
@@ -108,14 +110,17 @@ impl From<Found> for NativeFound {
     }
 }
 
-/// A retention rule, without what its events match.
+/// A retention rule, without its filter.
 #[napi(object)]
 pub struct NativeRule {
     pub name: String,
+    #[napi(ts_type = "number | undefined")]
     pub max_age_ms: Option<f64>,
-    /// Whether the age is that of the clock, not of the recorded time.
+    /// Whether age is measured by the event's clock instead of its recorded time.
     pub by_clock: bool,
+    #[napi(ts_type = "number | undefined")]
     pub max_count: Option<f64>,
+    #[napi(ts_type = "string | undefined")]
     pub behind_snapshot: Option<String>,
 }
 
@@ -131,20 +136,20 @@ impl From<NativeRule> for Retention {
     }
 }
 
-/// The application of a retention rule.
+/// One run of a retention rule. It searches for candidates, lets the caller spare some, and hides the rest.
 #[napi]
 pub struct NativeExpiry {
-    expiry: Lent<Mutex<Expiry>>,
-    is_of_node: bool,
+    expiry: Revocable<Mutex<Expiry>>,
+    is_node: bool,
     has_cold: bool,
 }
 
 #[napi]
 impl NativeExpiry {
-    /// Does a step of the search. Returns null while it goes on, then the number of events that wait to be
-    /// hidden, and 0 at the end.
+    /// Runs one step of the search. Returns null if another step is needed, and otherwise the number of
+    /// candidates to hide. Zero means that the run is finished.
     #[napi(catch_unwind)]
-    pub fn search(&self) -> AsyncTask<Work<Option<u64>, Option<f64>>> {
+    pub fn search(&self) -> AsyncWork<Option<u64>, Option<f64>> {
         let expiry = self.expiry.get();
         Work::once(
             self.has_cold,
@@ -153,9 +158,9 @@ impl NativeExpiry {
         )
     }
 
-    /// The newest waiting event that a packed query matches.
+    /// Returns the newest candidate that matches a packed query.
     #[napi(catch_unwind)]
-    pub fn newest(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
+    pub fn newest(&self, query: &[u8]) -> AsyncWork<Option<Found>, Option<NativeFound>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::once(
             self.has_cold,
@@ -164,39 +169,36 @@ impl NativeExpiry {
         )
     }
 
-    /// Leaves the waiting events that a packed query matches to the next application of the rule.
+    /// Spares the candidates that match a packed query, until the rule's next run.
     #[napi(catch_unwind)]
-    pub fn spare(&self, query: &[u8]) -> AsyncTask<Work<(), ()>> {
+    pub fn spare(&self, query: &[u8]) -> AsyncWork<(), ()> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::once(self.has_cold, move || expiry?.lock().spare(&query?), |()| ())
     }
 
-    /// The names of the encrypted snapshots that the entities of the waiting events may have.
+    /// Returns the names of the encrypted snapshots that the candidates' entities may have.
     #[napi(catch_unwind)]
-    pub fn encrypted_snapshots(&self) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+    pub fn encrypted_snapshots(&self) -> AsyncWork<Vec<String>, Vec<String>> {
         let expiry = self.expiry.get();
         Work::once(self.has_cold, move || expiry?.lock().encrypted_snapshots(), |names| names)
     }
 
-    /// Leaves the waiting events that some states need to the next application of the rule. Reports for each state
-    /// whether there were any.
+    /// Spares the candidates that these states need, until the rule's next run. Returns, for each state,
+    /// whether any were spared.
     #[napi(catch_unwind)]
-    pub fn spare_needed(
-        &self,
-        states: Vec<NativeNeededEvents>,
-    ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
+    pub fn spare_needed(&self, states: Vec<NativeNeededEvents>) -> AsyncWork<Vec<bool>, Vec<bool>> {
         let expiry = self.expiry.get();
         let states: Vec<NeededEvents> = states.into_iter().map(Into::into).collect();
         Work::once(self.has_cold, move || expiry?.lock().spare_needed(&states), |spared| spared)
     }
 
-    /// Hides the waiting events. Returns their number.
+    /// Hides the remaining candidates, and returns their number.
     #[napi(catch_unwind)]
-    pub fn hide<'env>(&self, env: &'env Env) -> Writing<'env, u64, f64> {
+    pub fn hide<'env>(&self, env: &'env Env) -> WriteTask<'env, u64, f64> {
         let expiry = self.expiry.get();
-        writing(
+        start_write(
             env,
-            self.is_of_node || self.has_cold,
+            self.is_node || self.has_cold,
             move || expiry?.lock().hide(),
             |hidden| hidden as f64,
         )
@@ -205,41 +207,38 @@ impl NativeExpiry {
 
 #[napi]
 impl NativeStore {
-    /// Begins to hide for good what a retention rule does not keep of the events of a packed query.
+    /// Starts a run of a retention rule over the events that match a packed query.
     #[napi(catch_unwind)]
-    pub fn expire(
-        &self,
-        query: &[u8],
-        rule: NativeRule,
-    ) -> AsyncTask<Work<NativeExpiry, NativeExpiry>> {
+    pub fn expire(&self, query: &[u8], rule: NativeRule) -> AsyncWork<NativeExpiry, NativeExpiry> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
-        let lender = self.lender.clone();
+        let revoker = self.revoker.clone();
         let begin = move || {
             let Subject::Query(filters) = query?.subject else {
                 let reason = "is not a query".to_owned();
                 return Err(Error::InvalidArgument { argument: Argument::Hidden, reason });
             };
             let store = store?;
-            let expiry = lender.lend(Mutex::new(store.expiry(filters, rule.into())?));
-            Ok(NativeExpiry { expiry, is_of_node: store.is_node(), has_cold: store.has_cold() })
+            let expiry = revoker.register(Mutex::new(store.expiry(filters, rule.into())?));
+            Ok(NativeExpiry { expiry, is_node: store.is_node(), has_cold: store.has_cold() })
         };
         Work::once(self.has_cold(), begin, |expiry| expiry)
     }
 
-    /// Whether retention rules have hidden any event.
+    /// Whether any event was hidden by a retention rule, or lost to damage.
     #[napi(catch_unwind, getter)]
     pub fn has_expired(&self) -> bool {
         self.engine().is_ok_and(|store| store.has_expired())
     }
 
-    /// Number of commits in which retention rules have hidden events.
+    /// The number of commits in which retention rules have hidden events.
     #[napi(catch_unwind, getter)]
     pub fn expiries(&self) -> f64 {
         self.engine().map_or(0.0, |store| store.expiries() as f64)
     }
 
-    /// The newest version of an entity, later than the version `after` and up to the position `as_of`, that
-    /// only a retention rule hides; -1 if there is none. With `needs` one that such a state needs.
+    /// Returns the newest version of an entity that is hidden only by a retention rule, or -1. It considers
+    /// versions after `after`, up to the position `as_of`. With `needs`, only events that this state needs
+    /// count.
     #[napi(catch_unwind)]
     pub fn newest_expired(
         &self,
@@ -247,13 +246,13 @@ impl NativeStore {
         after: f64,
         as_of: Option<f64>,
         needs: Option<NativeNeeds>,
-    ) -> AsyncTask<Work<f64, f64>> {
+    ) -> AsyncWork<f64, f64> {
         let (store, needs) = (self.engine(), needs.map(StateNeeds::from));
         let find = move || newest_expired(&*store?, &entity, (after, as_of), needs.as_ref());
         Work::repeatable(find, |version| version)
     }
 
-    /// Like `newest_expired`; null if that would have to wait.
+    /// The synchronous form of `newest_expired()`. Returns null if it would block.
     #[napi(catch_unwind)]
     pub fn newest_expired_now(
         &self,
@@ -267,45 +266,49 @@ impl NativeStore {
         self.engine().and_then(|store| store.without_waiting(find)).map_err(|error| to_js(&error))
     }
 
-    /// Whether a repair has replaced any event by a stub.
+    /// Whether a repair has replaced any event with a stub.
     #[napi(catch_unwind, getter)]
     pub fn has_lost(&self) -> bool {
         self.engine().is_ok_and(|store| store.stubs() > 0)
     }
 
-    /// The newest event that was lost with damage and that a packed query matches.
+    /// Returns the newest event that was lost to damage and matches a packed query. Its entity is empty if
+    /// unknown.
     #[napi(catch_unwind)]
-    pub fn newest_lost(&self, query: &[u8]) -> AsyncTask<Work<Option<Found>, Option<NativeFound>>> {
+    pub fn newest_lost(&self, query: &[u8]) -> AsyncWork<Option<Found>, Option<NativeFound>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
         Work::repeatable(move || store?.newest_lost(&query?), |found| found.map(NativeFound::from))
     }
 
-    /// Whether an older version has hidden events by rules of a name.
+    /// Whether an older release hid events under this rule name. Those releases did not record which facts a
+    /// rule hid.
     #[napi(catch_unwind)]
     pub fn has_expired_by(&self, rule: String) -> Result<bool> {
         self.engine().map(|store| store.has_expired_by(&rule)).map_err(|error| to_js(&error))
     }
 
-    /// Whether retention rules may have hidden events that a packed query matches.
+    /// Whether retention rules may have hidden events that match a packed query. Once a compaction has purged
+    /// an event, only its entity can rule out a match.
     #[napi(catch_unwind)]
-    pub fn may_have_expired(&self, query: &[u8]) -> AsyncTask<Work<bool, bool>> {
+    pub fn may_have_expired(&self, query: &[u8]) -> AsyncWork<bool, bool> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
         Work::repeatable(move || store?.may_have_expired(&query?), |may| may)
     }
 
-    /// Hides the events of a read that has not begun, in the same commit as one packed append. With
-    /// a redaction it hides only a part of them. Without an append it only
-    /// reports what that would do. Returns the result as JSON.
+    /// Hides the events of a read that has not started, in the same commit as a packed append. With `redaction`
+    /// it hides only parts of them. Without `append` it is a dry run. Returns the result as JSON.
     #[napi(catch_unwind)]
     pub fn delete<'env>(
         &self,
         env: &'env Env,
         read: &NativeRead,
-        redaction: Option<NativeRedaction>,
-        append: Option<&[u8]>,
+        #[napi(ts_arg_type = "NativeRedaction | null")] redaction: Option<NativeRedaction>,
+        #[napi(ts_arg_type = "Uint8Array | null")] append: Option<&[u8]>,
         id: &[u8],
-        fencing_tokens: Vec<NativeFencingToken>,
-    ) -> Writing<'env, String, String> {
+        #[napi(ts_arg_type = "readonly Required<NativeFencingToken>[]")] fencing_tokens: Vec<
+            NativeFencingToken,
+        >,
+    ) -> WriteTask<'env, String, String> {
         let (store, read, fencing_tokens) =
             (self.engine(), read.engine(), fencing_tokens_of(fencing_tokens));
         let (append, id) =
@@ -319,23 +322,23 @@ impl NativeStore {
             };
             deleted.map(|deleted| deleted_json(&deleted))
         };
-        writing(env, self.is_node() || self.has_cold(), delete, |text| text)
+        start_write(env, self.is_node() || self.has_cold(), delete, |text| text)
     }
 
-    /// Number of commits so far that hid events or showed them again.
+    /// The deletion epoch: the number of commits so far that deleted, redacted or restored events.
     #[napi(catch_unwind, getter)]
     pub fn deletion_epoch(&self) -> f64 {
         self.engine().map_or(0.0, |store| store.deletion_epoch() as f64)
     }
 
-    /// Reports for each packed query whether `delete` would change events that it may match.
+    /// Returns, for each packed query, whether `delete()` would change events that the query may match.
     #[napi(catch_unwind)]
     pub fn would_change(
         &self,
         read: &NativeRead,
-        redaction: Option<NativeRedaction>,
+        #[napi(ts_arg_type = "NativeRedaction | null")] redaction: Option<NativeRedaction>,
         queries: Vec<Uint8Array>,
-    ) -> AsyncTask<Work<Vec<bool>, Vec<bool>>> {
+    ) -> AsyncWork<Vec<bool>, Vec<bool>> {
         let (store, read) = (self.engine(), read.engine());
         let queries: tetralog_core::Result<Vec<_>> =
             queries.iter().map(|query| ReadSpec::decode(query)).collect();
@@ -346,26 +349,23 @@ impl NativeStore {
         Work::once(self.has_cold(), ask, |changed| changed)
     }
 
-    /// The entity of each event of the append with an idempotency key, as far as it is known after a
-    /// compaction.
+    /// Returns the entity of each event that was appended with an idempotency key. After a compaction, this
+    /// includes names that `appended()` no longer has.
     #[napi(catch_unwind)]
-    pub fn entities_for(
-        &self,
-        idempotency_key: &[u8],
-    ) -> AsyncTask<Work<Vec<String>, Vec<String>>> {
+    pub fn entities_for(&self, idempotency_key: &[u8]) -> AsyncWork<Vec<String>, Vec<String>> {
         let (store, idempotency_key) = (self.engine(), idempotency_key.to_vec());
         Work::repeatable(move || store?.entities_for(&idempotency_key), |entities| entities)
     }
 
-    /// Whether any commit since that number concerns the events of a packed read. Of an entity
-    /// only events of `facts` count, if there are some.
+    /// Whether any commit after the deletion epoch `since` affects the events of a packed read. For a read of
+    /// an entity, `facts` limits the events that count.
     #[napi(catch_unwind)]
     pub fn is_changed_since(
         &self,
         spec: &[u8],
         since: f64,
-        facts: Option<Vec<String>>,
-    ) -> AsyncTask<Work<bool, bool>> {
+        #[napi(ts_arg_type = "readonly string[]")] facts: Option<Vec<String>>,
+    ) -> AsyncWork<bool, bool> {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
         let ask = move || {
             let store = store?;
@@ -374,16 +374,17 @@ impl NativeStore {
         Work::repeatable(ask, |changed| changed)
     }
 
-    /// The result of the deletion with an id, or of taking it back, as JSON; null if that is not stored.
+    /// Returns the stored result of a deletion as JSON, or with `is_undone` the result of undoing it. Returns
+    /// null if there is none.
     #[napi(catch_unwind)]
     pub fn decision<'env>(
         &self,
         env: &'env Env,
         id: &[u8],
         is_undone: bool,
-    ) -> Writing<'env, Option<String>, Option<String>> {
+    ) -> WriteTask<'env, Option<String>, Option<String>> {
         let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
-        writing(
+        start_write(
             env,
             self.is_node() || self.has_cold(),
             move || Ok(store?.decision(id, is_undone)?.as_ref().map(deleted_json)),
@@ -391,18 +392,20 @@ impl NativeStore {
         )
     }
 
-    /// Takes the deletion or redaction with an id of 16 bytes back.
+    /// Undoes the deletion or redaction with this 16-byte id. Returns the result as JSON.
     #[napi(catch_unwind)]
     pub fn undelete<'env>(
         &self,
         env: &'env Env,
         id: &[u8],
-        fencing_tokens: Vec<NativeFencingToken>,
-    ) -> Writing<'env, String, String> {
+        #[napi(ts_arg_type = "readonly Required<NativeFencingToken>[]")] fencing_tokens: Vec<
+            NativeFencingToken,
+        >,
+    ) -> WriteTask<'env, String, String> {
         let (store, fencing_tokens) = (self.engine(), fencing_tokens_of(fencing_tokens));
         let id = id.first_chunk().copied().unwrap_or_default();
         let undelete =
             move || store?.undelete_if(id, &fencing_tokens?).map(|undone| deleted_json(&undone));
-        writing(env, self.is_node() || self.has_cold(), undelete, |text| text)
+        start_write(env, self.is_node() || self.has_cold(), undelete, |text| text)
     }
 }

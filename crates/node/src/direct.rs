@@ -1,5 +1,6 @@
-//! Functions that read their arguments themselves. napi's macro prepares arguments that could outlive the call, which takes as
-//! long as a point read, or as encrypting a short payload.
+//! Helpers for functions that read their arguments directly through Node-API. The `#[napi]` macro prepares
+//! arguments so that they can outlive the call, and that takes as long as a whole point read, or as encrypting
+//! a short payload.
 #![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
 use std::ffi::c_void;
@@ -11,7 +12,7 @@ use napi::{Callback, Env, JsError, Result, check_status, sys};
 
 use crate::convert::panicked;
 
-/// Returns an object with functions by name.
+/// Returns a JavaScript object with these functions as properties.
 pub fn functions<'a>(env: &'a Env, named: &[(&str, Callback)]) -> Result<Object<'a>> {
     let mut functions = Object::new(env)?;
     for (name, callback) in named {

@@ -1,5 +1,5 @@
-//! A disk that fails on request, so that tests can show how an application experiences it. Only
-//! builds with the feature `faults` contain it.
+//! A disk that fails on request, so that tests can check how an application sees disk errors. It exists only in
+//! builds with the feature `faults`.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use std::io;
@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tetralog_core::fs::{DiskFs, File, Fs, Kind, Map, OpenMode};
 use tetralog_core::{Error, Result, Store, StoreOptions, SystemHost};
 
-use crate::opening::Watched;
+use crate::opening::SharedProgress;
 
-/// Makes operations fail on files whose path contains a text.
+/// Makes an operation fail on every file whose path contains `path`.
 struct Fault {
     operation: String,
     path: String,
@@ -28,8 +28,8 @@ struct Fault {
 
 static FAULTS: Mutex<Vec<Fault>> = Mutex::new(Vec::new());
 
-/// Makes operations fail with an error of the system, or with a panic if `errno` is 0. `operation`
-/// is the name of a method of the engine's `Fs` or `File`.
+/// Makes an operation fail with a system error, or panic if `errno` is 0. `operation` names a method of the
+/// engine's `Fs` or `File`.
 #[napi(catch_unwind)]
 pub fn inject_fault(operation: String, path: String, errno: i32, skip: u32, times: u32) {
     let errno = (errno != 0).then_some(errno);
@@ -73,7 +73,11 @@ fn check_fault(operation: &str, path: &Path) -> io::Result<()> {
 }
 
 /// Opens a store on the disk that fails on request. It reports no progress.
-pub fn open(path: String, options: StoreOptions, _watched: &Watched) -> Result<Store> {
+pub fn open(
+    path: String,
+    options: StoreOptions,
+    _shared_progress: &SharedProgress,
+) -> Result<Store> {
     let directory =
         std::path::absolute(&path).map_err(|error| Error::io(Path::new(&path), &error))?;
     Store::open_with(Arc::new(FaultyFs(Arc::new(DiskFs))), Arc::new(SystemHost), directory, options)
@@ -162,7 +166,7 @@ impl File for FaultyFile {
         self.file.read_at(buffer, offset)
     }
 
-    /// A write that fails has written the first half.
+    /// A failed write still writes the first half of its bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         check_fault("write_at", &self.path).or_else(|error| {
             let half = bytes.get(..bytes.len() / 2).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Functions that Rust's standard library calls, but that glibc has only had under these names
-//! since 2.30 and 2.33. With them the addon loads with the oldest glibc that Node supports.
+//! Functions that Rust's standard library calls, but that glibc has exported only since 2.30 and 2.33. Defining
+//! them here lets the addon load with the oldest glibc that Node.js supports.
 
 use std::ffi::{c_char, c_int};
 

@@ -1,21 +1,21 @@
-//! Searches for the events of an import.
+//! Looks up the events of an import, to find those that are already stored.
 
-use napi::bindgen_prelude::{AsyncTask, Uint8Array};
+use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
 use tetralog_core::{Identity, Known};
 
 use crate::store::NativeStore;
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// An event as the file of an import names it.
+/// Identifies an event in an import file.
 #[napi(object)]
 pub struct NativeIdentity {
     pub entity: String,
     /// 16 bytes.
     pub id: Uint8Array,
-    /// Its scope, if events of other scopes with the same id are other events.
+    /// If set, a stored event with the same id but another scope counts as a different event.
     pub scope: Option<String>,
-    /// Its fact, if events of other facts with the same id are other events.
+    /// If set, a stored event with the same id but another fact counts as a different event.
     pub fact: Option<String>,
 }
 
@@ -28,10 +28,10 @@ impl From<NativeIdentity> for Identity {
 
 #[napi]
 impl NativeStore {
-    /// Searches for events by their ids. Returns a byte for each: 0 if its entity has none with that id, 1
-    /// if it is stored, 2 if it is stored but readers do not see it, 3 if another event has the id.
+    /// Looks up events by entity and id. Returns one byte for each: 0 if it is not stored, 1 if it is stored, 2
+    /// if it is stored but hidden, and 3 if a different event has its id.
     #[napi(catch_unwind)]
-    pub fn identify(&self, events: Vec<NativeIdentity>) -> AsyncTask<Work<Vec<u8>, Uint8Array>> {
+    pub fn identify(&self, events: Vec<NativeIdentity>) -> AsyncWork<Vec<u8>, Uint8Array> {
         let store = self.engine();
         let events: Vec<Identity> = events.into_iter().map(Identity::from).collect();
         let number = |known| match known {

@@ -1,14 +1,13 @@
-//! Declared indexes.
+//! Declared indexes, and the append conditions that no index can decide.
 
 use napi::Result;
-use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use serde_json::{Value, json};
 use tetralog_core::IndexStatus;
 
 use crate::convert::to_js;
 use crate::store::NativeStore;
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
 fn status_json(status: &IndexStatus) -> Value {
     let IndexStatus { definition, next_position, size_bytes, indexed_bytes, missing_bytes } =
@@ -20,35 +19,35 @@ fn status_json(status: &IndexStatus) -> Value {
     })
 }
 
-/// See [`tetralog_core::CostlyCondition`].
+/// An append condition that indexes alone cannot decide.
 #[napi(object)]
 pub struct CostlyCondition {
-    /// The index of its append.
+    /// The index of its append in the submission.
     pub append: u32,
-    /// Its index in its append.
+    /// Its index among the conditions of that append.
     pub index: u32,
-    /// The offset of its first byte.
+    /// The offset of its first byte in the submission.
     pub start: u32,
     /// The offset after its last byte.
     pub end: u32,
-    /// The events that it is about.
+    /// The number of events after the condition's `after` position.
     pub events: f64,
-    /// How often it passes over all of them.
+    /// How many times its filters scan all those events.
     pub searches: f64,
 }
 
 #[napi]
 impl NativeStore {
-    /// The declared indexes as JSON.
+    /// Loads the definitions of the declared indexes. Returns them as JSON, with the build progress of each.
     #[napi(catch_unwind)]
-    pub fn indexes(&self) -> AsyncTask<Work<String, String>> {
+    pub fn indexes(&self) -> AsyncWork<String, String> {
         let store = self.engine();
         let list =
             move || Ok(store?.indexes()?.iter().map(status_json).collect::<Value>().to_string());
         Work::start(list, |text| text)
     }
 
-    /// The conditions of a submission that indexes alone cannot decide.
+    /// Returns the conditions in a submission that indexes alone cannot decide.
     #[napi(catch_unwind)]
     pub fn costly_conditions(&self, submission: &[u8]) -> Result<Vec<CostlyCondition>> {
         let found = self.engine().map_err(|error| to_js(&error))?.costly_conditions(submission);
@@ -63,7 +62,8 @@ impl NativeStore {
         Ok(found.into_iter().map(convert).collect())
     }
 
-    /// Lets missing files be built. Throws once what has ended the last attempt.
+    /// Resumes building missing index files in the background. If the last attempt failed, this throws its
+    /// error once.
     #[napi(catch_unwind)]
     pub fn resume_index_build(&self) -> Result<()> {
         self.engine().and_then(|store| store.resume_index_build()).map_err(|error| to_js(&error))

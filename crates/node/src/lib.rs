@@ -1,6 +1,10 @@
-//! Node.js bindings of Tetralog. They convert values and choose the thread for each piece of work, and
-//! contain no rules of the domain. Packed bytes and JSON cross the border, and `src/` makes the public
-//! API of them.
+//! The Node.js bindings of Tetralog. The engine knows nothing about JavaScript, and the JavaScript thread must
+//! not wait for the disk. This crate bridges the two: it converts values, and chooses the thread for each piece
+//! of work (see `work.rs`). It contains no domain rules. Events cross the boundary as packed bytes, and errors
+//! and reports as JSON. The TypeScript code in `src/` builds the public API on top.
+//!
+//! Every item marked `#[napi]` is declared in `src/native/addon.ts`, with its doc comment. After changing one,
+//! run `node scripts/addon-types.mjs`. That script explains how Rust types map to TypeScript.
 
 #[cfg(target_os = "linux")]
 mod allocator;
@@ -25,7 +29,6 @@ mod glibc;
 mod identity;
 mod indexes;
 pub mod integrity;
-mod lent;
 pub mod links;
 pub mod locking;
 pub mod objects;
@@ -38,6 +41,7 @@ mod proofs;
 mod read;
 pub mod repair;
 pub mod restriction;
+mod revocable;
 mod state;
 mod store;
 mod time;
@@ -46,14 +50,14 @@ pub mod zstd_stream;
 
 use napi_derive::napi;
 
-/// The mark of the sources that the addon was built from, and of its profile. `scripts/sources.mjs` searches for it in
-/// the file; `unknown` if Cargo was called without it.
+/// Returns a marker that identifies the sources and profile that the addon was built from, or `unknown` if
+/// Cargo was run directly. `scripts/sources.mjs` searches the file for it to detect an outdated addon.
 #[napi(catch_unwind)]
 pub fn built_from() -> String {
     env!("TETRALOG_BUILT_FROM").to_owned()
 }
 
-/// The addon's version, which has to be that of the package.
+/// Returns the addon's version, which must equal the package's.
 #[napi(catch_unwind)]
 pub fn version() -> String {
     env!("CARGO_PKG_VERSION").to_owned()

@@ -1,4 +1,4 @@
-//! Computes links of events that are not in a store.
+//! Computes the links of events outside a store, to verify a chain.
 #![expect(
     clippy::needless_pass_by_value,
     clippy::too_many_arguments,

@@ -1,12 +1,11 @@
-//! The lock of a directory that has no store yet.
+//! Locks a directory that holds no store yet, while a clone or restore fills it.
 
-use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use tetralog_core::DirectoryLock;
 
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// A lock that is held.
+/// The writer's lock on a directory.
 #[napi]
 #[derive(Debug)]
 pub struct NativeLock {
@@ -15,15 +14,15 @@ pub struct NativeLock {
 
 #[napi]
 impl NativeLock {
-    /// Gives it up.
+    /// Unlocks the directory.
     #[napi(catch_unwind)]
     pub fn release(&mut self) {
         drop(self.lock.take());
     }
 }
 
-/// Takes the writer's lock of a directory.
+/// Takes the writer's lock on a directory, without opening a store.
 #[napi(catch_unwind)]
-pub fn lock_directory(path: String) -> AsyncTask<Work<DirectoryLock, NativeLock>> {
+pub fn lock_directory(path: String) -> AsyncWork<DirectoryLock, NativeLock> {
     Work::start(move || DirectoryLock::take(path.as_ref()), |lock| NativeLock { lock: Some(lock) })
 }

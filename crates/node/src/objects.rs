@@ -1,5 +1,5 @@
-//! Passes the engine's requests for cold segments to the thread that talks to the bucket. If that is not running,
-//! the first request asks for it, so a store that never has cold segments needs none.
+//! Passes the engine's requests for cold segments to the JavaScript thread that talks to the bucket. That
+//! thread is started on demand, so a store that never has cold segments does not need it.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use std::collections::BTreeMap;
@@ -15,23 +15,24 @@ use parking_lot::Mutex;
 use tetralog_core::fs::{ObjectStore, Reply};
 use tetralog_core::{BucketFault, Error};
 
-/// The number of a request, the key of its object, and the offset and length of its range.
+/// The request's number, the object's key, and the offset and length of the range to read.
 type Request = FnArgs<(u32, String, f64, f64)>;
 /// A callback that does not keep its thread alive.
 type Callback<T> = ThreadsafeFunction<T, (), T, Status, false, true>;
 
-static ALL: Mutex<BTreeMap<u32, Weak<Objects>>> = Mutex::new(BTreeMap::new());
+static BY_ID: Mutex<BTreeMap<u32, Weak<Objects>>> = Mutex::new(BTreeMap::new());
 static NEXT_ID: AtomicU32 = AtomicU32::new(0);
-static OPEN: AtomicU32 = AtomicU32::new(0);
+/// The number of `Objects` that are not closed.
+static OPEN_COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// Whether any store of this process has a bucket.
 pub fn is_any_open() -> bool {
-    OPEN.load(Ordering::Relaxed) > 0
+    OPEN_COUNT.load(Ordering::Relaxed) > 0
 }
 
 #[derive(Default)]
 struct State {
-    /// Is called with true when the thread is needed, and with false at the end. `None` after the end.
+    /// Called with true when the bucket's thread is needed, and with false on closing. `None` once closed.
     on_demand: Option<Callback<bool>>,
     on_request: Option<Callback<Request>>,
     /// The requests that have no answer yet.
@@ -87,8 +88,8 @@ impl ObjectStore for Objects {
         }
         if let Some(on_demand) = on_demand {
             on_demand.call(false, NonBlocking);
-            ALL.lock().remove(&self.id);
-            OPEN.fetch_sub(1, Ordering::Relaxed);
+            BY_ID.lock().remove(&self.id);
+            OPEN_COUNT.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
@@ -99,37 +100,41 @@ impl Drop for Objects {
     }
 }
 
-/// The bucket of one engine. It closes with the engine.
+/// Passes one engine's requests for cold segments to the bucket's thread. It closes with the engine.
 #[napi]
 pub struct NativeObjects(Weak<Objects>, Option<Arc<Objects>>);
 
 #[napi]
 impl NativeObjects {
-    /// `on_demand` is called with true when a thread has to call [`serve_objects`], and with false when it may end.
+    /// `on_demand` is called with true when a thread must call `serve_objects()`, and with false when that
+    /// thread may end.
     #[napi(catch_unwind, constructor)]
-    pub fn new(on_demand: Function<'_, bool, ()>) -> Result<Self> {
+    pub fn new(
+        #[napi(ts_arg_type = "(isNeeded: boolean) => void")] on_demand: Function<'_, bool, ()>,
+    ) -> Result<Self> {
         let on_demand = Some(on_demand.build_threadsafe_function().weak::<true>().build()?);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let objects =
             Arc::new(Objects { id, state: Mutex::new(State { on_demand, ..State::default() }) });
-        ALL.lock().insert(id, Arc::downgrade(&objects));
-        OPEN.fetch_add(1, Ordering::Relaxed);
+        BY_ID.lock().insert(id, Arc::downgrade(&objects));
+        OPEN_COUNT.fetch_add(1, Ordering::Relaxed);
         Ok(Self(Arc::downgrade(&objects), Some(objects)))
     }
 
-    /// The number by which other threads refer to it.
+    /// The id by which other threads refer to this object, or null once the engine is gone.
     #[napi(catch_unwind, getter)]
     pub fn id(&self) -> Option<u32> {
         self.0.upgrade().map(|objects| objects.id)
     }
 
-    /// Leaves it to the engine that has got it, so that it closes if that is collected without being closed.
+    /// Hands ownership to the engine, so that this also closes if an unclosed engine is garbage collected.
     #[napi(catch_unwind)]
     pub fn release(&mut self) {
         self.1 = None;
     }
 
-    /// Fails the pending requests, because their thread has stopped. The next request asks for another one.
+    /// Fails the pending requests after the bucket's thread has stopped. The next request calls `on_demand`
+    /// again.
     #[napi(catch_unwind)]
     pub fn reset(&self) {
         if let Some(objects) = self.0.upgrade() {
@@ -146,27 +151,32 @@ impl NativeObjects {
     }
 }
 
-/// The callback keeps it alive, so this happens when its thread ends. The bucket's thread ends with that, and work
-/// that still waited for it would keep the store locked.
+/// The callback keeps this object alive, so it is dropped only when its JavaScript thread ends. The bucket's
+/// thread ends too, and any work that still waited for it would keep the store locked.
 impl Drop for NativeObjects {
     fn drop(&mut self) {
         self.close();
     }
 }
 
-/// The bucket as the engine takes it.
+/// Converts the argument to the trait that the engine takes.
 pub fn object_store(objects: Option<&NativeObjects>) -> Option<Arc<dyn ObjectStore>> {
     objects?.0.upgrade().map(|objects| objects as _)
 }
 
 fn find(id: u32) -> Option<Arc<Objects>> {
-    let found = ALL.lock().get(&id).cloned();
+    let found = BY_ID.lock().get(&id).cloned();
     found?.upgrade()
 }
 
-/// Makes the calling thread get the requests, beginning with those that are waiting.
+/// Sends the requests of a `NativeObjects` to the calling thread, starting with those already pending. Each
+/// needs exactly one call of `answer_request()` or `fail_request()`.
 #[napi(catch_unwind)]
-pub fn serve_objects(id: u32, on_request: Function<'_, Request, ()>) -> Result<()> {
+pub fn serve_objects(
+    id: u32,
+    #[napi(ts_arg_type = "(request: number, key: string, offset: number, length: number) => void")]
+    on_request: Function<'_, Request, ()>,
+) -> Result<()> {
     let Some(objects) = find(id) else { return Ok(()) };
     let mut state = objects.state.lock();
     if state.on_demand.is_some() {
@@ -183,7 +193,7 @@ fn reply(id: u32, request: u32, answer: tetralog_core::Result<&[u8]>) {
     }
 }
 
-/// Answers a request.
+/// Completes a request with the bytes that were read from the bucket.
 #[napi(catch_unwind)]
 pub fn answer_request(id: u32, request: u32, bytes: &[u8]) {
     reply(id, request, Ok(bytes));
@@ -195,12 +205,12 @@ pub fn fail_request(id: u32, request: u32, problem: NativeProblem) {
     reply(id, request, Err(problem.into()));
 }
 
-/// An error with the code `ERR_BUCKET`.
+/// The details of an `ERR_BUCKET` error.
 #[napi(object)]
 pub struct NativeProblem {
-    /// Its reason.
+    /// The error's `reason`. An unknown one counts as `unreachable`.
     pub reason: String,
-    /// Its message.
+    /// The error's message.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Progress and cancellation of an opening.
+//! Progress and cancellation for long operations: open, repair, protect, backup and compaction.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use tetralog_core::{OpenProgress, Progress};
 
 use crate::convert::open_progress_json;
 
-/// State shared by the opening thread and the JavaScript thread.
+/// The state that the working thread shares with the JavaScript thread.
 #[derive(Debug, Default)]
-pub struct Watched {
+pub struct SharedProgress {
     progress: Mutex<Option<OpenProgress>>,
     cancelled: AtomicBool,
 }
 
-impl Progress for Watched {
+impl Progress for SharedProgress {
     fn progress(&self, progress: OpenProgress) -> ControlFlow<()> {
         *self.progress.lock() = Some(progress);
         if self.cancelled.load(Ordering::Relaxed) {
@@ -28,11 +28,11 @@ impl Progress for Watched {
     }
 }
 
-/// Reports the progress of an opening, and can cancel it.
+/// Reports the progress of a long operation, such as opening or repairing a store, and can cancel it.
 #[napi]
 #[derive(Debug, Default)]
 pub struct NativeOpening {
-    watched: Arc<Watched>,
+    shared_progress: Arc<SharedProgress>,
 }
 
 #[napi]
@@ -42,21 +42,21 @@ impl NativeOpening {
         Self::default()
     }
 
-    /// The progress as JSON; null before the first report.
+    /// Returns the progress as JSON, or null before the first report.
     #[napi(catch_unwind)]
     pub fn progress(&self) -> Option<String> {
-        Some(open_progress_json((*self.watched.progress.lock())?).to_string())
+        Some(open_progress_json((*self.shared_progress.progress.lock())?).to_string())
     }
 
-    /// Makes the opening fail at its next report of progress.
+    /// Makes the operation fail at its next progress report.
     #[napi(catch_unwind)]
     pub fn cancel(&self) {
-        self.watched.cancelled.store(true, Ordering::Relaxed);
+        self.shared_progress.cancelled.store(true, Ordering::Relaxed);
     }
 }
 
 impl NativeOpening {
-    pub fn watched(&self) -> Arc<Watched> {
-        Arc::clone(&self.watched)
+    pub fn shared_progress(&self) -> Arc<SharedProgress> {
+        Arc::clone(&self.shared_progress)
     }
 }

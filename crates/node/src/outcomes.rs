@@ -1,4 +1,5 @@
-//! Packs outcomes for JavaScript, and unpacks those that another node has given.
+//! Packs the outcomes of appends for JavaScript, and unpacks those that another node returns for forwarded
+//! appends.
 
 use tetralog_core::layouts::{outcome, outcome_status, packed};
 use tetralog_core::{Error, Outcome, Receipt};
@@ -61,7 +62,7 @@ fn pack_receipt(out: &mut Vec<u8>, sequence: u32, receipt: &Receipt) {
     }
 }
 
-/// Unpacks outcomes, as far as they are complete.
+/// Unpacks outcomes, and stops at the first incomplete one.
 pub fn unpack_outcomes(mut bytes: &[u8]) -> Vec<(u32, Outcome)> {
     std::iter::from_fn(|| {
         let own = bytes.split_off(..u32_at(bytes, outcome::LENGTH)? as usize)?;

@@ -1,8 +1,8 @@
-//! What the command `tetralog` has to know of its standard output, and Node.js does not report.
+//! Lets the command `tetralog` detect that its standard output was closed.
 
 use napi_derive::napi;
 
-/// Whether nobody reads the standard output any more. Node.js notices that only when it writes.
+/// Whether the reader of the standard output has gone. Node.js itself notices that only when it writes.
 #[napi(catch_unwind)]
 pub fn output_is_closed() -> bool {
     is_closed()

@@ -1,4 +1,4 @@
-//! Matches names against patterns, for those who have no event to read.
+//! Matches a name against filter patterns, without reading any event.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use napi::Result;
@@ -7,7 +7,7 @@ use tetralog_core::{ReadSpec, Subject};
 
 use crate::convert::to_js;
 
-/// Whether a name matches any pattern in a packed query, of whichever coordinate.
+/// Whether a name matches any entity, fact or scope pattern in a packed query.
 #[napi(catch_unwind)]
 pub fn matches_name(query: &[u8], name: String) -> Result<bool> {
     let Subject::Query(filters) = ReadSpec::decode(query).map_err(|error| to_js(&error))?.subject

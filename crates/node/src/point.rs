@@ -1,7 +1,7 @@
 //! Point reads on the JavaScript thread.
 //!
-//! They are functions with a handle, because napi takes nearly as long to find the object of a
-//! method as the read itself takes.
+//! They are plain functions that take a store's handle, because napi needs nearly as long to unwrap the
+//! receiver of a method as the read itself takes.
 #![expect(unsafe_code, reason = "arguments and results go through Node-API directly")]
 
 use std::cell::RefCell;
@@ -33,14 +33,30 @@ pub fn register(store: &Arc<Store>) -> u32 {
     handle
 }
 
-/// Removes a store. At the end of the thread the table may be gone already.
+/// Removes a store. While the thread is ending, the table may already be gone.
 pub fn unregister(handle: u32) {
     let _ = OPEN.try_with(|open| open.borrow_mut().remove(&handle));
 }
 
 /// Returns the functions by name. Each takes the handle of a store, a slab, an offset in it and a
 /// number, and returns a number.
-#[napi(catch_unwind)]
+#[napi(
+    catch_unwind,
+    ts_return_type = "{ \
+        latestNow(store: number, slab: Uint8Array, at: number, length: number): number; \
+        eventNow(store: number, slab: Uint8Array, at: number, position: number): number; \
+        versionNow(store: number, slab: Uint8Array, at: number, length: number): number \
+    }"
+)]
+/// Returns the functions for point reads, which never block. Each takes a store's `handle`. To pass an entity,
+/// write its name to `slab` at the offset `at`, and pass its `length` in bytes.
+///
+/// `latest_now()` and `event_now()` write the event to the slab from `at` on. They return the offset of its
+/// row, 0 if there is no such event, or -n if the slab needs room for n bytes. `version_now()` returns the
+/// entity's newest version, or -1 if it has none.
+///
+/// If the read would block, the first two return -1 and `version_now()` returns NaN. Then call the store's
+/// `latest_async()`, `event_async()` or `version_async()`.
 pub fn point_reads(env: &Env) -> Result<Object<'_>> {
     direct::functions(
         env,
@@ -48,40 +64,32 @@ pub fn point_reads(env: &Env) -> Result<Object<'_>> {
     )
 }
 
-/// Writes the newest event of an entity to the slab, from the offset on. The entity's name is
-/// there beforehand, and the number is its length.
-///
-/// Returns the offset of the event's row, 0 if there is no event, -1 if the read would have to
-/// wait, or -n if it needs room for n bytes.
 unsafe extern "C" fn latest_now(
     env: sys::napi_env,
     info: sys::napi_callback_info,
 ) -> sys::napi_value {
-    answer(env, info, |Call { store, slab, at, number }| {
+    run_read(env, info, |Call { store, slab, at, number }| {
         let name = Name::take(slab, number);
         let put = store.without_waiting(|store| store.put_latest(name.text()?, slab, at))?;
         Ok(encode_put(put))
     })
 }
 
-/// Writes the event at the position given by the number. Returns the same values as `latest_now`.
 unsafe extern "C" fn event_now(
     env: sys::napi_env,
     info: sys::napi_callback_info,
 ) -> sys::napi_value {
-    answer(env, info, |Call { store, slab, at, number }| {
+    run_read(env, info, |Call { store, slab, at, number }| {
         let put = store.without_waiting(|store| store.put_event(to_u64(number), slab, at))?;
         Ok(encode_put(put))
     })
 }
 
-/// Returns the newest version of an entity, whose name is given as for `latest_now`: -1 for none,
-/// NaN if the read would have to wait.
 unsafe extern "C" fn version_now(
     env: sys::napi_env,
     info: sys::napi_callback_info,
 ) -> sys::napi_value {
-    answer(env, info, |Call { store, slab, number, .. }| {
+    run_read(env, info, |Call { store, slab, number, .. }| {
         let name = Name::take(slab, number);
         let version = store.without_waiting(|store| store.version(name.text()?))?;
         Ok(version.map_or(f64::NAN, |version| version.map_or(-1.0, |version| version as f64)))
@@ -100,7 +108,7 @@ fn encode_put(put: Option<Put>) -> f64 {
 /// The name of an entity, copied from the slab before the event overwrites it.
 struct Name {
     bytes: [u8; ENTITY_MAX_BYTES],
-    /// `None` if the given length does not fit.
+    /// `None` if the length exceeds the slab or the limit for names.
     length: Option<usize>,
 }
 
@@ -109,15 +117,15 @@ impl Name {
         let length = to_u64(length) as usize;
         let mut bytes = [0; ENTITY_MAX_BYTES];
         let pair = slab.get(..length).zip(bytes.get_mut(..length));
-        let length = pair.map(|(given, name)| {
-            name.copy_from_slice(given);
+        let length = pair.map(|(source, name)| {
+            name.copy_from_slice(source);
             length
         });
         Self { bytes, length }
     }
 
-    /// Returns the name. An invalid one gets `WouldWait`, so that the caller repeats the read with
-    /// a string, which reports the fault.
+    /// Returns the name. An invalid one fails with `WouldWait`, so that the caller falls back to the
+    /// asynchronous read, which reports the real error.
     fn text(&self) -> tetralog_core::Result<&str> {
         let name = self.length.and_then(|length| self.bytes.get(..length));
         name.and_then(|name| str::from_utf8(name).ok()).ok_or(Error::WouldWait)
@@ -134,7 +142,7 @@ struct Call<'a> {
 }
 
 /// Runs a read with the arguments of a call. The call returns the result, or throws the error.
-fn answer(
+fn run_read(
     env: sys::napi_env,
     info: sys::napi_callback_info,
     read: impl FnOnce(Call<'_>) -> tetralog_core::Result<f64>,

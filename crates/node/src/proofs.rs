@@ -1,13 +1,13 @@
 //! Roots and proofs of the Merkle tree.
 
-use napi::bindgen_prelude::{AsyncTask, Uint8Array};
+use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
 use tetralog_core::{EventProof, Hash, TreeHead};
 
 use crate::store::{NativeStore, to_u64};
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// The tree over the first events of the log.
+/// The root of the Merkle tree over the first `size` events of the log.
 #[napi(object)]
 pub struct NativeTreeHead {
     pub size: f64,
@@ -18,8 +18,9 @@ pub struct NativeTreeHead {
 #[napi(object)]
 pub struct NativeEventProof {
     pub head: NativeTreeHead,
+    /// The data from which the event's link is computed, or just the link.
     pub extra: Uint8Array,
-    /// Hashes of 32 bytes.
+    /// The 32-byte hashes from the leaf's sibling up to the root, concatenated.
     pub path: Uint8Array,
 }
 
@@ -33,20 +34,20 @@ fn joined(hashes: Vec<Hash>) -> Uint8Array {
 
 #[napi]
 impl NativeStore {
-    /// The tree over `size` events, or over all.
+    /// Returns the tree over the first `size` events, or over all events. They are synced first.
     #[napi(catch_unwind)]
-    pub fn tree_head(&self, size: Option<f64>) -> AsyncTask<Work<TreeHead, NativeTreeHead>> {
+    pub fn tree_head(&self, size: Option<f64>) -> AsyncWork<TreeHead, NativeTreeHead> {
         let store = self.engine();
         Work::repeatable(move || store?.tree_head(size.map(to_u64)), head_of)
     }
 
-    /// Proves the event at a position in that tree.
+    /// Proves that the event at a position is in the tree over `size` events, or over all events.
     #[napi(catch_unwind)]
     pub fn prove_event(
         &self,
         position: f64,
         size: Option<f64>,
-    ) -> AsyncTask<Work<EventProof, NativeEventProof>> {
+    ) -> AsyncWork<EventProof, NativeEventProof> {
         let store = self.engine();
         let convert = |EventProof { head, extra, path }| NativeEventProof {
             head: head_of(head),
@@ -56,16 +57,17 @@ impl NativeStore {
         Work::repeatable(move || store?.prove_event(to_u64(position), size.map(to_u64)), convert)
     }
 
-    /// The hashes that prove that the tree over `to` events begins with that over `from`.
+    /// Proves that the tree over `to` events extends the tree over `from` events. Returns concatenated 32-byte
+    /// hashes.
     #[napi(catch_unwind)]
-    pub fn prove_consistency(&self, from: f64, to: f64) -> AsyncTask<Work<Vec<Hash>, Uint8Array>> {
+    pub fn prove_consistency(&self, from: f64, to: f64) -> AsyncWork<Vec<Hash>, Uint8Array> {
         let store = self.engine();
         Work::repeatable(move || store?.prove_consistency(to_u64(from), to_u64(to)), joined)
     }
 
-    /// Computes the root over the positions from `start` to before `end`, from the log alone.
+    /// Computes the root over the positions from `start` up to but excluding `end`, from the log alone.
     #[napi(catch_unwind)]
-    pub fn recompute_root(&self, start: f64, end: f64) -> AsyncTask<Work<Hash, Uint8Array>> {
+    pub fn recompute_root(&self, start: f64, end: f64) -> AsyncWork<Hash, Uint8Array> {
         let store = self.engine();
         let recompute = move || store?.recompute_root(to_u64(start)..to_u64(end));
         Work::repeatable(recompute, |root| root.to_vec().into())

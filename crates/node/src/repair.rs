@@ -1,7 +1,6 @@
 //! Repairs a store that is not open.
 
 use napi::Result;
-use napi::bindgen_prelude::AsyncTask;
 use napi_derive::napi;
 use serde_json::json;
 use tetralog_core::{Action, Copies, RepairOptions, RepairReport};
@@ -10,12 +9,12 @@ use crate::convert::{all_damage_json, losses_json};
 use crate::integrity::{NativeIntegrity, integrity_of};
 use crate::objects::{NativeObjects, object_store};
 use crate::opening::NativeOpening;
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// Copies of damaged segments.
+/// Intact copies that a repair can use in place of damaged segments.
 #[napi(object)]
 pub struct SegmentCopies {
-    /// The folder that has them.
+    /// The folder that contains the copies.
     pub folder: String,
     /// Their names in that folder.
     pub names: Vec<String>,
@@ -32,30 +31,31 @@ pub fn repair(
     integrity: Option<NativeIntegrity>,
     objects: Option<&NativeObjects>,
     opening: &NativeOpening,
-) -> Result<AsyncTask<Work<String, String>>> {
+) -> Result<AsyncWork<String, String>> {
     let (may_fetch, objects) = (objects.is_some(), object_store(objects));
     let copies =
         copies.map(|SegmentCopies { folder, names }| Copies { folder: folder.into(), names });
     let options =
         RepairOptions { dry_run, cut, copies, objects, integrity: integrity_of(integrity)? };
-    let watched = opening.watched();
+    let shared_progress = opening.shared_progress();
     let repair = move || {
-        let report = tetralog_core::repair(path, options, &*watched)?;
+        let report = tetralog_core::repair(path, options, &*shared_progress)?;
         Ok(report_json(&report, dry_run))
     };
     Ok(Work::once(may_fetch, repair, |text| text))
 }
 
-/// Empties the log of a node whose journal has all its events. Returns the directory with the old files.
+/// Empties the log of a node whose journal still has all its events. Returns the directory with the old files.
 #[napi(catch_unwind)]
 pub fn empty_log(
     path: String,
     integrity: Option<NativeIntegrity>,
     opening: &NativeOpening,
-) -> Result<AsyncTask<Work<String, String>>> {
-    let (integrity, watched) = (integrity_of(integrity)?, opening.watched());
+) -> Result<AsyncWork<String, String>> {
+    let (integrity, shared_progress) = (integrity_of(integrity)?, opening.shared_progress());
     let empty = move || {
-        let kept = tetralog_core::empty_log(path, integrity, &*watched)?.kept.unwrap_or_default();
+        let kept =
+            tetralog_core::empty_log(path, integrity, &*shared_progress)?.kept.unwrap_or_default();
         Ok(kept.to_string_lossy().into_owned())
     };
     Ok(Work::start(empty, |kept| kept))

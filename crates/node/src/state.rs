@@ -1,39 +1,38 @@
-//! The state log: small values by name.
+//! The state log, which stores small values by kind and name.
 #![expect(clippy::needless_pass_by_value, reason = "napi hands arguments over by value")]
 
 use napi::Env;
-use napi::bindgen_prelude::{AsyncTask, Uint8Array};
+use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
 use tetralog_core::{Argument, Error, FencingToken, StateKind, StatePage, StateValue, Store};
 
 use crate::convert::to_js;
 use crate::store::{NativeStore, Out, WOULD_WAIT, to_u64};
-use crate::work::{Work, Writing, writing};
+use crate::work::{AsyncWork, Work, WriteTask, start_write};
 
-/// What `snapshot_now` returns if there is no such state.
+/// Returned by `snapshot_now` if there is no such snapshot.
 const ABSENT: i32 = -2;
 
-/// The limits of one answer of `state_get_many`.
+/// The limits for one result of `state_get_many`.
 const MAX_VALUES_AT_ONCE: usize = 4096;
 const MAX_BYTES_AT_ONCE: usize = 1 << 20;
 
-type Values = Work<Vec<Option<Vec<u8>>>, Vec<Option<Uint8Array>>>;
-
-/// Some values of a list.
+/// One page of a listing of the state log.
 #[napi(object)]
 pub struct NativeStatePage {
     pub names: Vec<String>,
-    /// A missing value is lost.
+    /// Null stands for a value that was lost to damage.
     pub values: Vec<Option<Uint8Array>>,
-    /// The cursor after which the list goes on; missing at its end.
+    /// The cursor for the next page. It is absent on the last page.
     pub next: Option<String>,
 }
 
-/// A value that has to be as it was read.
+/// A value that must still be as it was read for a write to succeed. Only nodes check it.
 #[napi(object)]
 pub struct NativeFencingToken {
     pub kind: String,
     pub name: String,
+    #[napi(ts_type = "Uint8Array | undefined")]
     pub value: Option<Uint8Array>,
 }
 
@@ -61,21 +60,26 @@ fn page(page: StatePage) -> NativeStatePage {
 
 #[napi]
 impl NativeStore {
-    /// A value of the state log.
+    /// Returns a value of the state log, or null if it is not set.
     #[napi(catch_unwind)]
     pub fn state_get(
         &self,
         kind: String,
         name: String,
-    ) -> AsyncTask<Work<Option<Vec<u8>>, Option<Uint8Array>>> {
+    ) -> AsyncWork<Option<Vec<u8>>, Option<Uint8Array>> {
         let store = self.engine();
         let get = move || store?.state().get(kind_of(&kind)?, &name);
         Work::start(get, |value| value.map(Uint8Array::from))
     }
 
-    /// The values with these names. The list ends early once it is large, and the caller asks for the rest.
+    /// Returns the values with these names. If they are many or large, it returns only the first ones, and the
+    /// caller must ask again for the rest.
     #[napi(catch_unwind)]
-    pub fn state_get_many(&self, kind: String, names: Vec<String>) -> AsyncTask<Values> {
+    pub fn state_get_many(
+        &self,
+        kind: String,
+        names: Vec<String>,
+    ) -> AsyncWork<Vec<Option<Vec<u8>>>, Vec<Option<Uint8Array>>> {
         let store = self.engine();
         let get = move || {
             let (store, kind) = (store?, kind_of(&kind)?);
@@ -93,8 +97,8 @@ impl NativeStore {
         Work::start(get, |values| values.into_iter().map(|one| one.map(Uint8Array::from)).collect())
     }
 
-    /// Writes a saved state to `out`. Returns its length, -2 if there is none, or -1 if another thread has to read it.
-    /// That one also reports errors.
+    /// Writes a snapshot to `out` and returns its length, or -2 if there is none. Returns -1 if it would block,
+    /// does not fit or fails: call `state_get()` then, which also reports errors.
     #[napi(catch_unwind)]
     pub fn snapshot_now(&self, name: String, out: Out<'_>) -> i32 {
         let get = |store: &Store| store.state().get(StateKind::Snapshot, &name);
@@ -108,16 +112,16 @@ impl NativeStore {
         }
     }
 
-    /// The position that a value of the state log depends on, or -1.
+    /// Returns the position that a value depends on, or -1.
     #[napi(catch_unwind)]
-    pub fn state_rests_on(&self, kind: String, name: String) -> AsyncTask<Work<Option<u64>, f64>> {
+    pub fn state_rests_on(&self, kind: String, name: String) -> AsyncWork<Option<u64>, f64> {
         let store = self.engine();
         let find = move || store?.state().newest_event_of(kind_of(&kind)?, &name);
         Work::start(find, |position| position.map_or(-1.0, |position| position as f64))
     }
 
-    /// Sets values of the state log, all or none. A missing value removes the one of that name.
-    /// `depends_on` has the position that each value depends on, or -1.
+    /// Sets values atomically. An undefined value removes the entry. `depends_on` holds the position that each
+    /// value depends on, or -1.
     #[napi(catch_unwind)]
     pub fn state_set<'env>(
         &self,
@@ -126,13 +130,15 @@ impl NativeStore {
         names: Vec<String>,
         values: Vec<Option<Uint8Array>>,
         depends_on: Vec<f64>,
-        fencing_tokens: Vec<NativeFencingToken>,
-    ) -> Writing<'env, (), ()> {
+        #[napi(ts_arg_type = "readonly Required<NativeFencingToken>[]")] fencing_tokens: Vec<
+            NativeFencingToken,
+        >,
+    ) -> WriteTask<'env, (), ()> {
         let fencing_tokens = fencing_tokens_of(fencing_tokens);
         let kinds =
             kinds.iter().map(|kind| kind_of(kind)).collect::<tetralog_core::Result<Vec<_>>>();
         let kinds = kinds.map_err(|error| to_js(&error))?;
-        // JavaScript may change its memory while another thread writes.
+        // Copied, because JavaScript may change its memory while the other thread writes them.
         let values: Vec<_> =
             values.iter().map(|value| value.as_deref().map(<[u8]>::to_vec)).collect();
         let store = self.engine();
@@ -148,24 +154,24 @@ impl NativeStore {
                 .collect();
             store?.state().set_if(&set, fencing_tokens?)
         };
-        writing(env, self.is_node(), set, |()| ())
+        start_write(env, self.is_node(), set, |()| ())
     }
 
-    /// Makes the log of a protected store vouch for the present retention rules, if it does not yet.
+    /// Anchors the current retention rules in the log of a protected store, unless they already are.
     #[napi(catch_unwind)]
-    pub fn anchor_rules<'env>(&self, env: &'env Env) -> Writing<'env, (), ()> {
+    pub fn anchor_rules<'env>(&self, env: &'env Env) -> WriteTask<'env, (), ()> {
         let store = self.engine();
-        writing(env, self.is_node(), move || store?.state().anchor_rules(), |()| ())
+        start_write(env, self.is_node(), move || store?.state().anchor_rules(), |()| ())
     }
 
-    /// Values of the state log whose names begin with a prefix. `after` is `next` of the page before.
+    /// Lists the values whose names start with `prefix`. Pass the previous page's `next` as `after`.
     #[napi(catch_unwind)]
     pub fn state_list(
         &self,
         kind: String,
         prefix: String,
         after: Option<String>,
-    ) -> AsyncTask<Work<StatePage, NativeStatePage>> {
+    ) -> AsyncWork<StatePage, NativeStatePage> {
         let store = self.engine();
         Work::start(move || store?.state().list(kind_of(&kind)?, &prefix, after.as_deref()), page)
     }

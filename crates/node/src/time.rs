@@ -1,4 +1,4 @@
-//! The time of a store in memory, which a test sets.
+//! The manual time of in-memory stores, for tests.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tetralog_core::{Host, ManualHost};
 
 use crate::store::to_u64;
 
-/// The clock of in-memory stores.
+/// The time of in-memory stores in a test. It stands still until it is set.
 #[napi]
 #[derive(Debug, Default)]
 pub struct NativeTime {

@@ -1,5 +1,6 @@
-//! Runs work on other threads than that of JavaScript. A panic becomes an error and never reaches
-//! Node.
+//! Runs engine calls off the JavaScript thread. Most run on Node's thread pool. That pool is small and an
+//! exiting process waits for it, so work that may wait for a bucket or a journal runs on other threads. A panic
+//! becomes an error, and never reaches Node.js.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,26 +13,29 @@ use crate::cold_pool;
 use crate::convert::{panicked, to_js};
 use crate::objects::is_any_open;
 
-type Boxed<T> = Box<dyn FnOnce() -> tetralog_core::Result<T> + Send>;
+/// The promise of a [`Work`]. `scripts/addon-types.mjs` declares it as `Promise<J>`.
+pub type AsyncWork<T, J> = AsyncTask<Work<T, J>>;
+
+type BoxedJob<T> = Box<dyn FnOnce() -> tetralog_core::Result<T> + Send>;
 
 /// A job that may wait for the bucket, and the function that gives it a thread.
-pub struct Moved<T>(Boxed<T>, fn(Job) -> Result<()>);
+pub struct BucketJob<T>(BoxedJob<T>, fn(Job) -> Result<()>);
 
-/// A job for a thread of the pool, and a conversion of its result for the JavaScript thread. No thread of the pool
-/// waits for the bucket, so a job that may need cold segments has one of the other constructors.
+/// A job that produces a `T` on another thread, and its conversion to a `J` on the JavaScript thread.
 pub struct Work<T: Send + 'static, J: ToNapiValue + TypeName> {
-    job: Option<Boxed<T>>,
-    /// Runs if there is no `job`, or that needs the bucket.
-    moved: Option<Moved<T>>,
+    job: Option<BoxedJob<T>>,
+    /// Runs if there is no `job`, or if `job` turns out to need the bucket.
+    bucket_job: Option<BucketJob<T>>,
     convert: fn(T) -> J,
 }
 
 impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Work<T, J> {
+    /// Starts a job on Node's pool. A job that may need cold segments must use another constructor.
     pub fn start(
         job: impl FnOnce() -> tetralog_core::Result<T> + Send + 'static,
         convert: fn(T) -> J,
     ) -> AsyncTask<Self> {
-        AsyncTask::new(Self { job: Some(Box::new(job)), moved: None, convert })
+        AsyncTask::new(Self { job: Some(Box::new(job)), bucket_job: None, convert })
     }
 
     /// Starts a read. If it turns out to need the bucket, it is repeated on a thread for cold reads.
@@ -39,8 +43,8 @@ impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Work<T, J> {
         job: impl FnOnce() -> tetralog_core::Result<T> + Clone + Send + 'static,
         convert: fn(T) -> J,
     ) -> AsyncTask<Self> {
-        let moved = is_any_open().then(|| Moved(Box::new(job.clone()), cold_pool::run));
-        AsyncTask::new(Self { job: Some(Box::new(job)), moved, convert })
+        let bucket_job = is_any_open().then(|| BucketJob(Box::new(job.clone()), cold_pool::run));
+        AsyncTask::new(Self { job: Some(Box::new(job)), bucket_job, convert })
     }
 
     /// Starts a read that is known to need the bucket.
@@ -50,12 +54,12 @@ impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Work<T, J> {
     ) -> AsyncTask<Self> {
         AsyncTask::new(Self {
             job: None,
-            moved: Some(Moved(Box::new(job), cold_pool::run)),
+            bucket_job: Some(BucketJob(Box::new(job), cold_pool::run)),
             convert,
         })
     }
 
-    /// Starts work that cannot be repeated. If it `may_fetch`, it gets a thread of its own.
+    /// Starts work that cannot be repeated. If it `may_fetch` from the bucket, it gets its own thread.
     pub fn once(
         may_fetch: bool,
         job: impl FnOnce() -> tetralog_core::Result<T> + Send + 'static,
@@ -64,24 +68,25 @@ impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Work<T, J> {
         if !may_fetch {
             return Self::start(job, convert);
         }
-        let moved = Some(Moved(Box::new(job), |job| spawn("tetralog-work", job)));
-        AsyncTask::new(Self { job: None, moved, convert })
+        let bucket_job = Some(BucketJob(Box::new(job), |job| spawn("tetralog-work", job)));
+        AsyncTask::new(Self { job: None, bucket_job, convert })
     }
 }
 
 impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Task for Work<T, J> {
-    /// `None` if the job has to move.
+    /// `None` if the job must run outside Node's pool.
     type Output = Option<T>;
     type JsValue = Either<J, Object<'static>>;
 
     fn compute(&mut self) -> Result<Option<T>> {
         let Some(job) = self.job.take() else { return Ok(None) };
-        if self.moved.is_none() {
+        if self.bucket_job.is_none() {
             return run(job).map(Some);
         }
         let result = run(|| unless_cold(job));
-        // It has copies of what the job holds, which must not be freed on the JavaScript thread.
-        self.moved.take_if(|_| !matches!(result, Ok(None)));
+        // The fallback holds clones of the job's data. Drop them here, so that the JavaScript thread never
+        // frees them.
+        self.bucket_job.take_if(|_| !matches!(result, Ok(None)));
         result
     }
 
@@ -89,13 +94,13 @@ impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Task for Work<T, J>
         if let Some(output) = output {
             return Ok(Either::A((self.convert)(output)));
         }
-        let Moved(job, start) = self.moved.take().ok_or_else(panicked)?;
-        let (job, promise) = promised(&env, job, self.convert)?;
+        let BucketJob(job, start) = self.bucket_job.take().ok_or_else(panicked)?;
+        let (job, promise) = job_with_promise(&env, job, self.convert)?;
         start(job).map(|()| Either::B(Object::from_raw(env.raw(), promise.raw())))
     }
 }
 
-/// Runs a job as far as it needs no bucket. Returns `None` if it does.
+/// Runs a job without access to the bucket. Returns `None` if it needs the bucket.
 pub fn unless_cold<T>(
     job: impl FnOnce() -> tetralog_core::Result<T>,
 ) -> tetralog_core::Result<Option<T>> {
@@ -112,11 +117,11 @@ fn run<T>(job: impl FnOnce() -> tetralog_core::Result<T>) -> Result<T> {
     }
 }
 
-/// A job for a thread that is not of the pool.
+/// A job for a thread outside Node's pool.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// Makes a job, and the promise that it settles.
-pub fn promised<T: Send + 'static, J: ToNapiValue + 'static>(
+/// Creates a job, and the promise that it settles.
+pub fn job_with_promise<T: Send + 'static, J: ToNapiValue + 'static>(
     env: &Env,
     job: impl FnOnce() -> tetralog_core::Result<T> + Send + 'static,
     convert: fn(T) -> J,
@@ -129,26 +134,25 @@ pub fn promised<T: Send + 'static, J: ToNapiValue + 'static>(
     Ok((Box::new(settle), promise))
 }
 
-/// Starts a thread that nobody waits for.
+/// Starts a detached thread.
 pub fn spawn(name: &str, job: Job) -> Result<()> {
     let thread = std::thread::Builder::new().name(name.into()).spawn(job);
     thread.map(drop).map_err(|error| to_js(&Error::io(name.as_ref(), &error)))
 }
 
-/// The promise of a job that writes.
-pub type Writing<'env, T, J> = Result<Either<AsyncTask<Work<T, J>>, Object<'env>>>;
+/// The promise of a job that writes. `scripts/addon-types.mjs` declares it as `Promise<J>`.
+pub type WriteTask<'env, T, J> = Result<Either<AsyncWork<T, J>, Object<'env>>>;
 
-/// Starts a job that writes. If it `may_wait` for a journal or a bucket, it has a thread of its own: the
-/// pool would run out of threads, and a process that exits waits for those of the pool.
-pub fn writing<T: Send + 'static, J: ToNapiValue + TypeName + 'static>(
+/// Starts a job that writes. If it `may_wait` for a journal or a bucket, it gets its own thread.
+pub fn start_write<T: Send + 'static, J: ToNapiValue + TypeName + 'static>(
     env: &Env,
     may_wait: bool,
     job: impl FnOnce() -> tetralog_core::Result<T> + Send + 'static,
     convert: fn(T) -> J,
-) -> Writing<'_, T, J> {
+) -> WriteTask<'_, T, J> {
     if !may_wait {
         return Ok(Either::A(Work::start(job, convert)));
     }
-    let (job, promise) = promised(env, job, convert)?;
+    let (job, promise) = job_with_promise(env, job, convert)?;
     spawn("tetralog-decide", job).map(|()| Either::B(promise))
 }

@@ -1,22 +1,23 @@
-//! Streams of zstd for exports and imports, converted step by step on the thread pool.
+//! Streaming zstd for exports and imports. Each step runs on Node's thread pool.
 
 use std::io;
 use std::sync::Arc;
 
 use napi::Result;
-use napi::bindgen_prelude::{AsyncTask, Buffer};
+use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
 use parking_lot::Mutex;
 use tetralog_core::Error;
 use zstd::stream::raw::{CParameter, DParameter, Decoder, Encoder, InBuffer, Operation, OutBuffer};
 
 use crate::convert::to_js;
-use crate::work::Work;
+use crate::work::{AsyncWork, Work};
 
-/// The most output of one step.
+/// The maximum output of one step.
 const OUTPUT_BYTES: usize = 256 << 10;
 const LEVEL: i32 = 3;
-/// The largest window that the `zstd` command makes, with `--long=31`. A file takes only the memory of its own window.
+/// The largest window that the `zstd` command produces, with `--long=31`. Decoding a file allocates only the
+/// window that the file uses.
 const WINDOW_LOG_MAX: u32 = 31;
 
 enum Codec {
@@ -30,7 +31,7 @@ struct Stream {
     input: Vec<u8>,
     /// Whether the input so far ends with a whole frame.
     is_between_frames: bool,
-    /// Whether the last step has filled its output, so that zstd may hold more.
+    /// Whether the last step filled its output, in which case zstd may hold more.
     was_full: bool,
 }
 
@@ -76,12 +77,12 @@ impl Stream {
 }
 
 /// The output of a step, and whether there may be more.
-type Converted = (Vec<u8>, io::Result<bool>);
+type StepOutput = (Vec<u8>, io::Result<bool>);
 
 /// The result of a step.
 #[napi(object)]
 pub struct NativeZstdStep {
-    /// The bytes that this step has produced.
+    /// The bytes that this step produced.
     pub output: Buffer,
     /// Whether the next step, without input, may have more output.
     pub has_more: bool,
@@ -89,7 +90,7 @@ pub struct NativeZstdStep {
     pub problem: Option<String>,
 }
 
-/// A compression or decompression. Its steps must not overlap.
+/// A zstd compression or decompression. Its steps must not overlap.
 #[napi]
 pub struct NativeZstd {
     stream: Option<Arc<Mutex<Stream>>>,
@@ -105,9 +106,10 @@ impl NativeZstd {
         Ok(Self { stream: Some(Arc::new(Mutex::new(stream))) })
     }
 
-    /// Takes more input, and converts some of it. With `is_last`, no more input follows.
+    /// Takes more input, and converts some of it. `is_last` means that no more input follows. While the result
+    /// has `has_more`, call it again with empty input.
     #[napi(catch_unwind)]
-    pub fn step(&self, input: &[u8], is_last: bool) -> AsyncTask<Work<Converted, NativeZstdStep>> {
+    pub fn step(&self, input: &[u8], is_last: bool) -> AsyncWork<StepOutput, NativeZstdStep> {
         let (stream, input) = (self.stream.clone(), input.to_vec());
         let step = move || {
             let stream = stream.ok_or(Error::Closed)?;
@@ -124,7 +126,7 @@ impl NativeZstd {
         })
     }
 
-    /// Frees the memory, which the garbage collector does not know of.
+    /// Frees the stream's memory, which the garbage collector does not account for.
     #[napi(catch_unwind)]
     pub fn close(&mut self) {
         self.stream = None;
