@@ -1,72 +1,75 @@
-// Loads the native addon: the one beside this file, or else that of the package for this platform.
+// Loads the native addon: the one beside this file, or else the one in the package for this platform.
 import { dirname, isAbsolute, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** Has to be the addon's too: the two speak a language that only they know. */
+/** Must equal the addon's version, because the interface between the two can change with any release. */
 const VERSION = '0.1.0'
 
 const supported = 'Linux and macOS (x64, arm64) and Windows (x64)'
 
-const CLIENT =
+const CLIENT_ADVICE =
   "Where no addon can load, connect to a server with 'tetralog/client', which needs only fetch."
 
-function failure(message, cause) {
+function addonError(message, cause) {
   return Object.assign(new Error(message, { cause }), { code: 'ERR_ADDON' })
 }
 
-/** Whether Node.js runs with musl. `process.report` would take 20 ms to tell. */
+/** Whether Node.js is linked with musl. Asking `process.report` would take 20 ms. */
 function isMusl() {
   try {
     return process.getBuiltinModule('node:fs').readFileSync('/proc/self/maps').includes('/ld-musl-')
   } catch {
-    // Both addons are tried in any case.
+    // This only decides the order: both addons are tried anyway.
     return false
   }
 }
 
-/** Gives the endings of the addons' names that may fit this system, the best first. */
-function endings() {
+/** Returns the suffixes of the addon names that may fit this system, best first. */
+function abiSuffixes() {
   if (process.platform === 'win32') return ['-msvc']
   if (process.platform !== 'linux') return ['']
-  // With a layer for glibc, musl loads the other addon too.
+  // With a glibc compatibility layer, musl can load the glibc addon too.
   return isMusl() ? ['-musl', '-gnu'] : ['-gnu', '-musl']
 }
 
 function load() {
-  // Bundled as CommonJS, this file has a name, but no URL. `node -e` and the like set a global name that is no path.
+  // In a CommonJS bundle, this file has a `__filename` but no URL. `node -e` sets a global one that is not a path.
   const isBundled = typeof __filename === 'string' && isAbsolute(__filename)
-  // webpack looks for calls of an imported createRequire(), and breaks this one.
+  // webpack rewrites calls of an imported createRequire(), which would break this one.
   const { createRequire } = process.getBuiltinModule('node:module')
   const require = createRequire(isBundled ? __filename : import.meta.url)
   if (process.env.TETRALOG_ADDON) return require(process.env.TETRALOG_ADDON)
 
   const platform = `${process.platform}-${process.arch}`
   let cause
-  for (const kind of endings()) {
-    const name = `tetralog.${platform}${kind}.node`
-    // The last one is for bundles: their addon stays where the package is installed.
-    for (const place of [`./${name}`, `tetralog-${platform}${kind}`, `tetralog/${name}`]) {
+  for (const suffix of abiSuffixes()) {
+    const name = `tetralog.${platform}${suffix}.node`
+    // The last specifier is for bundles, whose addon stays in the installed package.
+    for (const specifier of [`./${name}`, `tetralog-${platform}${suffix}`, `tetralog/${name}`]) {
       try {
-        return require(place)
+        return require(specifier)
       } catch (error) {
         if (!/^(MODULE_NOT_FOUND|ERR_PACKAGE_PATH_NOT_EXPORTED)$/.test(error.code)) cause ??= error
       }
     }
   }
   if (cause)
-    throw failure(
-      `Tetralog's addon for ${platform} does not load: ${cause.message}\n${CLIENT}`,
+    throw addonError(
+      `Tetralog's addon for ${platform} does not load: ${cause.message}\n${CLIENT_ADVICE}`,
       cause,
     )
-  throw failure(
+  throw addonError(
     `Tetralog has no addon for ${platform} here. There are addons for ${supported}. If this is one of them, ` +
       'install tetralog on this machine, with optional dependencies; a bundle needs it installed too, or the ' +
       'addon (tetralog.*.node) beside it. From a clone of the repository, run "npm run build". ' +
-      CLIENT,
+      CLIENT_ADVICE,
   )
 }
 
-/** Nothing calls this. It shows tools that trace the files of a deployment, as Next.js does, those that are found at run time. */
+/**
+ * Never called. It lists the files that are loaded at run time, for tools that trace a deployment's files, such as
+ * Next.js.
+ */
 export function runtimeFiles(ending) {
   const folder = dirname(fileURLToPath(import.meta.url))
   return [
@@ -86,9 +89,9 @@ export function runtimeFiles(ending) {
 
 const addon = load()
 if (addon.version() !== VERSION) {
-  throw failure(
+  throw addonError(
     `Tetralog is version ${VERSION}, but its addon is ${addon.version()}: install tetralog again, so that both ` +
-      'are of one version. In a clone of the repository, run "npm run build".',
+      'have the same version. In a clone of the repository, run "npm run build".',
   )
 }
 

@@ -1,4 +1,5 @@
-// Stands in for 'tetralog' in edge runtimes, which load no addons. It has the same exports, so that a bundler gets as far as the message.
+// Replaces 'tetralog' in edge runtimes, which cannot load addons. It has the same exports, so that bundling succeeds
+// and the user sees this error instead of a missing export.
 function refuse() {
   const message =
     "This runtime cannot load Tetralog's addon. Connect to a server with 'tetralog/client', which needs only fetch."

@@ -1,4 +1,5 @@
-// A fake clock for in-memory stores, which only a test advances.
+// A fake clock for in-memory stores, which only a test advances. Advancing it fires the due timers in order, and waits
+// for the stores to become idle between them, so that a test sees what would have happened in real time.
 
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
@@ -11,38 +12,41 @@ import { integer } from '../base/validate/options.js'
 import type { ManualTime } from '../types/index.js'
 import { NativeTime } from './binding.js'
 
-interface Alarm {
+interface PendingTimer {
   readonly dueAt: number
   readonly callback: () => void
   readonly kind: 'maintenance' | undefined
 }
 
-/** Turns of the event loop without work after which the stores are at rest. */
-const CALM_TURNS = 5
-/** Real milliseconds after which a program that never rests, as one that appends all the time, is not waited for. */
+/** The stores count as idle after this many turns of the event loop without work. */
+const IDLE_TURNS = 5
+/** The longest real time to wait for idleness. A program that appends continuously never becomes idle. */
 const TIMEOUT_MS = 5000
-/** The same before maintenance, on which no outcome of a program depends. */
+/** The same before a maintenance timer. It can be shorter, because no result of a program depends on maintenance. */
 const MAINTENANCE_TIMEOUT_MS = 100
 
-/** The internals of a manual time that stores use. */
+/** The implementation behind a `ManualTime`, which stores use as their `Time`. */
 export class MovedTime implements Time {
-  /** The same time for the engine, which assigns events their recorded times and clocks. It never goes back. */
+  /** The engine's clock, from which events get their recorded times and clocks. It never goes back. */
   readonly native = new NativeTime()
-  /** The time that the test has set. */
-  #set: number
-  /** The time of what stores do. During a step it is that of the last callback, until everything that was due is done. */
+  /** The time that the test has advanced to. */
+  #target: number
+  /** The time that the stores see. While advancing, it is the due time of the last timer that fired. */
   #now: number
   #isCalling = false
-  /** In the order in which they were set. */
-  readonly #alarms = new Set<Alarm>()
-  /** Number of things that the stores are doing. */
-  #working = 0
-  #arriving: Promise<void> | undefined
-  /** The number of consumers with timers. Their handlers append events whose times set further timers. */
-  #steppers = 0
+  /** The pending timers, in the order in which they were set. */
+  readonly #timers = new Set<PendingTimer>()
+  /** The number of operations that the stores have in progress. */
+  #pendingWork = 0
+  #advancing: Promise<void> | undefined
+  /**
+   * The number of consumers with timers. Their handlers append events whose times set further timers, so while there
+   * are any, the clock stops at each due time instead of jumping to the target.
+   */
+  #stepwiseUsers = 0
 
   constructor(startMs: number) {
-    this.#set = startMs
+    this.#target = startMs
     this.#now = startMs
     this.native.set(startMs)
   }
@@ -52,19 +56,19 @@ export class MovedTime implements Time {
   }
 
   get target(): number {
-    return this.#set
+    return this.#target
   }
 
-  /** The time as programs see it: that which was set, or in a callback the one at which it was due. */
+  /** The time that programs see: the target, or the timer's due time inside a callback and while stepping. */
   get shown(): number {
-    return this.#isCalling || this.#steppers > 0 ? this.#now : this.#set
+    return this.#isCalling || this.#stepwiseUsers > 0 ? this.#now : this.#target
   }
 
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer {
-    const alarm = { dueAt: this.#now + ms, callback, kind }
-    this.#alarms.add(alarm)
-    // Only the test can end the waiting, so there is nothing to keep the process alive for.
-    return { cancel: () => void this.#alarms.delete(alarm), ref() {}, unref() {} }
+    const timer = { dueAt: this.#now + ms, callback, kind }
+    this.#timers.add(timer)
+    // Only the test can make the timer fire, so there is no reason to keep the process alive.
+    return { cancel: () => void this.#timers.delete(timer), ref() {}, unref() {} }
   }
 
   during(work: Promise<unknown>): void {
@@ -74,58 +78,58 @@ export class MovedTime implements Time {
   }
 
   stepThrough(): () => void {
-    this.#steppers++
-    return () => void this.#steppers--
+    this.#stepwiseUsers++
+    return () => void this.#stepwiseUsers--
   }
 
   begin(): void {
-    this.#working++
+    this.#pendingWork++
   }
 
   end(): void {
-    this.#working--
+    this.#pendingWork--
   }
 
   /**
-   * Calls back what falls due in a step, in order, each when the stores have done what came before. As long as they have
-   * nothing to wait for, and no timers, that happens before this returns. The promise resolves when all is done.
+   * Moves the target, and fires the timers that become due, in order. Each waits until the work before it is done.
+   * While the stores are idle and no consumer has timers, they fire synchronously. Resolves when all work is done.
    */
   advance(ms: number): Promise<void> {
-    this.#set += ms
-    if (this.#steppers === 0) {
-      while (this.#working === 0 && this.#callNext());
-      this.native.set(this.#set)
+    this.#target += ms
+    if (this.#stepwiseUsers === 0) {
+      while (this.#pendingWork === 0 && this.#callNext());
+      this.native.set(this.#target)
     }
-    this.#arriving ??= this.#arrive()
-    return this.#arriving
+    this.#advancing ??= this.#runToTarget()
+    return this.#advancing
   }
 
-  async #arrive(): Promise<void> {
-    do await this.#calm()
+  async #runToTarget(): Promise<void> {
+    do await this.#untilIdle()
     while (this.#callNext())
-    this.#arriving = undefined
+    this.#advancing = undefined
   }
 
-  /** Resolves when the stores are at rest, or seem never to be. */
-  async #calm(): Promise<void> {
+  /** Resolves when the stores are idle, or after the timeout. */
+  async #untilIdle(): Promise<void> {
     const startedAt = now()
-    for (let turns = 0; turns < CALM_TURNS; turns++) {
+    for (let turns = 0; turns < IDLE_TURNS; turns++) {
       await new Promise<void>((resolve) => setImmediate(resolve))
       const timeoutMs = this.#next()?.kind === 'maintenance' ? MAINTENANCE_TIMEOUT_MS : TIMEOUT_MS
       if (now() - startedAt > timeoutMs) return
-      if (this.#working > 0 || answering.isAwaited) turns = -1
+      if (this.#pendingWork > 0 || answering.isAwaited) turns = -1
     }
   }
 
-  /** Calls back what is due next. Returns false if there is nothing. */
+  /** Fires the next due timer. Returns false if there is none. */
   #callNext(): boolean {
     const next = this.#next()
     const isDueEarlier = next !== undefined && next.kind === undefined
-    this.#now = isDueEarlier ? Math.max(next.dueAt, this.#now) : this.#set
-    if (this.#arriving !== undefined)
-      this.native.set(Math.floor(this.#steppers > 0 ? this.#now : this.#set))
+    this.#now = isDueEarlier ? Math.max(next.dueAt, this.#now) : this.#target
+    if (this.#advancing !== undefined)
+      this.native.set(Math.floor(this.#stepwiseUsers > 0 ? this.#now : this.#target))
     if (next === undefined) return false
-    this.#alarms.delete(next)
+    this.#timers.delete(next)
     this.#isCalling = true
     try {
       next.callback()
@@ -135,26 +139,27 @@ export class MovedTime implements Time {
     return true
   }
 
-  /** Returns the first alarm that is due. Those for maintenance come last. */
-  #next(): Alarm | undefined {
-    let first: Alarm | undefined
-    for (const alarm of this.#alarms) {
-      if (alarm.dueAt > this.#set) continue
-      if (first === undefined || isBefore(alarm, first)) first = alarm
+  /** Returns the earliest due timer. Maintenance timers come last. */
+  #next(): PendingTimer | undefined {
+    let first: PendingTimer | undefined
+    for (const timer of this.#timers) {
+      if (timer.dueAt > this.#target) continue
+      if (first === undefined || isBefore(timer, first)) first = timer
     }
     return first
   }
 }
 
-function isBefore(one: Alarm, other: Alarm): boolean {
+function isBefore(one: PendingTimer, other: PendingTimer): boolean {
   return one.kind === other.kind ? one.dueAt < other.dueAt : one.kind === undefined
 }
 
-const movedTimes = new WeakMap<object, MovedTime>()
+const simulatedTimes = new WeakMap<object, MovedTime>()
 
 /**
- * Makes a time for stores in memory, which only the test moves: the times of events, delays of retries, ages. It begins
- * at `start`, or at the present time.
+ * Creates a fake clock for in-memory stores, so that a test does not have to wait for real time to pass. Pass it to
+ * `Store.memory()` as the option `time`. It controls the times of events, retry delays, timers and the ages that retention
+ * rules use. It starts at `start`, or at the current time, and moves only when you call `advance()`.
  *
  * @example
  * ```ts
@@ -174,18 +179,18 @@ export function manualTime(...args: [Date?]): ManualTime {
   refuseExtraArguments('manualTime', args, 1)
   const [start] = args
   const startMs = start === undefined ? dateNow() : msOf(start)
-  const moved = new MovedTime(startMs)
+  const simulated = new MovedTime(startMs)
   const time: ManualTime = Object.freeze(
     strictMethods({
       get now() {
-        return new Date(moved.shown)
+        return new Date(simulated.shown)
       },
       advance(ms: number) {
-        return moved.advance(integer(ms, 'ms', 0, MAX_MS - moved.target))
+        return simulated.advance(integer(ms, 'ms', 0, MAX_MS - simulated.target))
       },
     }),
   )
-  movedTimes.set(time, moved)
+  simulatedTimes.set(time, simulated)
   return time
 }
 
@@ -198,9 +203,10 @@ function msOf(start: unknown): number {
   return ms
 }
 
-/** Returns the internals of a time that {@link manualTime} made. */
+/** Returns the implementation behind a result of {@link manualTime}, and throws for any other value. */
 export function movedTime(value: unknown, argument: string): MovedTime {
-  const moved = typeof value === 'object' && value !== null ? movedTimes.get(value) : undefined
-  if (moved !== undefined) return moved
+  const simulated =
+    typeof value === 'object' && value !== null ? simulatedTimes.get(value) : undefined
+  if (simulated !== undefined) return simulated
   throw invalidArgument(argument, `must be made by manualTime(), not ${describe(value)}`)
 }

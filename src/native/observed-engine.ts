@@ -1,28 +1,30 @@
-// Objects of the engine whose work a manual time waits for.
+// Wraps the addon's objects, so that a manual time knows when the engine is busy and can wait for it.
 
 import { isThenable } from '../base/thenable.js'
 import type { MovedTime } from './manual-time.js'
 
 type Method = (...args: readonly unknown[]) => unknown
 
-/** The engine's own objects. Only these can be passed to it. */
+/** The addon's object behind each proxy. The addon does not accept proxies as arguments. */
 const originals = new WeakMap<object, object>()
 
-/** Returns an object of the engine that notes each call until it is answered, and appends until they have settled. */
+/**
+ * Returns a proxy that reports each pending call and append to `time`. Addon objects in its results are wrapped too.
+ */
 export function observed<T>(object: T, time: MovedTime): T {
-  if (!isOfEngine(object)) return object
+  if (!isAddonObject(object)) return object
   const observer = new Proxy(object, {
     get(target, name) {
       const member: unknown = Reflect.get(target, name, target)
       if (typeof member !== 'function') return member
       return (...args: readonly unknown[]) => {
-        // The queue of appends calls these when it has one, and when all have settled.
+        // The append queue calls ref() for its first pending append, and unref() when all have settled.
         if (name === 'ref') time.begin()
         if (name === 'unref') time.end()
-        const answer = (member as Method).apply(target, args.map(originalOf))
-        if (!isThenable(answer)) return observed(answer, time)
-        time.during(answer)
-        return answer.then((value: unknown) => observed(value, time))
+        const result = (member as Method).apply(target, args.map(originalOf))
+        if (!isThenable(result)) return observed(result, time)
+        time.during(result)
+        return result.then((value: unknown) => observed(value, time))
       }
     },
   })
@@ -30,7 +32,7 @@ export function observed<T>(object: T, time: MovedTime): T {
   return observer
 }
 
-function isOfEngine(value: unknown): value is object {
+function isAddonObject(value: unknown): value is object {
   return typeof value === 'object' && /^Native/.test(value?.constructor.name ?? '')
 }
 

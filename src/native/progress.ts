@@ -1,4 +1,4 @@
-// Progress reports, aborts and waiting for the lock, while a store is opened or repaired.
+// Progress reports, cancellation and waiting for the lock, for long operations such as opening or repairing a store.
 
 import { fromNative, type TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
@@ -6,7 +6,7 @@ import { clearInterval, now, parseJson, setInterval, wait } from '../base/platfo
 import type { OpenProgress } from '../types/index.js'
 import { NativeOpening } from './binding.js'
 
-/** How a caller watches and stops the opening or repair of a store. */
+/** The options with which a caller follows and aborts a long operation. */
 export interface ProgressOptions {
   readonly signal: AbortSignal | undefined
   readonly onProgress: ((progress: OpenProgress) => void) | undefined
@@ -15,12 +15,12 @@ export interface ProgressOptions {
 }
 
 const REPORT_MS = 100
-/** The pause between two tries to open a store that another writer has open. */
+/** The pause between attempts to open a store that another writer has locked. */
 const LOCK_POLL_MS = 20
 
 /**
- * Opens a store, and reports the progress every 100 ms. An abort, or an error that the listener throws, ends the
- * opening. `discard` gets a store that is open by then.
+ * Runs a long operation of the engine, and reports its progress every 100 ms. An abort, or an error thrown by the
+ * listener, cancels it. If the operation completes anyway, `discard` gets its result to clean up.
  */
 export async function watched<T>(
   { signal, onProgress, lockTimeoutMs = 0 }: ProgressOptions,
@@ -44,7 +44,7 @@ export async function watched<T>(
       fail(error)
     }
   }
-  // Waits without taking a thread, because the other writer may be in this process and need one to close.
+  // Polls instead of blocking a thread, because the other writer may be in this process and need that thread to close.
   const lockTimeout = now() + lockTimeoutMs
   const openUnlocked = async (): Promise<T> => {
     for (;;) {

@@ -1,4 +1,4 @@
-// Fills the empty directory of a node from a peer, if the journal alone cannot.
+// Clones a peer into the empty directory of a node, when the journal no longer has the whole history.
 import { fromSystem } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { now, wait } from '../base/platform.js'
@@ -16,7 +16,7 @@ import { cloneInto, type Source } from './clone.js'
 import type { OpenOptions } from './options.js'
 import { fillForOpening, isUnfinishedClone, isVacant } from './staging.js'
 
-/** The pause before the peers are tried again. */
+/** The pause before all peers are tried again. */
 const ROUND_MS = 500
 const CREDENTIALS = { token: 'link.token (--node-token)', ca: 'link.ca or NODE_EXTRA_CA_CERTS' }
 
@@ -27,7 +27,7 @@ export async function clonePeerIfNeeded(path: string, options: OpenOptions): Pro
   const journal = new TimeoutJournal(node.journal, timeoutMs)
   const keyed = { journal, keys: itemKeysOf(options.integrity) }
   const fill = async (): Promise<void> => {
-    if (!isUnfinishedClone(path) && (await reachesBack(keyed))) return
+    if (!isUnfinishedClone(path) && (await hasWholeHistory(keyed))) return
     await fillForOpening(path, options, () => clonePeer(path, keyed, link, timeoutMs, options))
   }
   const abort = (): void => void journal.close()
@@ -43,13 +43,13 @@ export async function clonePeerIfNeeded(path: string, options: OpenOptions): Pro
   }
 }
 
-const reachesBack = (keyed: KeyedJournal): Promise<boolean> =>
+const hasWholeHistory = (keyed: KeyedJournal): Promise<boolean> =>
   originOf(keyed).then(
     () => true,
     (error: unknown) => (isBehind(error) ? false : Promise.reject(error)),
   )
 
-/** Tries each peer in turn, and begins further rounds for `timeoutMs`. */
+/** Tries each peer in turn, and starts further rounds until `timeoutMs` has passed. */
 async function clonePeer(
   path: string,
   keyed: KeyedJournal,
@@ -57,7 +57,7 @@ async function clonePeer(
   timeoutMs: number,
   { signal, onProgress, integrity }: OpenOptions,
 ): Promise<void> {
-  const watch = {
+  const progressOptions = {
     signal,
     onProgress:
       onProgress && ((step: Progress) => onProgress({ ...step, events: step.events ?? 0 })),
@@ -66,15 +66,15 @@ async function clonePeer(
     for (const deadline = now() + timeoutMs; ; await wait(ROUND_MS)) {
       for await (const { node, url } of cloneSources(keyed, link.url)) {
         clusterChanges.publish({ path, change: 'cloning', node } satisfies ClusterChange)
-        yield (folder) => fetchCopy({ ...link, url }, folder, watch, CREDENTIALS)
+        yield (folder) => fetchCopy({ ...link, url }, folder, progressOptions, CREDENTIALS)
       }
       if (now() >= deadline) return
     }
   }
-  // Another store may have taken over a peer's address.
+  // A peer's address may now belong to a different store, so check that the copy belongs to this journal.
   const accept = async (appliedIndex: AppliedIndex): Promise<void> => {
     if (!(await retryWhileUnavailable(timeoutMs, signal, () => hasEntry(keyed, appliedIndex))))
       throw new CopyError("a peer's copy does not continue in this journal")
   }
-  await cloneInto(path, sources(), { ...watch, integrity, accept })
+  await cloneInto(path, sources(), { ...progressOptions, integrity, accept })
 }

@@ -1,4 +1,4 @@
-// Creates the directory of a new node.
+// Creates the directory of a new node from a copy of another one, which is verified before it is installed.
 import type { Integrity } from '../base/integrity.js'
 import type { AppliedIndex } from '../cluster/chain.js'
 import { CopyError, type CopyOptions } from '../cluster/fetch-copy.js'
@@ -15,27 +15,27 @@ export interface CloneResult {
   readonly events: number
   readonly head: number
   readonly bytes: number
-  /** The item of the journal after which the node reads on. */
+  /** The journal entry after which the new node continues. */
   readonly item: number
 }
 
 export interface CloneOptions extends CopyOptions {
   readonly integrity?: Integrity | undefined
-  /** Throws a `CopyError` if a copy with this applied index is of no use. */
+  /** Throws a `CopyError` to reject a copy with this applied index. */
   accept?(appliedIndex: AppliedIndex): Promise<void>
 }
 
-/** Puts a backup of a node into a folder, and syncs its files. */
+/** Writes a backup of a node to a folder, and syncs its files. */
 export type Source = (folder: string) => Promise<void>
 
-/** Clones the first source that provides a good copy. */
+/** Tries the sources in order, and installs the first copy that passes verification. */
 export function cloneInto(
   directory: string,
   sources: Iterable<Source> | AsyncIterable<Source>,
   options: CloneOptions,
 ): Promise<CloneResult> {
   const advice =
-    'give a new directory, or move this one away. A cloned node needs none of its old files'
+    'use a new directory, or move this one away. A cloned node needs none of its old files'
   return fillVacant(directory, advice, () => cloneFirst(directory, sources, options))
 }
 
@@ -49,7 +49,7 @@ async function cloneFirst(
     try {
       const stage = await newStage(directory)
       await fill(stage)
-      const cloned = await verified(stage, options)
+      const cloned = await verifyCopy(stage, options)
       options.signal?.throwIfAborted()
       await install(stage, directory)
       return cloned
@@ -62,17 +62,21 @@ async function cloneFirst(
   throw new CopyError([...problems].join('; '))
 }
 
-async function verified(
+async function verifyCopy(
   folder: string,
   { integrity, accept, signal, onProgress }: CloneOptions,
 ): Promise<CloneResult> {
-  const watch = { signal, onProgress }
-  const copy = await openDirectory(folder, { ...settings({ readOnly: true }), integrity, ...watch })
+  const progressOptions = { signal, onProgress }
+  const copy = await openDirectory(folder, {
+    ...settings({ readOnly: true }),
+    integrity,
+    ...progressOptions,
+  })
   try {
     const { ok, damage } = await verify(copy.session, {
       entity: undefined,
       since: undefined,
-      ...watch,
+      ...progressOptions,
     })
     if (!ok) {
       throw new CopyError(

@@ -45,24 +45,25 @@ export function connectOptions(address: unknown, options: unknown): CheckedConne
   const urls = checkedAddresses(address)
   if (urls.length === 0) throw invalidArgument('url', 'is an empty list: name at least one server')
   const { token, ca, cert, key, ...others } = readFields(options ?? {}, 'options', KEYS)
-  const { discover, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...own } = others
+  const { discover, signal, timeoutMs, connectTimeoutMs, onConnectionChange, ...storeFields } =
+    others
   if ((cert ?? ca) !== undefined && !urls.some(({ protocol }) => protocol === 'https:')) {
     const argument = cert === undefined ? 'options.ca' : 'options.cert'
     throw invalidArgument(argument, 'is for an address that begins with https://')
   }
-  const isAsked = typeof token === 'function'
+  const isTokenFunction = typeof token === 'function'
   if (onConnectionChange !== undefined && typeof onConnectionChange !== 'function') {
     throw invalidArgument(
       'options.onConnectionChange',
       `must be a function, not ${describe(onConnectionChange)}`,
     )
   }
-  const { upcast, schemas, encryption } = settings(own)
+  const { upcast, schemas, encryption } = settings(storeFields)
   return {
     ...{ urls, upcast, schemas, encryption, signal: optionalSignal(signal) },
-    ...checkedCredentials({ token: isAsked ? undefined : token, ca, cert, key }, 'options'),
+    ...checkedCredentials({ token: isTokenFunction ? undefined : token, ca, cert, key }, 'options'),
     discover: discover !== undefined && boolean(discover, 'options.discover'),
-    ...(isAsked && { token: token as () => string }),
+    ...(isTokenFunction && { token: token as () => string }),
     timeoutMs: optionalTimeout(timeoutMs, 'options.timeoutMs'),
     connectTimeoutMs: optionalTimeout(connectTimeoutMs, 'options.connectTimeoutMs'),
     onConnectionChange: onConnectionChange as CheckedConnectOptions['onConnectionChange'],

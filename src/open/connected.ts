@@ -14,7 +14,7 @@ import type { Connection } from '../types/index.js'
 import type { CheckedConnectOptions } from './connect-options.js'
 import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from './remote.js'
 
-/** The length of an outage from which on a warning names it, unless calls time out sooner. */
+/** An outage causes a warning after this long, or after the timeout of calls if that is shorter. */
 const WARN_MS = 10_000
 
 export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext> {
@@ -38,7 +38,7 @@ export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext
       appendSync() {
         throw invalidArgument(
           'appendSync()',
-          'would stop the program until the network answers: use await append()',
+          'would block the program until the network answers: use await append()',
         )
       },
     },
@@ -51,13 +51,13 @@ export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext
     if (rpc.state === state) return
     state = rpc.state
     const changed = connection()
-    // What the listener throws is an unhandled rejection, and not the connection's failure.
+    // Deferred, so that an error in the listener is not mistaken for a failure of the connection.
     queueMicrotask(() => notify(changed))
   })
   return { ...context, connection }
 }
 
-/** Returns a listener that warns once of each long outage during which something waits. */
+/** Returns a listener that warns once for each long outage, if anything is waiting for the connection. */
 function warnOfOutages(rpc: RpcClient, afterMs: number): (connection: Connection) => void {
   let timer: NodeJS.Timeout | undefined
   const check = (): void => {
@@ -65,7 +65,7 @@ function warnOfOutages(rpc: RpcClient, afterMs: number): (connection: Connection
     clearInterval(timer)
     warn(
       'TETRALOG_CONNECTION',
-      `Subscriptions, read models and consumers of a connected store receive nothing, and resume when the problem is resolved. ${rpc.problem}`,
+      `Subscriptions, projections and consumers of a connected store receive nothing, and resume when the problem is resolved. ${rpc.problem}`,
     )
   }
   return ({ state }) => {

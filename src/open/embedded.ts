@@ -1,4 +1,4 @@
-// Opens stores that are their own writers, on disk and in memory.
+// Opens a store whose engine and writer run in this thread, on disk or in memory.
 
 import { resolve } from 'node:path'
 import { Locks } from '../base/loop/locks.js'
@@ -48,7 +48,7 @@ import type { EngineOptions, OpenOptions } from './options.js'
 
 const NO_PROGRESS: ProgressOptions = { signal: undefined, onProgress: undefined }
 
-/** Traces the opening of a directory. Listeners get the recovery report, and not the store's context. */
+/** Traces `open` on the diagnostics channel. Subscribers get the recovery report, not the store's context. */
 export function tracedOpening<T extends StoreContext>(
   path: string,
   readOnly: boolean,
@@ -67,27 +67,27 @@ export async function openDirectory(
   options: Omit<OpenOptions, 'shared'>,
 ): Promise<EmbeddedContext> {
   const { node, signal } = options
-  const open = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
+  const context = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
     node === undefined
       ? openFiles(path, options, opening, onOutcomes)
       : openNodeEngine(path, options, node, signal, opening, onOutcomes),
   )
-  // First, because a node may compact while it catches up.
-  if (!options.readOnly) await beginBackup(open, options.bucket, signal)
-  if (node !== undefined) await becomeNode(open, node, options)
-  return open
+  // The backup starts first, because a node may compact while it catches up, and that must reach the bucket.
+  if (!options.readOnly) await beginBackup(context, options.bucket, signal)
+  if (node !== undefined) await becomeNode(context, node, options)
+  return context
 }
 
-/** Lets a store that was opened as a node follow its journal, or closes it. */
+/** Makes a store that was opened as a node follow its journal. Closes the store if that fails. */
 export async function becomeNode(
-  open: EmbeddedContext,
+  context: EmbeddedContext,
   node: NodeSettings,
   progressOptions: ProgressOptions,
 ): Promise<void> {
   try {
-    await joinCluster(open, node, progressOptions)
+    await joinCluster(context, node, progressOptions)
   } catch (error) {
-    await closeStore(open).catch(() => {})
+    await closeStore(context).catch(() => {})
     throw error
   }
 }
@@ -108,7 +108,7 @@ export function openMemory(
   })
 }
 
-/** Opens an engine, with reports of the progress. One that is open when that is stopped is closed again. */
+/** Opens an engine with progress reports. If it opens despite an abort, it is closed again. */
 export function openEngine(
   progressOptions: ProgressOptions,
   open: (opening: NativeOpening) => Promise<NativeStore>,
@@ -116,7 +116,7 @@ export function openEngine(
   return watched(progressOptions, open, async (native) => void (await native.close()))
 }
 
-/** Creates the members of a context that begin empty. */
+/** Creates the members that every kind of context starts with. */
 export function newContext(session: Session, queue: AppendQueue) {
   const shutdown = new ShutdownSteps()
   return {
@@ -130,6 +130,7 @@ export function newContext(session: Session, queue: AppendQueue) {
   }
 }
 
+/** Opens an engine with `open`, and builds the context around it. `path` is undefined for an in-memory store. */
 export async function openOwn(
   { maxPayloadBytes, upcast, schemas, readOnly, integrity, compressAfterBytes }: EngineOptions,
   path: string | undefined,
@@ -145,7 +146,7 @@ export async function openOwn(
   const state = new StateLog(session, intoEngine(native), info.isNode)
   const models = new ReadModels(session, state, info, time)
   const retention = new RetentionRules(session, state, info, time, models)
-  // A store in memory begins without rules.
+  // A new in-memory store has no rules to load.
   if (path !== undefined) retention.begin()
   const fresh = newContext(session, queue)
   const context: EmbeddedContext = {

@@ -1,4 +1,5 @@
-// Opens a store with the option `encryption`. Only this `Store` object gets the keys: not its threads, its engine or its server.
+// Opens a store with the option `encryption`. Only this `Store` object gets the keys. Its threads, its engine and its
+// server never do.
 
 import { isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
@@ -25,15 +26,18 @@ const ARGUMENT = 'options.encryption'
 /** Returns the context of a value if it is a `Store`. */
 type ContextOf = (value: unknown) => StoreContext | undefined
 
-interface Given {
+interface EncryptingOptions {
   readonly encryption?: unknown
   readonly schemas?: PayloadSchemas | undefined
   readonly signal?: AbortSignal | undefined
   readonly bucket?: BucketSettings | undefined
 }
 
-/** Opens a store with the other options. The keys are checked before, so that wrong ones change no file. */
-export function openEncrypting<O extends Given>(
+/**
+ * Calls `open` without the option `encryption`, then attaches the vault. The keys are checked first, so that wrong ones
+ * change no file.
+ */
+export function openEncrypting<O extends EncryptingOptions>(
   path: string | undefined,
   options: O,
   contextOf: ContextOf,
@@ -60,7 +64,7 @@ export function openEncrypting<O extends Given>(
     })
     store.shutdown.onClosed = channel?.close
     try {
-      await unlessAborted(attach(store, vault, declared, verified), options.signal)
+      await unlessAborted(attachVault(store, vault, declared, verified), options.signal)
       return store
     } catch (error) {
       await closeStore(store).catch(() => {})
@@ -77,21 +81,24 @@ async function refusePrefixOfVault(
   const record =
     vault.path === undefined ? undefined : await readBucketRecord(vault.path).catch(() => undefined)
   if (record?.url === location.label)
-    throw invalidArgument('options.bucket.url', "is the vault's too: give each its own prefix")
+    throw invalidArgument(
+      'options.bucket.url',
+      "is also the vault's: use a separate prefix for each",
+    )
 }
 
-/** Reads the master keys, and checks them against the vault. `path` is the store's. */
+/** Reads the master keys, and checks them against the vault. `path` is the directory of the store, not of the vault. */
 export async function vaultOf(
   options: unknown,
   path: string | undefined,
   contextOf: ContextOf,
   argument: string,
 ): Promise<Vault> {
-  // Anything else may be the keys themselves, which a message must not quote.
+  // Any other value may be the keys themselves, so the message must not quote it.
   if (!isRecord(options)) throw invalidArgument(argument, 'must be an object like { keys, vault }')
-  const given = readFields(options, argument, ['keys', 'vault', 'personal'])
-  const secret = checkSecret(given.keys, `${argument}.keys`)
-  const store = contextOf(given.vault)
+  const fields = readFields(options, argument, ['keys', 'vault', 'personal'])
+  const secret = checkSecret(fields.keys, `${argument}.keys`)
+  const store = contextOf(fields.vault)
   if (store === undefined) {
     const problem = 'must be another Store: await Store.open() or Store.connect() first'
     throw invalidArgument(`${argument}.vault`, problem)
@@ -100,7 +107,10 @@ export async function vaultOf(
   return await Vault.open(store, keyRing(text, `${argument}.keys`))
 }
 
-/** Refuses declared facts and fields that the schemas do not have. Returns the facts whose schemas list their fields. */
+/**
+ * Checks the declared personal facts and fields against the schemas. Returns the facts whose fields could be checked,
+ * because their schemas list them.
+ */
 function verifiedFacts(declared: Declarations, schemas: PayloadSchemas | undefined): Set<string> {
   const verified = new Set<string>()
   if (schemas === undefined) return verified
@@ -126,7 +136,7 @@ function verifiedFacts(declared: Declarations, schemas: PayloadSchemas | undefin
   return verified
 }
 
-async function attach(
+async function attachVault(
   store: StoreContext,
   vault: Vault,
   declared: Declarations,

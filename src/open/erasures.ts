@@ -1,5 +1,4 @@
-// Reports to the thread of a server which subjects are erased. The vault and its keys stay in the program's
-// thread.
+// Lets a server's thread ask which subjects are erased. The vault and its keys stay in the program's thread.
 
 import { once } from 'node:events'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
@@ -8,18 +7,18 @@ import { erasedAmong } from '../features/encryption/gate.js'
 import { ofVault } from '../features/encryption/vault.js'
 import type { StoreContext } from '../log/context.js'
 
-interface Question {
+interface ErasureRequest {
   readonly subjects: readonly string[]
   readonly reply: MessagePort
 }
 
-type Answer = { readonly erased: string[] } | { readonly error: ErrorData }
+type ErasureReply = { readonly erased: string[] } | { readonly error: ErrorData }
 
-/** Returns a port for `askErased`. It closes with the thread that it is given to. */
+/** Returns a port for `askErased()`. It closes when the thread that it is transferred to ends. */
 export function erasuresPort(vault: StoreContext): MessagePort {
   const { port1, port2 } = new MessageChannel()
-  port1.on('message', async ({ subjects, reply }: Question) => {
-    const answer: Answer = await erasedAmong(vault, subjects).then(
+  port1.on('message', async ({ subjects, reply }: ErasureRequest) => {
+    const answer: ErasureReply = await erasedAmong(vault, subjects).then(
       (erased) => ({ erased }),
       (error: unknown) => ({ error: toData(ofVault(error)) }),
     )
@@ -31,8 +30,8 @@ export function erasuresPort(vault: StoreContext): MessagePort {
 
 export async function askErased(port: MessagePort, subjects: readonly string[]): Promise<string[]> {
   const { port1, port2: reply } = new MessageChannel()
-  port.postMessage({ subjects, reply } satisfies Question, [reply])
-  const [answer] = (await once(port1, 'message')) as [Answer]
+  port.postMessage({ subjects, reply } satisfies ErasureRequest, [reply])
+  const [answer] = (await once(port1, 'message')) as [ErasureReply]
   port1.close()
   if ('error' in answer) throw fromData(answer.error)
   return answer.erased

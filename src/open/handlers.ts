@@ -1,4 +1,5 @@
-// Binds each declared call to its handler. A call runs as a whole where the store is written, because the locks are there.
+// Binds each declared writer call to its handler. A call runs entirely in the writer's thread, because the locks are
+// there. Shared and connected stores send the same calls over RPC.
 
 import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
@@ -38,25 +39,32 @@ import type { EmbeddedContext } from './context.js'
 
 interface Handler {
   readonly declared: CallDeclaration<never, unknown, never>
-  run(open: EmbeddedContext, args: never, call: never): Promise<unknown>
+  run(context: EmbeddedContext, args: never, call: never): Promise<unknown>
 }
 
 const handle = <Args, Result, C>(
   declared: CallDeclaration<Args, Result, C>,
-  run: (open: EmbeddedContext, args: NoInfer<Args>, call: NoInfer<C>) => Promise<NoInfer<Result>>,
+  run: (
+    context: EmbeddedContext,
+    args: NoInfer<Args>,
+    call: NoInfer<C>,
+  ) => Promise<NoInfer<Result>>,
 ): readonly [string, Handler] => [declared.name, { declared, run }]
 
-/** Binds a call that takes effect once. `finish` ends the work after the effect, if the first attempt may not have. */
+/**
+ * Binds a call that must take effect only once, even if it is retried. On a retry, `finish` completes any work that
+ * follows the effect, because the first attempt may have stopped before that.
+ */
 const handleOnce = <Args, Result, C extends Call<never>>(
   declared: CallDeclaration<Args, Result, C>,
-  run: (open: EmbeddedContext, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
-  finish?: (open: EmbeddedContext, args: Args) => Promise<void>,
+  run: (context: EmbeddedContext, args: Args, effect: Effect, call: C) => Promise<NoInfer<Result>>,
+  finish?: (context: EmbeddedContext, args: Args) => Promise<void>,
 ): readonly [string, Handler] =>
-  handle(declared, async (open, args, call) => {
-    const result = await open.deduplication.run(call.retry, (effect) =>
-      run(open, args, effect, call).catch((error: unknown) => Promise.reject(fromNative(error))),
+  handle(declared, async (context, args, call) => {
+    const result = await context.deduplication.run(call.retry, (effect) =>
+      run(context, args, effect, call).catch((error: unknown) => Promise.reject(fromNative(error))),
     )
-    if (call.isRepeated) await finish?.(open, args)
+    if (call.isRepeated) await finish?.(context, args)
     return result
   })
 
@@ -65,29 +73,32 @@ function clusterOf({ cluster }: EmbeddedContext): Cluster {
   return cluster
 }
 
-/** Programs set their rules, indexes and consumers at each start, also while the journal is unavailable. An unchanged one needs none. */
+/**
+ * Catches up, unless the journal is failing. Programs declare their rules, indexes and consumers at every start, and an
+ * unchanged declaration must succeed without the journal.
+ */
 async function catchUpIfPossible(cluster: Cluster | undefined): Promise<void> {
   if (cluster?.node.failure === undefined) await cluster?.node.catchUp()
 }
 
-async function sync(open: EmbeddedContext): Promise<void> {
-  if (open.cluster !== undefined) {
-    // An append of nothing has its outcome after all before it, when the copy has what the journal has.
-    await appendHere(open, []).catch((error: Error) => {
+async function sync(context: EmbeddedContext): Promise<void> {
+  if (context.cluster !== undefined) {
+    // An empty append settles after all earlier ones, once this node has applied what the journal holds.
+    await appendHere(context, []).catch((error: Error) => {
       throw Object.assign(error, { written: false })
     })
   }
-  await open.addon.sync()
+  await context.addon.sync()
 }
 
-/** All calls of a writer, by their names. */
+/** Every call that a writer accepts, by name. */
 export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
-  handle(logCalls.APPEND_CALL, (open, submission) => open.submissions.append(submission)),
+  handle(logCalls.APPEND_CALL, (context, submission) => context.submissions.append(submission)),
   handle(logCalls.SYNC, sync),
-  handle(logCalls.UPLOAD, async (open) => {
-    if (open.bucket === undefined) throw unconfigured()
-    await sync(open)
-    await open.bucket.upload()
+  handle(logCalls.UPLOAD, async (context) => {
+    if (context.bucket === undefined) throw unconfigured()
+    await sync(context)
+    await context.bucket.upload()
   }),
   handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
   handle(
@@ -95,26 +106,29 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,
   ),
   handle(logCalls.SAVED_INDEX, async ({ cluster }) => cluster?.savedIndex),
-  handle(logCalls.NOTE_BACKUP, (open, appliedIndex) => clusterOf(open).noteBackup(appliedIndex)),
+  handle(logCalls.NOTE_BACKUP, (context, appliedIndex) =>
+    clusterOf(context).noteBackup(appliedIndex),
+  ),
   handle(logCalls.WRITER_STATS, async ({ addon, bucket }) => {
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
     return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
-  handle(FORWARD, (open, forwarded) => clusterOf(open).validate(forwarded)),
-  handleOnce(REMOVE_NODE, (open, id, effect) =>
-    removeNodeHere(clusterOf(open).members, id, effect),
+  handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
+  handleOnce(REMOVE_NODE, (context, id, effect) =>
+    removeNodeHere(clusterOf(context).members, id, effect),
   ),
 
-  handle(TREE_HEAD, async (open, size) => {
-    // A head that is about to be signed must not be at the mercy of an older state/. If this fails, retention warns of it.
-    if (size === undefined && !open.info.isNode) await open.retention.anchor().catch(() => {})
-    return withTree(open, (addon) => addon.treeHead(size))
+  handle(TREE_HEAD, async (context, size) => {
+    // Anchor the rules before a head is signed, so that an older state/ cannot change what the head means. If this
+    // fails, retention issues a warning.
+    if (size === undefined && !context.info.isNode) await context.retention.anchor().catch(() => {})
+    return withTree(context, (addon) => addon.treeHead(size))
   }),
-  handle(INCLUSION, (open, [position, size]) =>
-    withTree(open, (addon) => addon.proveEvent(position, size)),
+  handle(INCLUSION, (context, [position, size]) =>
+    withTree(context, (addon) => addon.proveEvent(position, size)),
   ),
-  handle(CONSISTENCY, (open, [from, to]) =>
-    withTree(open, (addon) => addon.proveConsistency(from, to)),
+  handle(CONSISTENCY, (context, [from, to]) =>
+    withTree(context, (addon) => addon.proveConsistency(from, to)),
   ),
 
   handle(bindingCalls.READ_BINDING, readBinding),
@@ -129,9 +143,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
   handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
   handleOnce(deletionCalls.UNDELETE, undeleteHere),
-  handleOnce(deletionCalls.COMPACT, async (open, compaction, effect, call) => {
-    const compacted = await compactHere(open, compaction, call)
-    // Without the record, as on a full disk, a retry compacts once more.
+  handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {
+    const compacted = await compactHere(context, compaction, call)
+    // If the result cannot be recorded, as on a full disk, a retry just compacts again.
     await effect.commit([], compacted).catch(() => {})
     return compacted
   }),
@@ -150,9 +164,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     retention.delete(name, effect),
   ),
 
-  handleOnce(indexCalls.DECLARE_INDEX, async (open, index, effect) => {
-    await catchUpIfPossible(open.cluster)
-    await declareIndex(open, index, effect)
+  handleOnce(indexCalls.DECLARE_INDEX, async (context, index, effect) => {
+    await catchUpIfPossible(context.cluster)
+    await declareIndex(context, index, effect)
   }),
   handle(indexCalls.AWAIT_INDEX, awaitIndex),
   handle(indexCalls.LIST_INDEXES, listIndexes),
@@ -187,7 +201,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(consumerCalls.NOTE_HANDOVER, noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),
-  handle(consumerCalls.GET_CONSUMER, async (open, name) => (await consumerInfos(open, [name]))[0]),
+  handle(
+    consumerCalls.GET_CONSUMER,
+    async (context, name) => (await consumerInfos(context, [name]))[0],
+  ),
   handle(consumerCalls.GET_CONSUMERS, consumerInfos),
   handle(consumerCalls.LIST_PARKED, consumers.parked),
   handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
@@ -201,38 +218,40 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
       await pullConsumers.create(definition)
     }),
   ),
-  handle(pullCalls.RECEIVE, ({ pullConsumers }, given, call) =>
-    pullConsumers.receive(given, call.signal),
+  handle(pullCalls.RECEIVE, ({ pullConsumers }, request, call) =>
+    pullConsumers.receive(request, call.signal),
   ),
   ...[pullCalls.SETTLE, pullCalls.SETTLE_DEFERRING].map((settle) =>
-    handle(settle, ({ pullConsumers }, given, call) => pullConsumers.settle(given, call.signal)),
+    handle(settle, ({ pullConsumers }, request, call) =>
+      pullConsumers.settle(request, call.signal),
+    ),
   ),
-  handle(FORWARD_PULL, (open, given, call) =>
-    answerForwarded(open, clusterOf(open), given, call.signal),
+  handle(FORWARD_PULL, (context, request, call) =>
+    answerForwarded(context, clusterOf(context), request, call.signal),
   ),
-  handle(ENVELOPE_BOUND, (open, _, call) => envelopeBoundHere(open, call)),
+  handle(ENVELOPE_BOUND, (context, _, call) => envelopeBoundHere(context, call)),
 ])
 
-/** Returns the writer of a store that is written in this thread, or only read. */
-export function ownWriter(openOf: () => EmbeddedContext): Writer {
+/** Returns a `Writer` that runs calls in this thread. Read-only stores use it too. */
+export function ownWriter(getContext: () => EmbeddedContext): Writer {
   return {
     isOverRpc: false,
     async call({ name, decides }, args, call) {
       const { run } = WRITER_CALLS.get(name) as Handler
-      const open = openOf()
+      const context = getContext()
       try {
-        if (decides && open.cluster !== undefined) await open.cluster.node.catchUp()
-        return (await run(open, args as never, (call ?? {}) as never)) as never
+        if (decides && context.cluster !== undefined) await context.cluster.node.catchUp()
+        return (await run(context, args as never, (call ?? {}) as never)) as never
       } catch (error) {
         throw fromNative(error)
       }
     },
     beginClosing() {
-      openOf().retention.close()
-      openOf().cluster?.node.beginClosing()
+      getContext().retention.close()
+      getContext().cluster?.node.beginClosing()
     },
     async close() {
-      const { cluster, bucket, submissions } = openOf()
+      const { cluster, bucket, submissions } = getContext()
       if (cluster !== undefined) await cluster.node.close()
       if (bucket !== undefined) await bucket.close()
       submissions.close()

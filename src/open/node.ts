@@ -1,4 +1,5 @@
-// Opens a store as a node, begins a new journal from one, and makes one an ordinary store again.
+// Opens a store as a cluster node. It also starts a new journal from a store, and turns a node back into an ordinary
+// store.
 
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -33,18 +34,27 @@ import { type DirectoryOptions, openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
 import { settings } from './options.js'
 
-/** Opening waits this long for a sign of life from the journal. Reads need none. */
+/**
+ * How long opening waits for the journal's first reply. After that the node opens anyway, because reads need no
+ * journal.
+ */
 const FIRST_ANSWER_MS = 2000
 const POLL_MS = 2
 const PROGRESS_MS = 100
 
-/** A store whose making was cut short has `segments` already, and is made again. One that has lost its manifest has more. */
+/**
+ * Whether a store has to be created. An interrupted creation leaves only `segments`, and is repeated. An existing store
+ * that has lost its manifest has other files too.
+ */
 function hasNoStore(path: string): boolean {
   const has = (name: string): boolean => existsSync(join(path, name))
   return !has('MANIFEST') && !(has('segments') && ['HEAD', NODE_FILE, 'UNFINISHED'].some(has))
 }
 
-/** Opens the engine of a node. An empty directory becomes the store that the journal is about. */
+/**
+ * Opens the engine of a node. An empty directory gets the identity of the journal's store. A node that has lost events
+ * is emptied and refilled from the journal, if possible.
+ */
 export async function openNodeEngine(
   path: string,
   options: DirectoryOptions,
@@ -56,7 +66,7 @@ export async function openNodeEngine(
   const isNew = options.create && hasNoStore(path)
   const guarded = new TimeoutJournal(journal, timeoutMs)
   const keyed = { journal: guarded, keys: itemKeysOf(options.integrity) }
-  // A call of a silent journal would hold the opening for seconds.
+  // Closing ends a pending call, which would otherwise delay the abort for seconds if the journal is unresponsive.
   const abort = (): void => void guarded.close()
   if (isNew) signal?.addEventListener('abort', abort)
   try {
@@ -65,7 +75,7 @@ export async function openNodeEngine(
       : undefined
     const open = () => openFiles(path, options, opening, onOutcomes, { origin })
     const engine = await open()
-    // The whole log would not fit on the disk of a node with cold segments.
+    // A node with cold segments is not refilled, because the whole log would not fit on its disk.
     if (!engine.hasLost || engine.hasCold) return engine
     const refills = await retryWhileUnavailable(timeoutMs, signal, () =>
       canRefill(engine, keyed),
@@ -89,54 +99,56 @@ export async function openNodeEngine(
 const savedOf = (bytes: Uint8Array | null): Saved | undefined =>
   bytes === null ? undefined : (parseJson(Buffer.from(bytes).toString()) as Saved)
 
-/** Makes an open store a node. Resolves when it has caught up, or knows that it cannot. */
+/** Makes an open store a node. Resolves when it has caught up, or when waiting longer is pointless. */
 export async function joinCluster(
-  open: EmbeddedContext,
+  context: EmbeddedContext,
   given: NodeSettings,
   progressOptions: ProgressOptions,
 ): Promise<void> {
-  const directory = resolve(open.path as string)
+  const directory = resolve(context.path as string)
   const journal = new TimeoutJournal(given.journal, given.timeoutMs)
   let cluster: Cluster | undefined
   let native: NativeNode | undefined
   const abort = (): void => void journal.close()
   progressOptions.signal?.addEventListener('abort', abort)
   try {
-    native = open.addon.node(() => cluster?.node.notify())
-    const [keys, id] = [itemKeysOf(open.integrity), await nodeIdOf(directory)]
-    const own = { journal, keys, native, directory, store: open.info.id, id }
+    native = context.addon.node(() => cluster?.node.notify())
+    const [keys, id] = [itemKeysOf(context.integrity), await nodeIdOf(directory)]
+    const own = { journal, keys, native, directory, store: context.info.id, id }
     const saved =
       savedOf(await native.resume()) ??
       (await retryWhileUnavailable(given.timeoutMs, progressOptions.signal, () =>
         findAppliedIndex(own),
       ))
-    // A repair may have made the manifest anew.
+    // A repair may have recreated the manifest without the mark.
     await native.mark(true)
-    const members = new Members(open.state, own.id, given.link?.url.href)
+    const members = new Members(context.state, own.id, given.link?.url.href)
     await members.load()
     progressOptions.signal?.throwIfAborted()
-    cluster = new Cluster(open, own, saved, members, given)
+    cluster = new Cluster(context, own, saved, members, given)
   } catch (error) {
     native?.stop()
     await journal.close()
-    if (open.info.damage.length === 0) throw fromNative(error)
-    return leaveDamaged(open, directory, journal)
+    if (context.info.damage.length === 0) throw fromNative(error)
+    return markDamaged(context, directory, journal)
   } finally {
     progressOptions.signal?.removeEventListener('abort', abort)
   }
-  open.cluster = cluster
-  open.owners.useLeases((askHere) => new NodeConsumerLeases(cluster, askHere, open, given.link))
-  open.retention.isFit = () => cluster.isFit()
-  open.shutdown.add('node', () => cluster.leave())
-  await caughtUp(cluster, journal, given.timeoutMs, open.addon, progressOptions)
+  context.cluster = cluster
+  context.owners.useLeases(
+    (askHere) => new NodeConsumerLeases(cluster, askHere, context, given.link),
+  )
+  context.retention.isFit = () => cluster.isFit()
+  context.shutdown.add('node', () => cluster.leave())
+  await awaitCatchUp(cluster, journal, given.timeoutMs, context.addon, progressOptions)
 }
 
-/** Lets a damaged node be read, like any damaged store, and says that it no longer advances. */
-function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: Journal): void {
+/** Leaves a damaged node readable, like any damaged store, and warns that it gets no new events. */
+function markDamaged(context: EmbeddedContext, directory: string, { label = '' }: Journal): void {
   const message = `The copy in ${directory} is damaged, so it gets no new events: recreate this node with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const
-  open.session.health.problem = message
-  open.damagedNode = {
+  context.session.health.problem = message
+  context.damagedNode = {
     node: '',
     journal: label,
     item: 0,
@@ -150,8 +162,11 @@ function leaveDamaged(open: EmbeddedContext, directory: string, { label = '' }: 
   warn('TETRALOG_JOURNAL', message)
 }
 
-/** Waits for the node's first report, which it puts when it has all items, as long as it comes further. */
-async function caughtUp(
+/**
+ * Waits for the node's first report, which it writes to the journal once it has caught up. Gives up when the node stops
+ * making progress.
+ */
+async function awaitCatchUp(
   cluster: Cluster,
   journal: TimeoutJournal,
   timeoutMs: number,
@@ -160,9 +175,9 @@ async function caughtUp(
 ): Promise<void> {
   const { node, replica } = cluster
   const [first, head] = [replica.appliedIndex.n, engine.newest()]
-  let [item, movedAt, toldAt, hasReported] = [first, now(), now(), false]
+  let [item, movedAt, progressAt, hasReported] = [first, now(), now(), false]
   let reporting: Promise<void> | undefined
-  // One that fails is made again by the node.
+  // If this report fails, the node retries it by itself.
   const report = (): Promise<void> =>
     cluster.report().then(
       () => {
@@ -172,7 +187,7 @@ async function caughtUp(
     )
   const isWorthWaiting = (): boolean => {
     const { failure, hasCaughtUp } = node
-    // A journal that has answered is there, however slow it is, and a lost connection is made again.
+    // A journal that has replied once is reachable, however slow, and a lost connection is reopened. So wait longer.
     if (journal.hasAnswered && !hasCaughtUp && (failure === undefined || isUnavailable(failure)))
       return (
         now() - Math.max(movedAt, replica.progress.readAt) < Math.max(timeoutMs, FIRST_ANSWER_MS)
@@ -184,10 +199,10 @@ async function caughtUp(
     if (node.hasCaughtUp && reporting === undefined) [reporting, movedAt] = [report(), now()]
     if (replica.appliedIndex.n === item) continue
     item = replica.appliedIndex.n
-    // A writer that is busy moves the end too.
+    // Entries after catching up do not count as progress, or a busy writer could prolong the wait for ever.
     if (!node.hasCaughtUp) movedAt = now()
-    if (now() - toldAt < PROGRESS_MS) continue
-    toldAt = now()
+    if (now() - progressAt < PROGRESS_MS) continue
+    progressAt = now()
     onProgress?.({
       events: engine.newest() - head,
       bytes: replica.bytes,
@@ -196,7 +211,7 @@ async function caughtUp(
   }
 }
 
-/** Does something with a node that nobody has open, and that follows no journal meanwhile. */
+/** Opens a closed node without following its journal, runs `work`, and closes it again. */
 async function withNode<T>(
   path: string,
   integrity: Integrity | undefined,
@@ -220,7 +235,9 @@ async function withNode<T>(
   }
 }
 
-/** Begins an empty journal with the store in a directory, which may be a backup. Returns the number of its events. */
+/**
+ * Starts an empty journal from the store in a directory, which may be a backup. Returns the store's number of events.
+ */
 export function restoreJournal(
   path: string,
   given: Journal,
@@ -237,7 +254,7 @@ export function restoreJournal(
   }).finally(() => journal.close())
 }
 
-/** Makes a node an ordinary store. Returns false if it is one. */
+/** Turns a node into an ordinary store. Returns false if it already was one. */
 export function leaveCluster(path: string, integrity?: Integrity): Promise<boolean> {
   return withNode(path, integrity, async (native) => {
     const { isMarked } = await describe(native)

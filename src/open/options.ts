@@ -1,4 +1,4 @@
-// Validates the options of opening and repairing a store.
+// Validates the options of Store.open(), Store.memory() and Store.repair().
 
 import { invalidArgument } from '../base/errors.js'
 import { checkIntegrity, type GivenIntegrity, integrityIn } from '../base/integrity.js'
@@ -25,14 +25,14 @@ import { type BucketSettings, bucketSettings } from './bucket/options.js'
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
-/** The settings of a store, of which the engine knows all but `upcast` and `schemas`. */
+/** The engine's settings, and those that only the TypeScript code uses. */
 export interface EngineOptions extends NativeOptions {
   readonly upcast: Upcast | undefined
   readonly schemas: PayloadSchemas | undefined
-  /** Not checked yet: `openEncrypting` takes it out. */
+  /** Not validated yet: `openEncrypting()` validates and removes it. */
   readonly encryption?: unknown
   readonly bucket?: BucketSettings | undefined
-  /** Not read yet: `openWithKeys` makes `integrity` of it. */
+  /** The option before its secrets are read: `openWithKeys()` turns it into `integrity`. */
   readonly givenIntegrity?: GivenIntegrity | undefined
 }
 
@@ -58,7 +58,7 @@ const STORE_KEYS = [
 ] as const
 const PROGRESS_KEYS = ['signal', 'onProgress', 'lockTimeoutMs'] as const
 
-/** The options of `Store.open()`, checked. */
+/** The validated options of `Store.open()`. */
 export interface OpenOptions extends EngineOptions, ProgressOptions {
   readonly shared: boolean
   /** Set if the store is a node. */
@@ -98,9 +98,9 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     shared: shared === true,
     signal: optionalSignal(fields.signal),
     onProgress: progressListener(fields.onProgress),
-    // Not first: V8 would make new shapes for the members after it, at each call.
+    // If this spread came first, V8 would create new hidden classes for the following members at every call.
     ...given,
-    // The journal keeps appends safe, and what the node's own disk loses is read from there again.
+    // A node need not sync each append: the journal makes it durable, and what the disk loses is read from there again.
     ...(node && { node, durability: given.durability || DURABILITY.interval }),
     ...(fields.bucket !== undefined && { bucket: bucketSettings(fields.bucket, 'options.bucket') }),
     ...(lockTimeoutMs !== undefined && {

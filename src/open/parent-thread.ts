@@ -1,27 +1,27 @@
-// The thread that has started this one.
+// A worker thread's connection to the thread that started it.
 import process from 'node:process'
 import { type MessagePort, parentPort } from 'node:worker_threads'
 import type { ThreadWarning } from './threads.js'
 
 export const parent = parentPort as MessagePort
 
-// Node.js prints warnings by a listener of its own.
+// Replaces the listener with which Node.js prints warnings, so that they are emitted in the program's thread instead.
 process
   .removeAllListeners('warning')
   .on('warning', ({ message, name, code }: NodeJS.ErrnoException) => {
     parent.postMessage({ warning: { message, name, code } } satisfies ThreadWarning)
   })
 
-/** Resolves when the parent says something, which is that this thread is to end. Until then the thread stays alive. */
+/** Resolves at the parent's first message, which asks this thread to end. Until then the thread stays alive. */
 export const toldToEnd: Promise<void> = new Promise((resolve) => {
   parent.once('message', () => {
-    // Closing waits for things that keep no thread alive.
+    // This listener keeps the thread alive while it closes, because what closing waits for does not.
     parent.on('message', () => {})
     resolve()
   })
 })
 
-/** Ends the thread with its last word. */
+/** Sends a final message, and ends the thread. */
 export function end(last: object): never {
   parent.postMessage(last)
   return process.exit()

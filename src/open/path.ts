@@ -1,4 +1,10 @@
-// Opens the store in a directory, in the way that the options ask for.
+// Store.open(). This folder is the only place that assembles a store. Features are written against a `StoreContext`,
+// and do not know where the writer runs. The modules here build that context for each mode: embedded.ts when this
+// thread is the writer, shared/ when several processes share a directory, connected.ts for a server, and node.ts for a
+// cluster node. handlers.ts binds the writer's calls to the features that implement them.
+//
+// This module first fills an empty directory from a bucket or a peer, if the options name one, and then chooses the
+// mode.
 import { resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
 import type { StoreContext } from '../log/context.js'
@@ -6,35 +12,38 @@ import { restoreIfVacant } from './bucket/restore.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
 import type { OpenOptions } from './options.js'
-import { inviteCommands } from './shared/commands.js'
+import { listenForCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
 
 export function openPath(path: string, { shared, ...options }: OpenOptions): Promise<StoreContext> {
   return tracedOpening(path, options.readOnly, async () => {
     if (options.bucket !== undefined) await restoreIfVacant(path, { ...options, shared })
     if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
-    return await (shared ? openShared(path, options, false) : openAlone(path, options, false))
+    return await (shared ? openShared(path, options, false) : openUnshared(path, options, false))
   })
 }
 
-/** Opens a store for a command that changes it: beside its writer if it has one, and for others to join if not. */
+/**
+ * Opens a store for a command that changes it. If the store has a writer, the command joins it. Otherwise the command
+ * becomes the writer, and lets other processes join.
+ */
 export function openForCommand(
   path: string,
   { shared: _, ...options }: OpenOptions,
 ): Promise<StoreContext> {
-  return openAlone(path, options, true).catch((error: unknown) => {
+  return openUnshared(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
     return openShared(path, options, true)
   })
 }
 
-async function openAlone(
+async function openUnshared(
   path: string,
   options: Omit<OpenOptions, 'shared'>,
   mayBeJoined: boolean,
 ): Promise<StoreContext> {
   const directory = resolve(path)
-  const open = await openDirectory(path, options)
-  if (!options.readOnly) open.shutdown.last = inviteCommands(open, directory, mayBeJoined)
-  return open
+  const context = await openDirectory(path, options)
+  if (!options.readOnly) context.shutdown.last = listenForCommands(context, directory, mayBeJoined)
+  return context
 }

@@ -1,4 +1,4 @@
-// Opening with keys, and the conversion of a store that nobody has open.
+// Protected stores: opening with the option `integrity`, and Store.protect(), which converts a closed store.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,15 +21,18 @@ import { protect as nativeProtect } from '../native/binding.js'
 import { watched } from '../native/progress.js'
 import type { OpenProgress, Protected } from '../types/index.js'
 
-interface Given {
+interface KeyOptions {
   readonly givenIntegrity?: GivenIntegrity | undefined
   readonly integrity?: Integrity | undefined
   readonly node?: object | undefined
   readonly signal?: AbortSignal | undefined
 }
 
-/** Reads the keys, opens a store with them, and closes it again unless it extends `since`. */
-export async function openWithKeys<O extends Given>(
+/**
+ * Reads the keys, and opens a store with them. If the log does not extend the signed head `since`, closes it and
+ * throws.
+ */
+export async function openWithKeys<O extends KeyOptions>(
   directory: string | undefined,
   options: O,
   open: (options: O) => Promise<StoreContext>,
@@ -43,7 +46,7 @@ export async function openWithKeys<O extends Given>(
   const compare = (opened: StoreContext) =>
     unlessAborted(compareSince(opened, since), options.signal)
   if (options.node !== undefined && existsSync(join(directory as string, 'MANIFEST'))) {
-    // A store that is no node yet begins its journal, which must not get a log that was rolled back.
+    // A store that is not a node yet would start the journal from its log, so check for a rollback before that.
     const reader = await open({ ...keyed, node: undefined, shared: false, readOnly: true })
     try {
       if (!reader.info.isNode) await compare(reader)
@@ -51,7 +54,7 @@ export async function openWithKeys<O extends Given>(
       await closeStore(reader)
     }
   }
-  // A new store has no events, unless its journal does.
+  // A newly created store could never extend `since`, unless it is a node that gets its events from the journal.
   const opened = await open(options.node === undefined ? { ...keyed, create: false } : keyed)
   try {
     await compare(opened)
@@ -63,7 +66,7 @@ export async function openWithKeys<O extends Given>(
 }
 
 export async function protect(directory: string, options: unknown): Promise<Protected> {
-  // Anything else may be the keys themselves, which a message must not quote.
+  // Any other value may be the keys themselves, so the message must not quote it.
   if (!isRecord(options)) throw invalidArgument('options', 'must be an object like { keys }')
   const fields = readFields(options, 'options', ['keys', 'history', 'signal', 'onProgress'])
   const history = fields.history === undefined || boolean(fields.history, 'options.history')
@@ -73,7 +76,7 @@ export async function protect(directory: string, options: unknown): Promise<Prot
     readIntegrity(integrityIn(fields, 'options'), directory),
     signal,
   )
-  // Nothing is undone after an abort. The next call goes on from there.
+  // An abort undoes nothing. The next call continues where this one stopped.
   const from = await explainClosing(directory, () =>
     watched(
       { signal, onProgress },

@@ -1,4 +1,4 @@
-// The context of a store whose writer is reached over RPC.
+// Builds the context of a store whose writer is reached over RPC.
 
 import { fromData, unknownCall } from '../base/error-data.js'
 import { systemTime } from '../base/loop/time.js'
@@ -69,7 +69,8 @@ export function remoteContext(
   onLimitsChanged.add(() => context.recentStates.clear())
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
-  // Without its writer, a shared store that is no node still reads all that is stored.
+  // A shared store that is not a node can read everything without its writer, so losing the writer does not affect its
+  // health.
   if (session.isRemote || info.isNode) {
     const update = (): void => {
       session.health.node = rpc.peer.node

@@ -1,4 +1,4 @@
-// Repair of a store that nobody has open.
+// Store.repair(), which works on a closed store.
 
 import { toDamage } from '../base/errors.js'
 import { type Integrity, readIntegrity } from '../base/integrity.js'
@@ -13,7 +13,7 @@ import { withObjects } from './bucket/cold.js'
 import { type RepairRun, refuseOtherPrefix, repairFromBucket } from './bucket/repair.js'
 import type { CheckedRepairOptions } from './options.js'
 
-/** The report as the engine has it. */
+/** The report as the addon returns it. */
 type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
   kept: string | null
   foreignFile: string | null
@@ -52,7 +52,7 @@ async function repairFiles(
   objects: NativeObjects | undefined,
   progressOptions: ProgressOptions,
 ): Promise<RepairReport> {
-  // Nothing is undone after an abort. The finished part of the repair loses nothing more than the plan says.
+  // An abort undoes nothing. The completed part of the repair loses no more than the plan says.
   const text = await explainClosing(directory, () =>
     watched(
       progressOptions,
@@ -82,7 +82,7 @@ async function repairFiles(
   }
 }
 
-/** Sums up the events that are replaced by stubs and those that are cut off. */
+/** Combines the events that were replaced with stubs and those that were cut off. */
 function lostEvents({
   replaced,
   cut,
@@ -100,7 +100,10 @@ function lostEvents({
   }
 }
 
-/** Returns the name of a value as people know it: the entity of a snapshot, and a consumer with its waiting key or page. */
+/**
+ * Converts the stored name of a value to one that users recognise, such as a snapshot's entity, or a consumer with its
+ * waiting key or page.
+ */
 function readableName(kind: LostValue['kind'], name: string): string {
   const parts = name.split('\0')
   if (kind === 'waiting') return parts.filter(Boolean).join(': ')

@@ -12,9 +12,11 @@ import { boolean, integer, readFields } from '../base/validate/options.js'
 const DEFAULT_PORT = 2113
 const MAX_NAME_LENGTH = 100
 
-/** Plain data, so that it can go to another thread. Paths are absolute. */
+/**
+ * The validated options of a server. They are plain data, so that they can be sent to its thread. Paths are absolute.
+ */
 export interface ServeSettings {
-  /** `undefined` means both loopbacks. */
+  /** `undefined` means both loopback addresses, IPv4 and IPv6. */
   readonly host: string | undefined
   readonly port: number
   readonly tls:
@@ -32,7 +34,7 @@ export interface JwtSettings {
   readonly secret: string | undefined
   /** A path or a URL. */
   readonly jwks: string | undefined
-  /** What the tokens of an identity provider must have. Without `jwks`, the provider signs with the secret. */
+  /** The requirements for an identity provider's tokens. Without `jwks`, the provider signs with `secret`. */
   readonly provider:
     | {
         readonly issuers: readonly string[] | undefined
@@ -46,7 +48,7 @@ const LOOPBACK = new BlockList()
 LOOPBACK.addSubnet('127.0.0.0', 8)
 LOOPBACK.addAddress('::1', 'ipv6')
 
-/** Whether a name or an address is this machine for certain. */
+/** Whether a host name or address certainly refers to this machine. */
 export function isLoopback(host: string): boolean {
   const family = isIP(host)
   if (family === 0) return host.toLowerCase() === 'localhost'
@@ -80,6 +82,7 @@ export function serveOptions(options: unknown = {}): ServeSettings {
   const needed = { tls, tokens: tokens ?? jwt ?? tls?.ca }
   const missing = (['tls', 'tokens'] as const).filter((name) => needed[name] === undefined)
   if (host !== undefined && !isLoopback(host) && missing.length > 0 && !insecure) {
+    // src/cli/commands/serve.ts matches this wording, to name its flags instead of the options.
     throw invalidArgument(
       'options.host',
       `is ${describe(host)}, which other machines may reach: give ${missing.join(' and ')} too, or insecure: true if the network protects the store`,
@@ -109,7 +112,7 @@ function tlsOf(value: unknown): ServeSettings['tls'] {
 }
 
 function jwtOf(value: unknown): JwtSettings {
-  // Text would be quoted by the next check, and may be the secret.
+  // A string may be the secret itself, and the next check would quote it.
   if (typeof value === 'string')
     throw invalidArgument('options.jwt', 'must be an object, like { secret: path }')
   const given = readFields(value, 'options.jwt', ['secret', 'jwks', 'issuer', 'audience', 'claim'])
@@ -186,19 +189,21 @@ function nameOf(value: unknown): string {
   throw invalidArgument('options.name', problem)
 }
 
-/** The value is never shown: it may be the secret itself, given instead of its file. */
+/**
+ * Resolves the path of a file. The error never quotes the value, which may be the secret itself instead of its path.
+ */
 function pathOf(value: unknown, argument: string): string {
   if (typeof value !== 'string' || value === '' || /[\n\0]|-----BEGIN/.test(value)) {
-    throw invalidArgument(argument, 'must be the path of a file, not what is in it')
+    throw invalidArgument(argument, 'must be the path of a file, not its contents')
   }
   return resolve(value)
 }
 
 export interface ListenSettings extends ServeSettings {
-  /** The token for `admin` that the server has without a file. Default: a new one. */
+  /** The `admin` token of a server without a token file. By default a new one is generated. */
   readonly ownToken?: string | undefined
-  /** Only the command has one. */
+  /** Set only by the command `tetralog serve`. */
   readonly nodeToken?: string | undefined
-  /** From `erasuresPort()`, if the server may ask a vault. */
+  /** The port from `erasuresPort()`, if the server has a vault to ask. */
   readonly erasures?: MessagePort | undefined
 }

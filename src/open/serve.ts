@@ -1,4 +1,4 @@
-// store.serve(): starts a server in a thread of its own, so that neither a busy program stops the clients, nor they the program.
+// store.serve(): runs a server in its own thread, so that a busy program and busy clients do not block each other.
 
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { type ErrorData, fromData } from '../base/error-data.js'
@@ -18,11 +18,13 @@ import { WRITER_CALLS } from './handlers.js'
 import type { ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
 
-/** How the thread gets at the store: as one more opening of a shared directory, or attached to this one. */
+/**
+ * The data that a server's thread starts with. It either opens a shared directory again, or attaches to this engine.
+ */
 export type Served = {
   readonly settings: ListenSettings
   readonly logLevel: LogLevel | undefined
-  /** The store's declared facts, for which the server refuses plaintext. */
+  /** The facts that are declared as personal, for which the server refuses plaintext. */
   readonly personal: Declarations | undefined
 } & (
   | {
@@ -43,29 +45,35 @@ export interface ServerNews {
   readonly logLine?: string
 }
 
-/** A server, and a promise that rejects if it ends by itself and cannot be started again. */
+/** A running server. `failure` rejects if it stops unexpectedly and cannot be restarted. */
 export interface Supervised {
   readonly serving: Serving
   readonly failure: Promise<never>
 }
 
-/** A thread that ends more often than this within `RESTART_WINDOW_MS` is not started again. */
+/** A thread that stops more often than this within `RESTART_WINDOW_MS` is not restarted. */
 const MAX_RESTARTS = 3
 const RESTART_WINDOW_MS = 60_000
 
-/** Starts a server. If its thread ends by itself, another one takes over, with the same port and token. `ownVault` says which subjects are erased, in a store without `encryption`. */
+/**
+ * Starts a server. If its thread stops unexpectedly, a new one takes over with the same port and token. For a store
+ * that was opened without `encryption`, `ownVault` is the vault to ask about erased subjects.
+ */
 export async function serve(
-  open: StoreContext,
+  context: StoreContext,
   given: ListenSettings,
   ownVault?: StoreContext,
   logger?: Logger,
 ): Promise<Supervised> {
-  const { session, shutdown } = open
+  const { session, shutdown } = context
   const vault = session.keys instanceof KeyCache ? session.keys.gate.store : ownVault
   if (session.isRemote)
-    throw invalidArgument('serve()', 'needs the files of the store: call it where they are')
+    throw invalidArgument(
+      'serve()',
+      'needs the files of the store: call it on a store that was opened locally',
+    )
   if (session.closed || shutdown.isClosing) throw closed()
-  let thread = startServer(open, given, vault, logger)
+  let thread = startServer(context, given, vault, logger)
   let isClosing = false
   const close = async (): Promise<void> => {
     isClosing = true
@@ -89,10 +97,10 @@ export async function serve(
       const givesUp = restarts.length > MAX_RESTARTS
       warn(
         givesUp ? 'TETRALOG_SERVER_STOPPED' : 'TETRALOG_SERVER_FAILED',
-        `The server has stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
+        `The server stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
       )
       if (givesUp) throw error
-      thread = startServer(open, settings, vault, logger)
+      thread = startServer(context, settings, vault, logger)
     }
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
@@ -108,14 +116,14 @@ interface ServerThread {
 }
 
 function startServer(
-  open: StoreContext,
+  context: StoreContext,
   given: ListenSettings,
   vault: StoreContext | undefined,
   logger: Logger | undefined,
 ): ServerThread {
   const erasures = vault && erasuresPort(vault)
   const settings = { ...given, erasures }
-  const { session, shared, path, integrity } = open
+  const { session, shared, path, integrity } = context
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)
@@ -131,7 +139,7 @@ function startServer(
     [shared === undefined ? port : node?.port, erasures].filter((one) => one !== undefined),
   )
   const terms = {
-    open,
+    open: context,
     calls: WRITER_CALLS,
     right: 'admin',
     maxBytes: LOCAL_MAX_BYTES,

@@ -1,4 +1,5 @@
-// Fills an empty directory with a copy of a store. It is not a store until everything has arrived and is verified.
+// Fills an empty directory with a copy of a store, for a clone or a restore. The copy is staged in a subfolder, so the
+// directory does not become a store until everything has arrived and been verified.
 import { existsSync, lstatSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,37 +11,48 @@ import { BUCKET_FILE } from '../log/bucket-record.js'
 import { lockDirectory } from '../native/binding.js'
 import type { OpenOptions } from './options.js'
 
-/** Beside this file the engine neither opens nor makes a store, unless there is a manifest. A backup has other text in it. */
+/**
+ * While this file exists without a manifest, the engine neither opens nor creates a store. A backup uses the same file
+ * with different text.
+ */
 const MARKER = 'UNFINISHED'
 const MARKER_TEXT = /^clone \d+\n$/
 const LOCK = 'LOCK'
-/** A restore also brings the declared indexes of cold segments. */
+/**
+ * What is moved out of the stage, in order. `runs` has the declared indexes of cold segments, which a restore brings.
+ */
 const INSTALLED = ['runs', ...COPIED]
 const STAGE = '.clone'
-/** With its inode, it identifies the directory in the lease of a bucket. */
+/** Together with its inode, this file identifies the directory in a bucket's lease. */
 export const WRITER_FILE = 'WRITER'
-/** A new volume has it. */
-const OF_THE_SYSTEM = 'lost+found'
+/** A newly formatted volume contains this folder, and still counts as empty. */
+const LOST_AND_FOUND = 'lost+found'
 const LOCK_POLL_MS = 50
 
 export const isUnfinishedClone = (directory: string): boolean =>
   existsSync(join(directory, STAGE)) && !existsSync(join(directory, 'MANIFEST'))
 
-/** Whether a directory is missing, is empty, or has only what a killed copy has left. Like the engine, it ignores hidden files. */
+/**
+ * Whether a directory is missing, is empty, or holds only the remains of an interrupted copy. Like the engine, this
+ * ignores hidden files.
+ */
 export async function isVacant(directory: string): Promise<boolean> {
-  // Writing there reports why it cannot be listed.
+  // If the directory cannot be listed, the attempt to write to it reports why.
   const all = await readdir(directory).catch((): string[] => [])
-  const names = all.filter((name) => name !== OF_THE_SYSTEM && name !== LOCK && name[0] !== '.')
+  const names = all.filter((name) => name !== LOST_AND_FOUND && name !== LOCK && name[0] !== '.')
   if (names.length === 0) return true
   if (names.includes('MANIFEST')) return false
   const text = await readFile(join(directory, MARKER), 'utf8').catch(() => undefined)
-  // Another process has just finished its copy, or given it up.
+  // The marker has just disappeared, because another process finished or abandoned its copy.
   if (names.includes(MARKER) && !lstatSync(join(directory, MARKER), { throwIfNoEntry: false }))
     return isVacant(directory)
   return text === '' ? names.length === 1 : MARKER_TEXT.test(text ?? '')
 }
 
-/** Runs `fill` with the writer's lock, which a kill frees. `advice` follows the refusal of a directory that is not empty. */
+/**
+ * Runs `fill` while holding the writer's lock, which is released even if the process is killed. `advice` ends the error
+ * message for a directory that is not empty.
+ */
 export async function fillVacant<T>(
   directory: string,
   advice: string,
@@ -55,7 +67,7 @@ export async function fillVacant<T>(
   try {
     await refuseOccupied()
     return await fill().catch(async (error: unknown) => {
-      // Files that stay are marked, and the next copy removes them.
+      // If cleaning up fails, the marker remains, and the next copy removes the files.
       await abandon(directory)
         .then(() => (isNew ? remove(directory, [LOCK]).then(() => rmdir(directory)) : undefined))
         .catch(() => {})
@@ -66,14 +78,17 @@ export async function fillVacant<T>(
   }
 }
 
-/** Fills the directory of a store that is being opened, unless another process is faster. It waits for that one as an opening would. */
+/**
+ * Fills the directory of a store that is being opened, unless another process does so first. It waits for that process
+ * as long as opening would wait for the lock.
+ */
 export async function fillForOpening(
   directory: string,
   { signal, shared, lockTimeoutMs = shared ? Number.POSITIVE_INFINITY : 0 }: OpenOptions,
   fill: () => Promise<void>,
 ): Promise<void> {
   const deadline = now() + lockTimeoutMs
-  // Made here, so that a failure does not remove it under a process that waits for its lock.
+  // Created here, so that a failed `fillVacant()` does not remove it while another process waits for its lock.
   await mkdir(directory, { recursive: true })
   for (; ; await wait(LOCK_POLL_MS)) {
     signal?.throwIfAborted()
@@ -86,11 +101,12 @@ export async function fillForOpening(
   }
 }
 
-/** Returns an empty folder for the copy. */
+/** Marks the directory as unfinished, and returns an empty folder for the copy. */
 export async function newStage(directory: string): Promise<string> {
   const stage = join(directory, STAGE)
   await remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, STAGE])
-  // A marker that is there stays, because the directory may still have the id under which a killed restore took its lease.
+  // An existing marker is kept, because the directory may still hold the id under which a killed restore took its
+  // lease.
   if (!MARKER_TEXT.test(await readFile(join(directory, MARKER), 'utf8').catch(() => ''))) {
     await remove(directory, [MARKER])
     await writeFile(join(directory, MARKER), `clone ${pid}\n`, { flag: 'wx', flush: true })
@@ -100,6 +116,7 @@ export async function newStage(directory: string): Promise<string> {
   return stage
 }
 
+/** Moves a verified copy from its stage into the directory, and removes the marker. */
 export async function install(stage: string, directory: string): Promise<void> {
   for (const entry of await readdir(stage, { recursive: true, withFileTypes: true })) {
     if (entry.isDirectory()) await syncFolder(join(entry.parentPath, entry.name))
@@ -111,7 +128,10 @@ export async function install(stage: string, directory: string): Promise<void> {
   await remove(directory, [MARKER, STAGE])
 }
 
-/** Removes a copy. The manifest goes first and the marker last, so that no step leaves a store. */
+/**
+ * Removes a copy. The manifest goes first and the marker last, so that a crash never leaves something that opens as a
+ * store.
+ */
 export const abandon = (directory: string): Promise<void> =>
   remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, WRITER_FILE, STAGE, MARKER])
 

@@ -1,4 +1,4 @@
-// Starts the worker threads of shared and served stores, and of buckets.
+// Starts the worker threads of shared stores, servers and buckets.
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
@@ -6,7 +6,7 @@ import { type TransferListItem, Worker } from 'node:worker_threads'
 import { requireInstalled } from '../base/installed.js'
 import { emitWarning } from '../base/platform.js'
 
-/** A warning of a thread, which the program would not see there. */
+/** A warning that a thread forwards, because the program's listeners would not see it there. */
 export interface ThreadWarning {
   readonly warning: {
     readonly message: string
@@ -15,7 +15,7 @@ export interface ThreadWarning {
   }
 }
 
-/** Paths in the package. `runtimeFiles()` in binding.mjs lists them too. */
+/** The threads' entry points in the package. Keep `runtimeFiles()` in binding.mjs in step with them. */
 const PROGRAMS = {
   writer: 'dist/src/open/shared/writer-thread.js',
   blocking: 'dist/src/open/shared/blocking-thread.js',
@@ -31,11 +31,12 @@ const NEEDED_BY: Readonly<Record<keyof typeof PROGRAMS, string>> = {
 }
 
 /**
- * V8 collects the whole heap when buffers grow by about 8 MB between two collections of the young generation. With the default
- * size of that generation, a server that sends events does so several times a second, and takes a third longer.
+ * V8 collects the whole heap when buffers grow by about 8 MB between two collections of the young generation. With the
+ * default size of that generation, a server that sends events triggers this several times a second, and takes a third
+ * longer.
  */
 const SERVER_HEAP = { maxYoungGenerationSizeMb: 24 }
-/** Up to this much memory, the default is no larger. */
+/** With this much memory or less, V8's default is already no larger than `SERVER_HEAP`. */
 const SMALL_MEMORY_BYTES = 2 * 1024 ** 3
 
 const hasMuchMemory = (): boolean =>
@@ -54,7 +55,8 @@ export function startThread(
   workerData: unknown,
   transferList: TransferListItem[] = [],
 ): Worker {
-  // The program's own options, such as loaders and `--input-type`, are not for these. Yarn needs its loader to find packages.
+  // The program's Node.js options, such as loaders and `--input-type`, must not apply to these threads. The exception
+  // is Yarn Plug'n'Play, which needs its loader to find packages.
   const { NODE_OPTIONS: _, ...env } = process.env
   const worker = new Worker(programOf(name), {
     workerData,

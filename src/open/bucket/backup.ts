@@ -1,4 +1,6 @@
-// The writer's side of the backup to a bucket: it starts the thread, keeps the file BUCKET, and reports problems.
+// Connects a store to its bucket. The uploading itself is in src/bucket/, and runs in a worker thread (thread.ts) so
+// that it never blocks the program. This module is the writer's side: it starts that thread, maintains the file BUCKET,
+// and turns problems into warnings. Its neighbours use the same kind of thread for cold reads, restores and repairs.
 import { existsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
@@ -29,23 +31,23 @@ import { WRITER_FILE } from '../staging.js'
 import type { BucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-export const holderOf = async (directory: string): Promise<Holder> => ({
+export const leaseHolderOf = async (directory: string): Promise<Holder> => ({
   directory: await directoryIdOf(directory, WRITER_FILE),
   host: hostname(),
 })
 
-/** Lets a store that was opened for writing upload to its bucket, or closes it. */
+/** Starts the backup of a store that was opened for writing. Closes the store if that fails. */
 export async function beginBackup(
-  open: EmbeddedContext,
+  context: EmbeddedContext,
   settings: BucketSettings | undefined,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const directory = open.directory as string
+  const directory = context.directory as string
   try {
-    if (settings !== undefined) open.bucket = await ThreadBackup.start(open, settings, signal)
+    if (settings !== undefined) context.bucket = await ThreadBackup.start(context, settings, signal)
     else if (existsSync(join(directory, BUCKET_FILE))) await warnWithoutBucket(directory)
   } catch (error) {
-    await closeStore(open).catch(() => {})
+    await closeStore(context).catch(() => {})
     throw error
   }
 }
@@ -62,39 +64,39 @@ async function warnWithoutBucket(directory: string): Promise<void> {
 }
 
 class ThreadBackup implements BucketBackup {
-  readonly #open: EmbeddedContext
+  readonly #context: EmbeddedContext
   readonly #worker: BucketWorker
   readonly #url: string
   readonly #recording = new Mutex()
   #record: BucketRecord
   #status: UploadStatus
   #isStarted = false
-  /** The reason of the problem that was last warned of. */
+  /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
   #compactions = 0
   #purges = 0
   #closingMs = FOREVER_MS
 
   static async start(
-    open: EmbeddedContext,
+    context: EmbeddedContext,
     { location, ...settings }: BucketSettings,
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
-    const directory = open.directory as string
-    const [found, holder] = [await readBucketRecord(directory), await holderOf(directory)]
+    const directory = context.directory as string
+    const [found, holder] = [await readBucketRecord(directory), await leaseHolderOf(directory)]
     const url = location.label
     // The same prefix may be reached through another endpoint, so a pending purge is kept.
     const moved: BucketRecord = { url, purge: found?.purge === true }
-    // A mistyped prefix must not make a store forget where its cold segments are.
+    // Keep the old record if there are cold segments, so that a mistyped prefix cannot erase where they are.
     const known = found && (found.url === url || (await hasColdSegments(directory))) ? found : moved
     const { localBytes } = settings
     const record = known.localBytes === localBytes ? known : { ...known, localBytes }
-    const backup = new ThreadBackup(open, location, record)
+    const backup = new ThreadBackup(context, location, record)
     const { link, end } = backup.#worker
     try {
-      const { id: store, isNode } = open.info
+      const { id: store, isNode } = context.info
       const { vaultChannel, intervalMs, historyMs } = settings
-      const start = { key: open.addon.key(), store, isNode, holder, origin: record.origin }
+      const start = { key: context.addon.key(), store, isNode, holder, origin: record.origin }
       await unlessAborted(
         link.call('start', { ...start, vaultChannel, intervalMs, historyMs, localBytes }),
         signal,
@@ -104,7 +106,7 @@ class ThreadBackup implements BucketBackup {
       await end()
       throw error
     }
-    // A store on a full disk must still open. A compaction writes the file again.
+    // Errors are ignored, because a store on a full disk must still open. A compaction writes the file again.
     if (record !== found) await writeBucketRecord(directory, record).catch(() => {})
     if (found !== undefined && known !== found && found.purge) warnOfOtherPrefix(found.url)
     if (record.purge) void backup.#purge()
@@ -114,11 +116,11 @@ class ThreadBackup implements BucketBackup {
   }
 
   private constructor(
-    open: EmbeddedContext,
+    context: EmbeddedContext,
     location: BucketSettings['location'],
     record: BucketRecord,
   ) {
-    this.#open = open
+    this.#context = context
     this.#url = location.label
     this.#record = record
     this.#status = {
@@ -132,8 +134,8 @@ class ThreadBackup implements BucketBackup {
       location,
       {
         report: (status) => this.#report(status),
-        savedIndex: () => open.cluster?.savedIndex,
-        noteBackup: async (index) => open.cluster?.noteBackup(index),
+        savedIndex: () => context.cluster?.savedIndex,
+        noteBackup: async (index) => context.cluster?.noteBackup(index),
       },
       (error) => this.#report({ ...this.#status, isBehind: true, problem: toData(error) }),
     )
@@ -141,7 +143,7 @@ class ThreadBackup implements BucketBackup {
 
   stats(): UploadStats {
     const { position, completeAt, isBehind, problem } = this.#status
-    const lags = isBehind || this.#open.addon.newest() > position
+    const lags = isBehind || this.#context.addon.newest() > position
     return {
       url: this.#url,
       position,
@@ -176,7 +178,7 @@ class ThreadBackup implements BucketBackup {
 
   async #write(change: Partial<BucketRecord>): Promise<void> {
     const record = { ...this.#record, ...change }
-    await writeBucketRecord(this.#open.directory as string, record)
+    await writeBucketRecord(this.#context.directory as string, record)
     this.#record = record
   }
 
@@ -187,12 +189,12 @@ class ThreadBackup implements BucketBackup {
 
   #report(status: UploadStatus): void {
     this.#status = status
-    // If this fails, the next opening purges once more.
+    // If this write fails, the bucket is purged again when the store is next opened.
     if (this.#isPurged)
       this.#recording
         .run(() => (this.#isPurged ? this.#write({ purge: false }) : undefined))
         .catch(() => {})
-    // The new prefix has been accepted, so it has the cold segments.
+    // The uploader has accepted the new prefix, so that prefix holds the cold segments.
     if (this.#isStarted && status.position >= 0 && this.#record.url !== this.#url)
       this.#recording.run(() => this.#write({ url: this.#url })).catch(() => {})
     const { problem } = status
@@ -208,8 +210,8 @@ class ThreadBackup implements BucketBackup {
   }
 
   async close(): Promise<void> {
-    // A poisoned store has nothing more to send.
-    await this.#open.addon.sync().catch(() => {})
+    // If the sync fails, the store is poisoned and has nothing more to upload.
+    await this.#context.addon.sync().catch(() => {})
     const close = (isClean: boolean) => this.#worker.link.call('close', isClean).catch(() => {})
     if ((await within(this.#closingMs, close(true), 'late')) === 'late') await close(false)
     await this.#worker.end()
@@ -218,7 +220,7 @@ class ThreadBackup implements BucketBackup {
     if (lagMs === 0) return
     warn(
       'TETRALOG_BUCKET',
-      `The store has closed before its last writes reached ${url}. Keep the directory: its next opening uploads them, unless another store has taken over.`,
+      `The store closed before its last writes reached ${url}. Keep the directory: they are uploaded when it is next opened, unless another store has taken over.`,
     )
   }
 }
@@ -228,6 +230,6 @@ const reasonOf = (problem: ErrorData): BucketReason | 'local' => bucketReason(pr
 function warnOfOtherPrefix(url: string): void {
   warn(
     'TETRALOG_BUCKET',
-    `The store was compacted since it last used ${url}, which still has what was purged. Delete that prefix if the store has moved to another one.`,
+    `The store was compacted since it last used ${url}, which still holds the purged data. Delete that prefix if the store has moved to another one.`,
   )
 }

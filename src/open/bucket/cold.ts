@@ -1,4 +1,4 @@
-// Gives an engine access to its cold segments. The thread that reads them starts when it is first needed.
+// Connects an engine to its cold segments. The thread that reads them starts when it is first needed.
 import type { BucketLocation } from '../../bucket/location.js'
 import {
   NativeObjects,
@@ -36,7 +36,9 @@ function objectsIn(location: BucketLocation): { objects: NativeObjects; start():
   return { objects, start }
 }
 
-/** Opens the engine of a directory. With a bucket it can read cold segments, until it closes. */
+/**
+ * Opens the engine for a directory. If the options name a bucket, the engine can read cold segments until it closes.
+ */
 export async function openFiles(
   path: string,
   options: DirectoryOptions,
@@ -49,7 +51,8 @@ export async function openFiles(
   const { objects, start } = objectsIn(bucket.location)
   try {
     const engine = await openNative(path, options, opening, onOutcomes, node, objects)
-    // The first cold read need not wait for the thread, which appendSync() would even keep from starting.
+    // Start the thread now, so that the first cold read does not wait for it. appendSync() blocks this thread, and
+    // would prevent a later start.
     if (engine.hasCold || bucket.localBytes !== undefined) start()
     return engine
   } catch (error) {
@@ -60,7 +63,7 @@ export async function openFiles(
   }
 }
 
-/** Runs work on the files of a closed store, with access to its cold segments. */
+/** Runs `work` on a closed store, with access to its cold segments. */
 export async function withObjects<T>(
   location: BucketLocation | undefined,
   work: (objects: NativeObjects | undefined) => Promise<T>,

@@ -1,4 +1,4 @@
-// Calls between a bucket's thread and the thread that has started it.
+// Calls in both directions between a bucket's thread and the thread that started it.
 import { type ErrorData, fromData, toData } from '../../base/error-data.js'
 
 type Handlers<H> = { readonly [Name in keyof H]: (argument: never) => unknown }
@@ -15,9 +15,9 @@ interface Port {
 type ArgumentOf<F> = F extends (argument: infer A) => unknown ? A : never
 type ResultOf<F> = F extends (argument: never) => infer R ? Awaited<R> : never
 
-/** `Other` is what the other side offers. */
+/** One end of the connection. `Other` lists the methods of the other end. */
 export class Link<Other extends Handlers<Other>> {
-  /** Called when the first call begins to wait for its answer, and when the last one has it. */
+  /** Called when a call starts or settles, with whether any call is still waiting for its reply. */
   onWaiting: ((isWaiting: boolean) => void) | undefined
   readonly #port: Port
   readonly #pending = new Map<
@@ -48,12 +48,12 @@ export class Link<Other extends Handlers<Other>> {
     })
   }
 
-  /** Makes a call that gets no answer. */
+  /** Makes a call without waiting for a reply. */
   notify<Name extends keyof Other & string>(call: Name, argument: ArgumentOf<Other[Name]>): void {
     this.#port.postMessage({ call, argument })
   }
 
-  /** Rejects all calls, because the other side has ended. */
+  /** Rejects all pending and later calls, after the other side has ended. */
   fail(error: Error): void {
     this.#failure ??= error
     for (const { reject } of this.#pending.values()) reject(this.#failure)

@@ -6,18 +6,18 @@ import { type BucketLocation, checkLocation } from '../../bucket/location.js'
 
 const DAY_MS = 86_400_000
 
-/** Plain data, which crosses to the threads of a store. */
+/** The validated option. It is plain data, so that it can be sent to the store's threads. */
 export interface BucketSettings {
   readonly location: BucketLocation
   readonly intervalMs: number
   readonly historyMs: number
   readonly localBytes: number | undefined
-  /** The name of the channel on which the store's vault is asked to upload first. */
+  /** The name of the channel through which the store's vault is asked to upload first. */
   readonly vaultChannel?: string
 }
 
 export function bucketSettings(given: unknown, argument: string): BucketSettings {
-  // Anything else may be a URL with a secret, which a message must not quote.
+  // Any other value may be a URL that contains a secret, so the message must not quote it.
   if (!isRecord(given) || given instanceof URL)
     throw invalidArgument(argument, "must be an object like { url: 's3://bucket/prefix' }")
   const {

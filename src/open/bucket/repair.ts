@@ -1,4 +1,4 @@
-// A repair that fetches damaged segments from the store's bucket, instead of giving up their events.
+// Repairs a store with intact copies of its damaged segments from its bucket, so that their events are not lost.
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,13 +17,16 @@ export interface RepairRun {
   readonly copies?: SegmentCopies
 }
 
-const LOSING: readonly RepairStep['action'][] = ['clear', 'copy', 'salvage', 'cut', 'remove']
+const LOSSY_ACTIONS: readonly RepairStep['action'][] = ['clear', 'copy', 'salvage', 'cut', 'remove']
 
-/** Whether a repair gives up events, deletions or values. */
+/** Whether a repair would lose events, deletions or values. */
 export const losesData = ({ steps, lost }: RepairReport): boolean =>
-  lost.events > 0 || steps.some(({ action }) => LOSING.includes(action))
+  lost.events > 0 || steps.some(({ action }) => LOSSY_ACTIONS.includes(action))
 
-/** In a mistyped prefix, the objects of all cold segments would be missing, and the repair would give up their events. */
+/**
+ * Throws if a store with cold segments is repaired with a different prefix. Under a mistyped one, every cold segment
+ * would seem to be missing, and the repair would drop its events.
+ */
 export async function refuseOtherPrefix(
   directory: string,
   { label }: BucketLocation,
@@ -37,14 +40,14 @@ export async function refuseOtherPrefix(
   )
 }
 
-/** `run` plans or applies a repair of the local files. The bucket is asked only if that would lose something. */
+/** `run` plans or applies a repair of the local files. The bucket is used only if that repair would lose data. */
 export async function repairFromBucket(
   location: BucketLocation,
   { dryRun, cut }: RepairRun,
-  watch: ProgressOptions,
+  progressOptions: ProgressOptions,
   run: (how: RepairRun) => Promise<RepairReport>,
 ): Promise<RepairReport> {
-  // Some damage is too bad to salvage, and can only be cut off.
+  // Some damage cannot be salvaged, so the plan falls back to cutting it off.
   const plan = (given: Pick<RepairRun, 'copies'>): Promise<RepairReport> =>
     run({ ...given, dryRun: true, cut: false }).catch((error: unknown) => {
       if (!hasCode(error, 'ERR_FORMAT') && !hasCode(error, 'ERR_CORRUPT')) throw error
@@ -55,15 +58,20 @@ export async function repairFromBucket(
   const diverged = (): Error =>
     bucketError(
       'diverged',
-      `The backup in ${location.label} has another history than this store, so it cannot replace the damaged files. Give the bucket to which this directory uploads, or repair without one.`,
+      `The backup in ${location.label} has a different history from this store, so it cannot replace the damaged files. Pass the bucket to which this directory uploads, or repair without one.`,
     )
   const folder = await mkdtemp(join(tmpdir(), 'tetralog-repair-')).catch((error: unknown) =>
     Promise.reject(fromSystem(tmpdir(), error)),
   )
   try {
-    const names = await fetchSegments(location, folder, wantedBy(withoutBucket), watch)
+    const names = await fetchSegments(
+      location,
+      folder,
+      damagedFiles(withoutBucket),
+      progressOptions,
+    )
     const copies = { folder, names }
-    // Copies that increase the loss belong to another history.
+    // If the copies increase the loss, they belong to a different history.
     if ((await plan({ copies })).lost.events > withoutBucket.lost.events) throw diverged()
     return { ...(await run({ dryRun, cut, copies })), damage: withoutBucket.damage }
   } catch (error) {
@@ -74,7 +82,7 @@ export async function repairFromBucket(
   }
 }
 
-function wantedBy({ damage }: RepairReport): Selection {
+function damagedFiles({ damage }: RepairReport): Selection {
   const ofLog = damage.filter(({ file }) => file === undefined)
   return {
     segments: [...new Set(ofLog.map(({ segment }) => segment))],

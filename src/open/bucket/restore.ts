@@ -1,4 +1,4 @@
-// Store.restore(), and the restore of an empty directory when it is opened.
+// Store.restore(), and the automatic restore when an empty directory is opened with a bucket.
 import { join, resolve, sep } from 'node:path'
 import { isRecord } from '../../base/describe.js'
 import { fromData } from '../../base/error-data.js'
@@ -22,17 +22,20 @@ import type { OpenProgress, RestorePoint } from '../../types/index.js'
 import { openDirectory } from '../embedded.js'
 import { type OpenOptions, settings } from '../options.js'
 import { abandon, fillForOpening, fillVacant, install, isVacant, newStage } from '../staging.js'
-import { holderOf } from './backup.js'
+import { leaseHolderOf } from './backup.js'
 import { bucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-/** The share of a restore that the download stands for. Verifying is the rest. */
+/** The share of a restore's progress that stands for the download. The rest is verification. */
 const DOWNLOAD_SHARE = 0.8
-/** From here on a number is a time that was passed by mistake. As a position it would restore the newest state. */
-const LEAST_TIME_MS = 1e12
-const OCCUPIED = 'a restore never replaces files. Give a new directory, or move this one away'
+/**
+ * An `asOf` this large is a timestamp that was passed by mistake. As a position, it would silently restore the newest
+ * state.
+ */
+const MIN_TIMESTAMP_MS = 1e12
+const OCCUPIED = 'a restore never replaces files. Use a new directory, or move this one away'
 
-interface Watch {
+interface RestoreControls {
   readonly signal: AbortSignal | undefined
   readonly onProgress: ((progress: OpenProgress) => void) | undefined
 }
@@ -48,14 +51,14 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
   const asOf = asOfIn(fields.asOf)
   const given = checkIntegrity(fields.integrity)
   const signal = optionalSignal(fields.signal)
-  const watch = { signal, onProgress: progressListener<OpenProgress>(fields.onProgress) }
+  const controls = { signal, onProgress: progressListener<OpenProgress>(fields.onProgress) }
   if (isRecord(to) && !isUrl(to)) {
     if (given !== undefined) {
       const problem = 'is checked only in a restore to a directory: leave it out'
       throw invalidArgument('options.integrity', problem)
     }
     const target = bucketSettings(to, 'target').location
-    return publicPoint(await withThread(location, watch, (work) => work.copy(target, asOf)))
+    return publicPoint(await withThread(location, controls, (job) => job.copy(target, asOf)))
   }
   if (/^s3:/i.test(String(to))) throw invalidArgument('target', 'is a bucket: pass it as { url }')
   const directory = resolve(directoryOf(to, 'target'))
@@ -63,13 +66,13 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
   const check = async (copy: StoreContext): Promise<void> => {
     if (given?.since !== undefined && given.since.size > 0) await compareSince(copy, given.since)
   }
-  const fill = async (work: Restore): Promise<Point> => {
+  const fill = async (job: RestoreJob): Promise<Point> => {
     const stage = await newStage(directory)
-    const { point } = await work.download(stage, { asOf, keepsCold: false }, integrity, check)
+    const { point } = await job.download(stage, { asOf, keepsCold: false }, integrity, check)
     await install(stage, directory)
     return point
   }
-  const filling = fillVacant(directory, OCCUPIED, () => withThread(location, watch, fill))
+  const filling = fillVacant(directory, OCCUPIED, () => withThread(location, controls, fill))
   return publicPoint(
     await filling.catch((error: unknown) => Promise.reject(fromSystem(directory, error))),
   )
@@ -81,7 +84,7 @@ export async function restorePoints(
   signal: AbortSignal | undefined,
 ): Promise<readonly [RestorePoint, RestorePoint]> {
   const { location } = bucketSettings(from, 'bucket')
-  const list = ({ worker }: Restore) => worker.link.call('points', undefined)
+  const list = ({ worker }: RestoreJob) => worker.link.call('points', undefined)
   const [oldest, newest] = await withThread(location, { signal, onProgress: undefined }, list)
   return [publicPoint(oldest), publicPoint(newest)]
 }
@@ -91,13 +94,13 @@ export const fetchSegments = (
   location: BucketLocation,
   folder: string,
   selection: Selection,
-  watch: Watch,
+  controls: RestoreControls,
 ): Promise<string[]> =>
-  withThread(location, watch, ({ worker }) => worker.link.call('fetch', { folder, selection }))
+  withThread(location, controls, ({ worker }) => worker.link.call('fetch', { folder, selection }))
 
 /**
- * The lease is taken before the download. So a store that is running is noticed at once, and one that was only cut off cannot add
- * to the history meanwhile.
+ * Restores a vacant directory from its bucket before it is opened. The lease is taken before the download, so a store
+ * that is still running is noticed at once, and one that was only disconnected cannot upload meanwhile.
  */
 export async function restoreIfVacant(path: string, options: OpenOptions): Promise<void> {
   const { bucket, readOnly, integrity } = options
@@ -110,16 +113,16 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
       "is inside the store's directory, and would be lost with it: choose another disk",
     )
   if (!(await isVacant(path))) return
-  const fill = async (work: Restore): Promise<void> => {
-    // Asked before anything is written here, because another process may be about to create the store.
-    if (!(await work.worker.link.call('hasBackup', undefined))) {
+  const fill = async (job: RestoreJob): Promise<void> => {
+    // Check before writing anything here, because another process may be about to create the store.
+    if (!(await job.worker.link.call('hasBackup', undefined))) {
       if (options.create) return abandon(directory)
       const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. To make a new store, leave out create: false.`
       throw fromData({ code: 'ERR_FORMAT', message, path: directory })
     }
     const stage = await newStage(directory)
-    const lease = await work.worker.link.call('takeLease', await holderOf(directory))
-    const { span } = await work.download(stage, { asOf: undefined, keepsCold: true }, integrity)
+    const lease = await job.worker.link.call('takeLease', await leaseHolderOf(directory))
+    const { span } = await job.download(stage, { asOf: undefined, keepsCold: true }, integrity)
     const record = { url: bucket.location.label, purge: false, origin: { ...span, lease } }
     await writeBucketRecord(directory, record)
     await install(stage, directory)
@@ -131,7 +134,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
 
 function asOfIn(given: unknown): AsOf {
   if (given === undefined) return undefined
-  const isMilliseconds = typeof given === 'number' && given >= LEAST_TIME_MS
+  const isMilliseconds = typeof given === 'number' && given >= MIN_TIMESTAMP_MS
   if (typeof given === 'string' || isMilliseconds)
     throw invalidArgument(
       'options.asOf',
@@ -143,34 +146,34 @@ function asOfIn(given: unknown): AsOf {
 
 async function withThread<T>(
   location: BucketLocation,
-  watch: Watch,
-  run: (work: Restore) => Promise<T>,
+  controls: RestoreControls,
+  run: (job: RestoreJob) => Promise<T>,
 ): Promise<T> {
-  watch.signal?.throwIfAborted()
-  const work = new Restore(location, watch)
-  const abort = (): void => work.abort(watch.signal?.reason)
-  onAbort(watch.signal, abort)
+  controls.signal?.throwIfAborted()
+  const job = new RestoreJob(location, controls)
+  const abort = (): void => job.abort(controls.signal?.reason)
+  onAbort(controls.signal, abort)
   try {
-    return await run(work)
+    return await run(job)
   } catch (error) {
-    // It has stopped writing files by now, and only gives its lease back.
-    await work.worker.link.call('close', true).catch(() => {})
-    throw work.signal.aborted ? work.signal.reason : error
+    // The thread has stopped writing files by now, so this only releases its lease.
+    await job.worker.link.call('close', true).catch(() => {})
+    throw job.signal.aborted ? job.signal.reason : error
   } finally {
-    offAbort(watch.signal, abort)
-    await work.worker.end()
+    offAbort(controls.signal, abort)
+    await job.worker.end()
   }
 }
 
 /** One restore, with its thread and its progress. */
-class Restore {
+class RestoreJob {
   readonly worker: BucketWorker
   readonly #label: string
-  readonly #onProgress: Watch['onProgress']
+  readonly #onProgress: RestoreControls['onProgress']
   readonly #stop = new AbortController()
   #progress: OpenProgress = { events: 0, bytes: 0, share: 0 }
 
-  constructor(location: BucketLocation, { onProgress }: Watch) {
+  constructor(location: BucketLocation, { onProgress }: RestoreControls) {
     this.#label = location.label
     this.#onProgress = onProgress
     this.worker = startBucketThread(location, {

@@ -1,4 +1,4 @@
-// The thread that talks to a bucket. It uploads an open store, reads its cold segments, or restores one.
+// The worker thread that talks to a bucket. It uploads an open store, reads its cold segments, or restores a store.
 import { workerData } from 'node:worker_threads'
 import { bucketError, closed } from '../../base/errors.js'
 import { now } from '../../base/platform.js'
@@ -19,12 +19,12 @@ import { Link } from './link.js'
 import { askVault } from './vault-channel.js'
 import type { BucketParent } from './worker.js'
 
-/** An existing store waits this long for its bucket before it opens without an answer. */
+/** An existing store waits this long for its bucket, and then opens without a reply. */
 const OPENING_MS = 2000
 const PROGRESS_MS = 100
 
-export interface Start extends Omit<UploaderSettings, 'times'> {
-  /** The key of the engine. */
+export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
+  /** The key with which this thread attaches to the engine. */
   readonly key: string
   readonly vaultChannel: string | undefined
 }
@@ -32,7 +32,7 @@ export interface Start extends Omit<UploaderSettings, 'times'> {
 const stop = new AbortController()
 const { signal } = stop
 const opening = openBucket(workerData as BucketLocation)
-// Each call reports it.
+// Each call that needs the bucket reports this error.
 opening.catch(() => {})
 let engine: NativeStore | undefined
 let uploader: Uploader | undefined
@@ -42,7 +42,7 @@ const history = async (): Promise<History> => new History(await opening, signal)
 
 let hasWaited = false
 
-/** Says once why nothing happens, which would otherwise look like a hang. */
+/** Warns once about the reason for a wait, which would otherwise look like a hang. */
 function onWait({ message }: Error): void {
   if (!hasWaited) link.notify('warn', message)
   hasWaited = true
@@ -59,8 +59,10 @@ async function transferTo(asOf: AsOf, run: (plan: Plan) => Promise<Reached>): Pr
 }
 
 const thread = {
-  /** Resolves when the store may open. It rejects if the bucket belongs to another writer or history. */
-  async start({ key, vaultChannel, ...settings }: Start): Promise<void> {
+  /**
+   * Resolves when the store may open. Except on a node, it rejects if the bucket belongs to another writer or history.
+   */
+  async start({ key, vaultChannel, ...settings }: UploadSettings): Promise<void> {
     const bucket = await opening
     let isWaiting = false
     engine = attach(key, () => {}) as NativeStore
@@ -95,7 +97,7 @@ const thread = {
   upload: async (_: undefined) => uploader?.upload(),
   purge: async (number: number) => uploader?.purge(number),
 
-  /** With `isClean` it sends the rest and releases the lease. */
+  /** With `isClean`, first uploads what remains, and releases the lease. */
   async close(isClean: boolean): Promise<void> {
     if (isClean) await uploader?.close()
     stop.abort(closed())
@@ -104,20 +106,20 @@ const thread = {
   },
   abort: (_: undefined) => stop.abort(closed()),
 
-  /** Whether there is something to restore. It waits for a store that may still be making its first upload. */
+  /** Whether there is anything to restore. If another store holds the lease, this waits for its first upload. */
   async hasBackup(_: undefined): Promise<boolean> {
     const hasManifest = async () => (await (await history()).newestKey()) !== undefined
     if (await hasManifest()) return true
     const bucket = await opening
     await awaitFreeLease(bucket, { own: undefined, times: TIMES, signal, onWait })
-    // Increments follow a manifest, so they are listed first.
+    // Increments are uploaded after a manifest. Listing them first means that one without a manifest is really damage.
     const [increment] = await bucket.list('increments/', signal)
     if (await hasManifest()) return true
     if (increment === undefined) return false
-    const message = `${bucket.label} has a backup whose manifests are missing, so it cannot be restored. Open the store's own directory, which uploads its files again, or give a new store an empty prefix. Make sure that no lifecycle rule deletes objects there.`
+    const message = `${bucket.label} has a backup whose manifests are missing, so it cannot be restored. Open the store's own directory, which uploads its files again, or use an empty prefix for a new store. Make sure that no lifecycle rule deletes objects there.`
     throw bucketError('missing', message)
   },
-  /** Takes the lease for an empty directory, keeps it, and returns its id. */
+  /** Takes the lease for an empty directory, keeps renewing it, and returns its id. */
   async takeLease(holder: Holder): Promise<string> {
     const bucket = await opening
     const before = await awaitFreeLease(bucket, {
@@ -127,7 +129,7 @@ const thread = {
       onWait,
     })
     lease = await Lease.take(bucket, holder, before, signal)
-    // The opening finds out whether it was lost meanwhile.
+    // If the lease is lost during the restore, opening the store detects that.
     void lease.keep(TIMES, signal, () => {})
     return lease.id
   },

@@ -1,12 +1,13 @@
-// Makes a store's uploads wait for those of its vault, so that a restored vault has the key of every restored event. Only the
-// thread that has opened the store knows the vault, and the bucket's thread may be two threads away, so they meet on a channel.
+// Makes a store's uploads wait for those of its vault, so that a restored vault has the key for every restored event.
+// Only the thread that opened the store has the vault, and the bucket's thread may not be its direct child, so the two
+// use a BroadcastChannel.
 import { randomUUID } from 'node:crypto'
 import { BroadcastChannel } from 'node:worker_threads'
 import { type ErrorData, fromData, toData } from '../../base/error-data.js'
 import { bucketReason } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 
-interface Answer {
+interface UploadReply {
   readonly id: string
   readonly error?: ErrorData
 }
@@ -16,14 +17,14 @@ export interface VaultChannel {
   close(): void
 }
 
-/** Answers each request when `upload` has settled. It keeps no process alive. */
+/** Calls `upload` for each request, and replies when it has settled. The channel does not keep the process alive. */
 export function openVaultChannel(upload: () => Promise<void>): VaultChannel {
   const name = `tetralog vault ${randomUUID()}`
   const channel = new BroadcastChannel(name).unref()
   let isOpen = true
   channel.onmessage = async ({ data: id }) => {
     if (typeof id !== 'string') return
-    const answer: Answer = await upload().then(
+    const answer: UploadReply = await upload().then(
       () => ({ id }),
       (error: unknown) => ({ id, error: toData(error) }),
     )
@@ -40,15 +41,16 @@ export function openVaultChannel(upload: () => Promise<void>): VaultChannel {
 
 export async function askVault(name: string, signal: AbortSignal): Promise<void> {
   const [channel, id] = [new BroadcastChannel(name), randomUUID()]
-  const answered = new Promise<Answer>((resolve) => {
-    channel.onmessage = ({ data }) => (data as Answer).id === id && resolve(data as Answer)
+  const answered = new Promise<UploadReply>((resolve) => {
+    channel.onmessage = ({ data }) =>
+      (data as UploadReply).id === id && resolve(data as UploadReply)
   })
   try {
     channel.postMessage(id)
     const { error } = await unlessAborted(answered, signal)
     if (error === undefined) return
     const message = `Uploads wait until the vault is uploaded. ${error.message}`
-    // The vault's conflict with another writer is none of this store.
+    // A conflict in the vault's bucket must not be reported as a conflict of this store.
     const reason = bucketReason(error) === 'refused' ? 'refused' : 'unreachable'
     throw fromData({ code: 'ERR_BUCKET', message, reason, retryable: reason === 'unreachable' })
   } finally {

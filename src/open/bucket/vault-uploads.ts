@@ -1,4 +1,4 @@
-// Uploads a vault on behalf of a store that relies on it.
+// Uploads a vault whenever a store that depends on it is about to upload.
 import { bucketReason, hasCode } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
@@ -9,19 +9,19 @@ import { openVaultChannel, type VaultChannel } from './vault-channel.js'
 export function serveVaultUploads(vault: StoreContext): VaultChannel {
   let [uploaded, hasWarned] = [Number.NaN, false]
   const upload = async (): Promise<void> => {
-    // Most writes need no new key, and each confirmation costs a request.
+    // Skip an unchanged vault: most writes need no new key, and each upload costs a request.
     const head = await newestPosition(vault.session)
     if (head === uploaded) return
     await uploadStore(vault).catch((error: unknown) => {
-      const isWithout = bucketReason(error) === 'unconfigured'
-      // Whoever may not upload the vault does not make its keys either.
-      if (!isWithout && !hasCode(error, 'ERR_FORBIDDEN')) throw error
-      if (isWithout && !hasWarned && !vault.session.isRemote) warnOfLocalVault()
+      const hasNoBucket = bucketReason(error) === 'unconfigured'
+      // A client that is not allowed to upload the vault cannot create keys in it either.
+      if (!hasNoBucket && !hasCode(error, 'ERR_FORBIDDEN')) throw error
+      if (hasNoBucket && !hasWarned && !vault.session.isRemote) warnOfLocalVault()
       hasWarned = true
     })
     uploaded = head
   }
-  // A vault that closes before its store makes no more keys, so its last upload answers all later requests.
+  // A vault that closes before its store creates no more keys, so its final upload satisfies all later requests.
   let last: Promise<void> | undefined
   const unregister = vault.shutdown.add('projections', () => {
     last = upload()
@@ -40,6 +40,6 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
 function warnOfLocalVault(): void {
   warn(
     'TETRALOG_BUCKET',
-    'The store has a bucket, but its vault has none. If the machine is lost, no encrypted event can be read again: give the vault a bucket of its own, with another prefix.',
+    'The store has a bucket, but its vault has none. If the machine is lost, no encrypted event can be read again: set the option bucket for the vault too, with another prefix.',
   )
 }

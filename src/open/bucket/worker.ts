@@ -1,4 +1,4 @@
-// Starts the thread that talks to a bucket, so that hashing and TLS never hold up the program.
+// Starts the thread that talks to a bucket, so that hashing and TLS never block the program.
 import { fromData } from '../../base/error-data.js'
 import { closed } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
@@ -10,7 +10,7 @@ import { startThread } from '../threads.js'
 import { Link } from './link.js'
 import type { BucketThread } from './thread.js'
 
-/** What the thread may ask for. */
+/** The calls that the bucket's thread can make to its parent. */
 export interface BucketParent {
   report(status: UploadStatus): void
   savedIndex(nothing: undefined): EntryId | undefined
@@ -24,7 +24,7 @@ export interface BucketWorker {
   end(): Promise<void>
 }
 
-/** The thread keeps the process alive only while a call waits for it. */
+/** Starts the thread. It keeps the process alive only while a call is waiting for it. */
 export function startBucketThread(
   location: BucketLocation,
   parent: Partial<BucketParent>,
@@ -39,12 +39,12 @@ export function startBucketThread(
   const fail = (cause: string): void => {
     if (hasEnded) return
     hasEnded = true
-    const message = `The thread for ${location.label} has stopped: ${cause}. Open the store again.`
+    const message = `The thread for ${location.label} stopped: ${cause}. Open the store again.`
     const error = fromData({ code: 'ERR_BUCKET', message, reason: 'unreachable' })
     link.fail(error)
     onFailure?.(error)
   }
-  worker.on('error', (error) => fail(String(error))).on('exit', () => fail('it has exited'))
+  worker.on('error', (error) => fail(String(error))).on('exit', () => fail('it exited'))
   worker.unref()
   link.onWaiting = (isWaiting) => (isWaiting ? worker.ref() : worker.unref())
   return {

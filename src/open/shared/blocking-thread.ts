@@ -1,4 +1,4 @@
-// The thread that appends for appendSync() of a shared store, while the program's thread waits.
+// The thread that performs appendSync() for a shared store, while the program's thread is blocked.
 
 import { workerData } from 'node:worker_threads'
 import { toData } from '../../base/error-data.js'
@@ -19,7 +19,7 @@ async function append({ id, earlier, submission }: BlockingCall): Promise<Blocki
       { lockTimeoutMs: timeoutMs },
       false,
     )
-    // Their outcomes reach the program over its own RPC connection.
+    // Resend pending appends first, to keep the order. The program gets their outcomes over its own connection.
     for (const one of earlier) rpc.call(APPEND_CALL, one, { isRepeated: true }).catch(() => {})
     return { id, outcome: new Uint8Array(await rpc.call(APPEND_CALL, submission)) }
   } catch (error) {

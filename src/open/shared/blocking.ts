@@ -1,4 +1,5 @@
-// appendSync() of a shared store. RPC needs the event loop, so a thread with its own connection appends while this one waits.
+// appendSync() for a shared store. RPC needs the event loop, so a helper thread with its own connection sends the
+// append while this thread blocks.
 import {
   MessageChannel,
   type MessagePort,
@@ -16,13 +17,13 @@ export interface BlockingThreadData {
   readonly options: NativeOptions
   readonly timeoutMs: number
   readonly port: MessagePort
-  /** Its only number is that of the last call that was answered. */
+  /** One shared number: the id of the last call that was answered. */
   readonly answered: Int32Array
 }
 
 export interface BlockingCall {
   readonly id: number
-  /** Appends without outcomes, which have to be stored before it. */
+  /** Pending appends, which must be stored before this one. */
   readonly earlier: readonly Uint8Array[]
   readonly submission: Uint8Array
 }
@@ -32,30 +33,30 @@ export type BlockingReply = { readonly id: number } & (
   | { readonly error: ErrorData }
 )
 
-/** The thread gives up by itself. This much later it counts as gone. */
+/** The helper thread has its own timeouts. If it is still silent this much later, it is presumed dead. */
 const MARGIN_MS = 30_000
 
 export class BlockingAppends {
-  readonly #link: RpcClient
-  readonly #where: Omit<BlockingThreadData, 'port' | 'answered'>
+  readonly #rpc: RpcClient
+  readonly #threadData: Omit<BlockingThreadData, 'port' | 'answered'>
   readonly #answered = new Int32Array(new SharedArrayBuffer(4))
   #thread:
     | { readonly worker: Worker; readonly port: MessagePort; readonly ended: Promise<unknown> }
     | undefined
   #lastId = 0
 
-  constructor(link: RpcClient, where: Omit<BlockingThreadData, 'port' | 'answered'>) {
-    this.#link = link
-    this.#where = where
+  constructor(rpc: RpcClient, threadData: Omit<BlockingThreadData, 'port' | 'answered'>) {
+    this.#rpc = rpc
+    this.#threadData = threadData
   }
 
   append(submission: Uint8Array): Uint8Array {
-    const direct = this.#link.directEngine?.appendSync(submission, new Uint8Array(0))
+    const direct = this.#rpc.directEngine?.appendSync(submission, new Uint8Array(0))
     if (direct != null && !hasError(direct, 'ERR_CLOSED')) return direct
     this.#thread ??= this.#start()
     const { port } = this.#thread
     const id = ++this.#lastId
-    const earlier = this.#link.lendAppends().map((bytes) => new Uint8Array(bytes))
+    const earlier = this.#rpc.lendAppends().map((bytes) => new Uint8Array(bytes))
     port.postMessage({ id, earlier, submission: new Uint8Array(submission) } satisfies BlockingCall)
     for (;;) {
       const seen = Atomics.load(this.#answered, 0)
@@ -64,9 +65,9 @@ export class BlockingAppends {
         if ('error' in answer) throw fromData(answer.error)
         return answer.outcome
       }
-      const waitMs = 2 * this.#where.timeoutMs + MARGIN_MS
+      const waitMs = 2 * this.#threadData.timeoutMs + MARGIN_MS
       if (answer === undefined && Atomics.wait(this.#answered, 0, seen, waitMs) === 'timed-out') {
-        throw fromData({ ...this.#link.silence, written: 'unknown' })
+        throw fromData({ ...this.#rpc.silence, written: 'unknown' })
       }
     }
   }
@@ -75,7 +76,7 @@ export class BlockingAppends {
     const { port1, port2: port } = new MessageChannel()
     const worker = startThread(
       'blocking',
-      { ...this.#where, port, answered: this.#answered } satisfies BlockingThreadData,
+      { ...this.#threadData, port, answered: this.#answered } satisfies BlockingThreadData,
       [port],
     )
     const ended = new Promise((resolve) => worker.on('error', () => {}).on('exit', resolve))

@@ -1,39 +1,42 @@
-// Lets the commands that change a store work beside a program that has opened it for itself.
+// Lets commands change a store while a program has it open without `shared`.
 
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import type { EmbeddedContext } from '../context.js'
-import { type Invitation, listenLocally, type RpcListener } from './listener.js'
+import { type ListenOptions, listenLocally, type RpcListener } from './listener.js'
 
-/** Time from the opening to the listening, so that neither the opening nor a short program waits for it. */
+/** The listener starts this long after opening, so that it slows down neither the opening nor a short-lived program. */
 const DELAY_MS = 200
 
-/** Ends the listeners of stores that nobody has closed. */
+/** Closes the listeners of stores that were garbage collected without being closed. */
 const collected = new FinalizationRegistry<() => Promise<void>>((close) => void close())
 
-/** Listens for commands soon, and with `isShared` for stores that are opened so too. Returns the function that ends that. */
-export function inviteCommands(
-  open: EmbeddedContext,
+/**
+ * Starts listening for commands shortly, and with `isShared` for shared stores too. Returns a function that stops it.
+ */
+export function listenForCommands(
+  context: EmbeddedContext,
   directory: string,
   isShared: boolean,
 ): () => Promise<void> {
-  const close = listenSoon({ directory, open: weakly(new WeakRef(open)), isShared })
-  collected.register(open, close)
+  const close = listenSoon({ directory, open: weakly(new WeakRef(context)), isShared })
+  collected.register(context, close)
   return close
 }
 
-/** The listener must not keep the store. */
-const weakly = (open: WeakRef<EmbeddedContext>) => (): EmbeddedContext | undefined => open.deref()
+/** The listener must not prevent the store from being garbage collected. */
+const weakly = (context: WeakRef<EmbeddedContext>) => (): EmbeddedContext | undefined =>
+  context.deref()
 
-function listenSoon(invitation: Invitation): () => Promise<void> {
+function listenSoon(options: ListenOptions): () => Promise<void> {
   let listening: Promise<RpcListener | undefined> | undefined
   let closing: Promise<void> | undefined
   const listen = async (): Promise<RpcListener | undefined> => {
-    return closing === undefined && invitation.open()?.addon.isInPlace()
-      ? listenLocally(invitation)
+    return closing === undefined && options.open()?.addon.isInPlace()
+      ? listenLocally(options)
       : undefined
   }
   const timer = setTimeout(() => {
-    // Without a listener the store works as well, and commands say that it is locked.
+    // The store works without a listener. Commands then report that it is locked.
     listening = listen().catch(() => undefined)
   }, DELAY_MS).unref()
   return () => {

@@ -1,4 +1,4 @@
-// Finds the writer of a shared directory, or lets this process become it.
+// Connects to the writer of a shared directory. While there is none, it tries to make this process the writer.
 import { connect } from 'node:net'
 import type { Worker } from 'node:worker_threads'
 import { type ErrorData, fromData, toData, writerSilent } from '../../base/error-data.js'
@@ -13,25 +13,25 @@ import type { OpenProgress } from '../../types/index.js'
 import type { DirectoryOptions } from '../bucket/cold.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
-import type { Candidacy, WriterNews } from './writer-thread.js'
+import type { WriterMessage, WriterThreadData } from './writer-thread.js'
 
 export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
-/** Tries in a row after which a `LINK` that this process may not read counts. */
+/** An unreadable `LINK` becomes an error after this many attempts in a row. */
 const MAX_DENIALS = 100
-/** A process that was asked for the lock leaves it to the others this long. */
+/** After being asked to give up the lock, a process leaves it to the others for this long. */
 const HOLD_BACK_MS = 500
 
-/** The options with which a process writes the directory, if it gets the lock. */
+/** The options with which this process opens the engine if it gets the lock. */
 export interface WritingOptions extends DirectoryOptions {
   readonly node?: NodeSettings | undefined
 }
 
-/** The thread by which this process tries for the lock, and writes if it gets it. */
+/** The thread with which this process competes for the lock, and which becomes the writer if it wins. */
 interface Candidate {
   readonly worker: Worker
-  readonly isNeedless: Int32Array
-  /** Resolves when it has ended, with its error if it has one. */
+  readonly stopFlag: Int32Array
+  /** Resolves when the thread has ended, with its error if it failed. */
   readonly ended: Promise<ErrorData | undefined>
 }
 
@@ -39,13 +39,13 @@ export class LocalDialer implements Dialer {
   readonly isNetwork = false
   readonly timeoutMs: number
   readonly canTakeOver = true
-  /** What the lock has said last, while this process has not got it. */
+  /** The `ERR_LOCKED` from the last attempt to take the lock, until a connection is made. */
   locked: ErrorData | undefined
   /** The `LINK` that was read last. */
   found: DiscoveryFile | undefined
-  /** Whether the thread of this process has the lock. */
+  /** Whether this process's thread holds the lock. */
   hasLock = false
-  /** Receives the progress of this process's thread in opening the store. */
+  /** Receives the progress of this process's thread while it opens the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
   readonly #options: WritingOptions
@@ -54,10 +54,10 @@ export class LocalDialer implements Dialer {
   #failure: ErrorData | undefined
   #holdsBackUntil = 0
   #denials = 0
-  /** That of the directory at the first connection. */
+  /** The directory's identity at the first connection, to detect that it was replaced. */
   #identity: string | undefined
 
-  /** With `joinsAny` it also joins a writer that has not opened the store as shared. */
+  /** With `joinsAny`, the dialer also joins a writer that was not opened as shared. */
   constructor(directory: string, options: WritingOptions, timeoutMs: number, joinsAny: boolean) {
     this.#directory = directory
     this.#options = options
@@ -68,9 +68,9 @@ export class LocalDialer implements Dialer {
   silence(): ErrorData {
     const { found, locked } = this
     const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
-    const isPlain = !isShared && !this.#joinsAny
+    const isUnshared = !isShared && !this.#joinsAny
     return (
-      (isPlain ? this.locked : undefined) ??
+      (isUnshared ? this.locked : undefined) ??
       writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
     )
   }
@@ -80,7 +80,7 @@ export class LocalDialer implements Dialer {
     for (;;) {
       const established = await this.#join(signal)
       if (established !== undefined) {
-        if (this.#candidate !== undefined) Atomics.store(this.#candidate.isNeedless, 0, 1)
+        if (this.#candidate !== undefined) Atomics.store(this.#candidate.stopFlag, 0, 1)
         this.locked = undefined
         return established
       }
@@ -103,26 +103,26 @@ export class LocalDialer implements Dialer {
     if (found === undefined || identity === undefined || !(found.isShared || this.#joinsAny))
       return undefined
     if (found.isOpening) return undefined
-    const reached = await addressOf(directory, found).catch(() => undefined)
-    if (reached === undefined) return undefined
+    const endpoint = await addressOf(directory, found).catch(() => undefined)
+    if (endpoint === undefined) return undefined
     try {
-      const channel = new Channel(overSocket(connect(reached.address)), LOCAL_MAX_BYTES)
+      const channel = new Channel(overSocket(connect(endpoint.address)), LOCAL_MAX_BYTES)
       const established = await localHandshake(
         channel,
         { secret: found.secret, directory: identity },
         this.#options.integrity?.keys,
         signal,
       )
-      // Somebody else may have taken the address of a writer that is gone.
+      // Another program may have taken over the address of a writer that has ended.
       if (established?.peer.proof !== found.proof) return void channel.destroy()
       this.#identity = identity
       return established
     } finally {
-      await reached.close()
+      await endpoint.close()
     }
   }
 
-  /** A new `LINK` is closed to other users for a moment. */
+  /** Reads `LINK`. A few denials are tolerated, because a new file is briefly unreadable for other users. */
   async #readLink(): Promise<DiscoveryFile | undefined> {
     try {
       const found = await readDiscoveryFile(this.#directory)
@@ -136,20 +136,20 @@ export class LocalDialer implements Dialer {
   }
 
   #tryForLock(): Candidate {
-    const isNeedless = new Int32Array(new SharedArrayBuffer(4))
+    const stopFlag = new Int32Array(new SharedArrayBuffer(4))
     const { node: settings, ...given } = this.#options
-    // Only the first opening may make a store.
+    // Only the first opening may create a store, never a takeover.
     const options = { ...given, create: given.create && this.#identity === undefined }
     const node = settings && proxyJournal(settings)
-    const candidacy: Candidacy = { directory: this.#directory, options, isNeedless, node }
-    const worker = startThread('writer', candidacy, node ? [node.port] : [])
+    const threadData: WriterThreadData = { directory: this.#directory, options, stopFlag, node }
+    const worker = startThread('writer', threadData, node ? [node.port] : [])
     let failure: ErrorData | undefined
-    worker.on('message', (news: WriterNews) => {
-      if (news.is === 'locked') this.locked = news.error
-      else if (news.is === 'progress') this.onProgress?.(news.progress)
-      else if (news.is === 'opening') this.hasLock = true
-      else if (news.is === 'resigned') this.#holdsBackUntil = now() + HOLD_BACK_MS
-      else if (news.is === 'ended') failure = news.error
+    worker.on('message', (message: WriterMessage) => {
+      if (message.is === 'locked') this.locked = message.error
+      else if (message.is === 'progress') this.onProgress?.(message.progress)
+      else if (message.is === 'opening') this.hasLock = true
+      else if (message.is === 'resigned') this.#holdsBackUntil = now() + HOLD_BACK_MS
+      else if (message.is === 'ended') failure = message.error
     })
     worker.on('error', (error) => {
       failure = toData(error)
@@ -163,15 +163,15 @@ export class LocalDialer implements Dialer {
       })
     })
     worker.unref()
-    return { worker, isNeedless, ended }
+    return { worker, stopFlag, ended }
   }
 
-  /** Gives up the lock, if this process has it. Rejects if its writer has failed to close. */
+  /** Releases the lock, if this process holds it. Rejects if its writer failed to close. */
   async close(): Promise<void> {
     if (this.#candidate === undefined) return
-    const { worker, isNeedless, ended } = this.#candidate
+    const { worker, stopFlag, ended } = this.#candidate
     const { hasLock } = this
-    Atomics.store(isNeedless, 0, 1)
+    Atomics.store(stopFlag, 0, 1)
     worker.ref()
     worker.postMessage('end')
     const failure = await ended

@@ -12,14 +12,17 @@ export interface DiscoveryFile {
   readonly pid: number
   /** Whether stores that are opened with `shared` may join. Commands may join any writer. */
   readonly isShared: boolean
-  /** A connection begins with the secret, and the writer answers with the proof. */
+  /**
+   * A client starts its connection with the secret, and the writer replies with the proof. So both show that they can
+   * read this file.
+   */
   readonly secret: string
   readonly proof: string
-  /** Set while a shared writer opens the store, and does not listen yet. */
+  /** Set while a shared writer is still opening the store, and not listening yet. */
   readonly isOpening?: boolean
 }
 
-/** Returns undefined if there is none, or it is incomplete. Rejects if this process may not read it. */
+/** Returns undefined if the file is missing or incomplete. Rejects if this process is not allowed to read it. */
 export async function readDiscoveryFile(directory: string): Promise<DiscoveryFile | undefined> {
   try {
     const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as DiscoveryFile
@@ -30,7 +33,7 @@ export async function readDiscoveryFile(directory: string): Promise<DiscoveryFil
   }
 }
 
-/** The owner and group of a store's files, and a mode by which only those who may write them get in. */
+/** Returns the owner and group of a store's files, and a mode that admits only the users who may write to them. */
 export async function writersOf(
   directory: string,
 ): Promise<{ readonly uid: number; readonly gid: number; readonly mode: number }> {
@@ -39,13 +42,13 @@ export async function writersOf(
   return { uid, gid, mode: writing | (writing << 1) }
 }
 
-/** Only the holder of the store's lock calls this. */
+/** Only the holder of the store's lock may call this. */
 export async function writeDiscoveryFile(directory: string, content: DiscoveryFile): Promise<void> {
   const { uid, gid, mode } = await writersOf(directory)
   await removeDiscoveryFile(directory)
   const file = await open(join(directory, NAME), 'wx', 0o600)
   try {
-    // Only root may change a file's owner. Others may choose among their own groups.
+    // Only root may change a file's owner. Other users can still set one of their own groups.
     await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
     const isOfGroup = (await file.stat()).gid === gid
     await file.chmod(isOfGroup ? mode : mode & 0o606).catch(() => {})
@@ -55,9 +58,9 @@ export async function writeDiscoveryFile(directory: string, content: DiscoveryFi
   }
 }
 
-/** Notifies the others that the holder of the lock shares the directory, so that they wait for it. */
+/** Announces that the lock's holder is opening the directory as shared, so that other processes wait for it. */
 export async function announceOpening(directory: string): Promise<void> {
-  // The listener removes the old socket.
+  // Keep the old socket's name, so that the listener can remove that socket.
   const { socket = '' } = (await readDiscoveryFile(directory).catch(() => undefined)) ?? {}
   const nobody = { socket, isOutside: true, secret: '', proof: '' }
   await writeDiscoveryFile(directory, { ...nobody, pid, isShared: true, isOpening: true })
@@ -67,15 +70,15 @@ export function removeDiscoveryFile(directory: string): Promise<void> {
   return rm(join(directory, NAME), { force: true })
 }
 
-/** Returns what distinguishes a directory from its copies, which have the same `LINK` and the same store. */
+/** Returns an id that distinguishes a directory from its copies, which have the same `LINK` and store id. */
 export async function identityOf(directory: string): Promise<string> {
   const { dev, ino } = await stat(directory, { bigint: true })
   return `${dev}:${ino}`
 }
 
 /**
- * Returns the address of the socket that `LINK` names, until `close`. Node.js silently truncates long socket paths, so one in
- * the directory is reached through a handle of that.
+ * Returns the address of the socket that `LINK` names, valid until `close()`. Node.js silently truncates long socket
+ * paths, so a socket inside the directory is reached through a handle to the directory.
  */
 export async function addressOf(
   directory: string,

@@ -1,4 +1,4 @@
-// The first connection to the writer of a shared directory.
+// Makes the first connection to the writer of a shared directory, and decides how long to wait for it.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,15 +10,18 @@ import type { ProgressOptions } from '../../native/progress.js'
 import { RpcClient } from '../../rpc/client.js'
 import { LocalDialer, TIMEOUT_MS, type WritingOptions } from './dialer.js'
 
-/** The least time for which a writer that does not share the directory is waited for. */
-const PLAIN_MS = 2000
-/** The same for one that has not said whether it does, which takes a moment. */
+/** The minimum wait for a writer that does not share the directory. */
+const UNSHARED_MS = 2000
+/** The minimum wait for a writer that has not published its `LINK` yet, so that it is unknown whether it shares. */
 const UNKNOWN_MS = 5000
-/** Another process that recovers the store is waited for this long, unless lockTimeoutMs is set. */
+/** The wait for another process that is recovering the store, unless `lockTimeoutMs` is set. */
 const OPENING_MS = 600_000
 const POLL_MS = 50
 
-/** Joins the writer of a directory, which may be a new thread of this process. With `joinsAny` also one that does not share it. */
+/**
+ * Connects to the writer of a directory, which may be a new thread of this process. With `joinsAny`, this also joins a
+ * writer that was not opened as shared.
+ */
 export async function joinDirectory(
   directory: string,
   options: WritingOptions,
@@ -38,7 +41,7 @@ export async function joinDirectory(
     }
   }
   let isOver = false
-  // Nothing else does while the dialer pauses, also after it was asked to give up.
+  // Nothing else keeps the process alive while the dialer pauses, even after an abort.
   const alive = new KeepAlive()
   alive.set(true)
   void (async () => {
@@ -72,18 +75,18 @@ function timeoutCheck(
   let lockedAt: number | undefined
   return () => {
     const { found, locked, hasLock, timeoutMs } = dialer
-    // The recovery of a store takes as long as it takes.
+    // There is no timeout while this process recovers the store, or before anything is known about a writer.
     if (hasLock || (locked === undefined && found === undefined)) return false
-    // The `LINK` of an earlier writer says nothing of this one.
-    const rpc = locked?.pid === undefined || locked.pid === found?.pid ? found : undefined
-    if (locked === undefined || rpc?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
+    // Ignore a `LINK` that an earlier writer left behind.
+    const writer = locked?.pid === undefined || locked.pid === found?.pid ? found : undefined
+    if (locked === undefined || writer?.isShared || !existsSync(join(directory, 'MANIFEST'))) {
       lockedAt = undefined
-      const isOpening = rpc?.isOpening && locked !== undefined && lockTimeoutMs === undefined
+      const isOpening = writer?.isOpening && locked !== undefined && lockTimeoutMs === undefined
       if (isOpening && now() - beganAt < OPENING_MS) waitsSince = now()
-      return now() - waitsSince >= Math.max(timeoutMs, PLAIN_MS)
+      return now() - waitsSince >= Math.max(timeoutMs, UNSHARED_MS)
     }
     lockedAt ??= now()
-    const leastMs = rpc === undefined && !joinsAny ? UNKNOWN_MS : PLAIN_MS
-    return now() - lockedAt >= Math.max(lockTimeoutMs ?? 0, leastMs)
+    const minMs = writer === undefined && !joinsAny ? UNKNOWN_MS : UNSHARED_MS
+    return now() - lockedAt >= Math.max(lockTimeoutMs ?? 0, minMs)
   }
 }

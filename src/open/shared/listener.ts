@@ -1,4 +1,4 @@
-// The socket on which the writer of a directory takes the calls of other processes.
+// The local socket on which the writer of a directory accepts calls from other processes.
 
 import cluster from 'node:cluster'
 import { randomUUID } from 'node:crypto'
@@ -22,30 +22,37 @@ import {
   writersOf,
 } from './discovery-file.js'
 
-/** Bytes of the longest address on Linux. Versions of Node.js fill shorter ones without a file in different ways. */
+/**
+ * The maximum length of a socket address on Linux. Abstract addresses are padded to it, because Node.js versions pad
+ * shorter ones differently.
+ */
 const ADDRESS_BYTES = 108
-/** Connections at a time. Every user of the machine reaches the socket of a plain store, and must not use up its files. */
-const MAX_COMMANDS = 64
-const MAX_OPENINGS = 4096
+/**
+ * Every user of the machine can reach the socket of an unshared store, and must not be able to exhaust its file
+ * descriptors.
+ */
+const MAX_COMMAND_CONNECTIONS = 64
+const MAX_SHARED_CONNECTIONS = 4096
 const SOCKET = /^\.link-[\da-f-]+$/
 
 export interface RpcListener {
-  /** Lets the calls under way finish. The lock must be held until this resolves. */
+  /** Waits for running calls to finish. The lock must be held until this resolves. */
   close(): Promise<void>
 }
 
-export interface Invitation {
+export interface ListenOptions {
   readonly directory: string
-  /** Returns the store, unless the program has let go of it. */
+  /** Returns the store's context, or undefined if it was garbage collected. */
   open(): EmbeddedContext | undefined
   readonly isShared: boolean
-  /** Set by a writer that another process can take over from. */
+  /** Gives up the lock. It is set only for a writer that another process can take over from. */
   resign?(): void
 }
 
 /**
- * Names a new socket. That of a shared directory lies in it, so that all containers with the volume reach it. A plain store
- * gets no file that programs which copy it would stumble over.
+ * Chooses the address of a new socket. On Linux, a shared directory contains its socket, so that every container with
+ * the volume can reach it. An unshared store gets an abstract address, because a socket file would trip up programs
+ * that copy the directory.
  */
 function newSocket(isInside: boolean): Pick<DiscoveryFile, 'socket' | 'isOutside'> {
   const name = randomUUID()
@@ -70,7 +77,7 @@ async function removeOldSockets(directory: string): Promise<void> {
   await Promise.allSettled([...inside, ...outside].map((path) => rm(path)))
 }
 
-/** The `LINK` of a copy names the socket of its original. */
+/** Whether a socket is in use. A copied directory's `LINK` names the original's socket, which must not be removed. */
 function isAnswering(address: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(address, () => socket.end(() => resolve(true))).on('error', () =>
@@ -79,13 +86,13 @@ function isAnswering(address: string): Promise<boolean> {
   })
 }
 
-/** Listens, and says so in `LINK`. The listener keeps no process alive. */
+/** Starts listening, and publishes the address in `LINK`. The listener does not keep the process alive. */
 export async function listenLocally({
   directory,
   open,
   isShared,
   resign,
-}: Invitation): Promise<RpcListener> {
+}: ListenOptions): Promise<RpcListener> {
   const own = {
     ...newSocket(resign !== undefined),
     pid,
@@ -115,13 +122,13 @@ export async function listenLocally({
     connections.add(new Channel(overSocket(socket), HANDSHAKE_BYTES), terms)
   }
   const server = createServer(accept).unref()
-  server.maxConnections = resign === undefined ? MAX_COMMANDS : MAX_OPENINGS
-  let reached: Awaited<ReturnType<typeof addressOf>> | undefined
+  server.maxConnections = resign === undefined ? MAX_COMMAND_CONNECTIONS : MAX_SHARED_CONNECTIONS
+  let endpoint: Awaited<ReturnType<typeof addressOf>> | undefined
   const close = async (): Promise<void> => {
     server.close()
-    await reached?.close()
-    // That of a shared directory stays, so that the next writer has room for its own on a full disk. So does that of another
-    // store that has taken the path.
+    await endpoint?.close()
+    // A shared directory keeps its `LINK`, so that the next writer has room for its own on a full disk. The `LINK` of
+    // another store that has taken over the path is kept too.
     const found =
       resign === undefined ? await readDiscoveryFile(directory).catch(() => undefined) : undefined
     if (found?.secret === own.secret) await removeDiscoveryFile(directory).catch(() => {})
@@ -130,14 +137,14 @@ export async function listenLocally({
   try {
     identity = await identityOf(directory)
     await removeOldSockets(directory)
-    reached = await addressOf(directory, own)
-    const { address } = reached
+    endpoint = await addressOf(directory, own)
+    const { address } = endpoint
     await new Promise<void>((resolve, reject) => {
-      // Without `exclusive`, the primary of a cluster would listen instead of its worker. Asking for that also loads
-      // `node:cluster` with the package, where listen() would hold the event loop of a program at work for 6 ms.
+      // Without `exclusive`, the primary process of `node:cluster` would listen instead of the worker. Importing that
+      // module also loads it early: listen() would otherwise load it later, and block the event loop for 6 ms.
       server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })
-    if (address.startsWith('/')) await giveToWriters(directory, address)
+    if (address.startsWith('/')) await restrictToWriters(directory, address)
     await writeDiscoveryFile(directory, own)
     return { close }
   } catch (error) {
@@ -146,7 +153,7 @@ export async function listenLocally({
   }
 }
 
-async function giveToWriters(directory: string, path: string): Promise<void> {
+async function restrictToWriters(directory: string, path: string): Promise<void> {
   const { uid, gid, mode } = await writersOf(directory)
   await chown(path, uid, gid).catch(() => chown(path, -1, gid).catch(() => {}))
   await chmod(path, mode).catch(() => {})

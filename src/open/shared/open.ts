@@ -1,4 +1,7 @@
-// Opens a directory that several processes write. Each reads the files itself, and sends the writer what it wants to change.
+// Lets several processes write to one directory, although the engine allows only one writer. The process that gets the
+// lock runs the writer in a thread (writer-thread.ts), and publishes its socket in the file LINK. Every process reads
+// the files directly, and sends its writes to that socket. When the writer ends, the others compete for the lock, and
+// one takes over (dialer.ts).
 
 import { resolve } from 'node:path'
 import { parseJson } from '../../base/platform.js'
@@ -20,7 +23,7 @@ import { joinDirectory } from './joining.js'
 const DEFAULT_PAYLOAD_BYTES = 16 << 20
 const SYNC = 1
 
-/** Returns the options of an open store that go with each of its appends. */
+/** Returns the store's options that are sent with each of its appends. */
 export function appendSettingsOf({
   maxPayloadBytes,
   durability,
@@ -31,14 +34,14 @@ export function appendSettingsOf({
   }
 }
 
-/** With `joinsAny` it also joins a writer that does not share the directory, as commands do. */
+/** With `joinsAny`, this also joins a writer that was not opened as shared. Commands do that. */
 export async function openShared(
   path: string,
   given: Omit<OpenOptions, 'shared'>,
   joinsAny = false,
 ): Promise<StoreContext> {
   const { upcast, schemas, signal, onProgress, lockTimeoutMs, node, ...options } = given
-  // The process may change its directory.
+  // Resolved now, because the working directory may change.
   const directory = resolve(path)
   const waiting = lockTimeoutMs === undefined ? {} : { lockTimeoutMs }
   const rpc = await joinDirectory(
@@ -60,12 +63,12 @@ export async function openShared(
       options,
       timeoutMs: lockTimeoutMs || TIMEOUT_MS,
     })
-    const linked = remoteWriter(rpc)
+    const remote = remoteWriter(rpc)
     const writer: Writer = {
-      ...linked,
+      ...remote,
       async call(declared, args, call) {
-        const result = await linked.call(declared, args, call)
-        // The numbers of deletions and expiries are read without checking the files.
+        const result = await remote.call(declared, args, call)
+        // Make the reader catch up, because its deletion epoch and expiry count are read without checking the files.
         if (declared.hides) await reader.head().catch(() => {})
         return result
       },

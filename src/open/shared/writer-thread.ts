@@ -1,5 +1,5 @@
-// The thread that tries for the lock of a shared directory, and writes for all its processes if it gets it. Several processes
-// start one at the same time, so it loads little until it has the lock.
+// The thread that competes for the lock of a shared directory, and becomes the writer for all processes if it wins.
+// Several processes start one at the same time, so it loads little code until it has the lock.
 
 import { workerData } from 'node:worker_threads'
 import { type ErrorData, toData } from '../../base/error-data.js'
@@ -14,36 +14,36 @@ import { end, parent, toldToEnd } from '../parent-thread.js'
 import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
 
-export interface Candidacy {
+export interface WriterThreadData {
   readonly directory: string
   readonly options: Omit<WritingOptions, 'node'>
   readonly node: ProxiedSettings | undefined
-  /** Its only number becomes 1 when the parent has found another writer. */
-  readonly isNeedless: Int32Array
+  /** One shared number, which the parent sets to 1 when it has found another writer or is closing. */
+  readonly stopFlag: Int32Array
 }
 
-export type WriterNews =
+export type WriterMessage =
   | { readonly is: 'locked'; readonly error: ErrorData }
   | { readonly is: 'progress'; readonly progress: OpenProgress }
   | { readonly is: 'opening' | 'resigned' }
   | { readonly is: 'ended'; readonly error?: ErrorData }
 
 const TRY_MS = 10
-/** Tries after which a directory is no store. Until then another process may be making one there. */
+/** `ERR_FORMAT` is reported only after this many attempts, because another process may be creating the store. */
 const FORMAT_TRIES = 20
 
-const { directory, options, isNeedless, node: proxied } = workerData as Candidacy
+const { directory, options, stopFlag, node: proxied } = workerData as WriterThreadData
 const node = proxied && journalFromProxy(proxied)
-const tell = (news: WriterNews): void => parent.postMessage(news)
+const post = (message: WriterMessage): void => parent.postMessage(message)
 
-const needless = new AbortController()
-void toldToEnd.then(() => needless.abort())
+const stop = new AbortController()
+void toldToEnd.then(() => stop.abort())
 let announced: Promise<void> | undefined
 
-/** Says that this thread has the lock. */
+/** Announces to the parent and to other processes that this thread holds the lock. */
 function announce(): Promise<void> {
-  if (announced === undefined) tell({ is: 'opening' })
-  // The listener meets the same error.
+  if (announced === undefined) post({ is: 'opening' })
+  // If `LINK` cannot be written, the listener fails with the same error later.
   announced ??= announceOpening(directory).catch(() => {})
   return announced
 }
@@ -51,26 +51,26 @@ function announce(): Promise<void> {
 function open(): Promise<NativeStore> {
   const onProgress = (progress: OpenProgress): void => {
     void announce()
-    tell({ is: 'progress', progress })
+    post({ is: 'progress', progress })
   }
   return watched(
-    { signal: needless.signal, onProgress },
+    { signal: stop.signal, onProgress },
     async (opening) => {
       if (node === undefined) return openFiles(directory, options, opening, () => {})
       const { openNodeEngine } = await import('../node.js')
-      return openNodeEngine(directory, options, node, needless.signal, opening, () => {})
+      return openNodeEngine(directory, options, node, stop.signal, opening, () => {})
     },
     async (native) => void (await native.close()),
   )
 }
 
 async function lock(): Promise<NativeStore | undefined> {
-  for (let tries = 1; Atomics.load(isNeedless, 0) === 0; tries++) {
+  for (let tries = 1; Atomics.load(stopFlag, 0) === 0; tries++) {
     try {
       return await open()
     } catch (error) {
-      if (needless.signal.aborted) break
-      if (hasCode(error, 'ERR_LOCKED')) tell({ is: 'locked', error: toData(error) })
+      if (stop.signal.aborted) break
+      if (hasCode(error, 'ERR_LOCKED')) post({ is: 'locked', error: toData(error) })
       else if (!hasCode(error, 'ERR_FORMAT') || tries >= FORMAT_TRIES) throw error
     }
     await wait(TRY_MS)
@@ -78,7 +78,7 @@ async function lock(): Promise<NativeStore | undefined> {
   return undefined
 }
 
-async function write(): Promise<WriterNews> {
+async function write(): Promise<WriterMessage> {
   const native = await lock()
   if (native === undefined) return { is: 'ended' }
   try {
@@ -89,15 +89,15 @@ async function write(): Promise<WriterNews> {
       directory,
       { ...options, node },
       toldToEnd,
-      needless.signal,
+      stop.signal,
     )
     return { is: hasResigned ? 'resigned' : 'ended' }
   } catch (error) {
-    if (needless.signal.aborted && error === needless.signal.reason) return { is: 'ended' }
+    if (stop.signal.aborted && error === stop.signal.reason) return { is: 'ended' }
     throw error
   } finally {
     await native.close()
   }
 }
 
-end(await write().catch((error: unknown): WriterNews => ({ is: 'ended', error: toData(error) })))
+end(await write().catch((error: unknown): WriterMessage => ({ is: 'ended', error: toData(error) })))

@@ -1,4 +1,4 @@
-// The work of the thread that has the lock of a shared directory.
+// What the writer's thread does once it holds the lock of a shared directory.
 
 import { systemTime } from '../../base/loop/time.js'
 import { closeStore } from '../../log/close.js'
@@ -8,10 +8,13 @@ import { becomeNode, openOwn } from '../embedded.js'
 import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
 
-/** The most time for which the last upload keeps the next writer waiting. That one sends the rest. */
+/** The longest that the final upload may delay the next writer, which uploads whatever remains. */
 const HANDOVER_MS = 2000
 
-/** Takes the calls of all processes, until `toEnd` resolves or one of them asks for the lock. Returns whether one has. */
+/**
+ * Serves the calls of all processes, until `toEnd` resolves or a process asks for the lock. Returns true in the second
+ * case.
+ */
 export async function writeForAll(
   locked: NativeStore,
   directory: string,
@@ -21,7 +24,7 @@ export async function writeForAll(
 ): Promise<boolean> {
   const settings = { ...options, upcast: undefined, schemas: undefined }
   const progressOptions = { signal: undefined, onProgress: undefined }
-  const open = await openOwn(
+  const context = await openOwn(
     settings,
     directory,
     progressOptions,
@@ -29,24 +32,29 @@ export async function writeForAll(
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
-  // It may wait for the lease of another machine.
-  await beginBackup(open, options.bucket, ending)
-  open.bucket?.limitClosing(HANDOVER_MS)
-  if (options.node !== undefined) await becomeNode(open, options.node, progressOptions)
+  // This may wait for another machine's lease, so it can be aborted.
+  await beginBackup(context, options.bucket, ending)
+  context.bucket?.limitClosing(HANDOVER_MS)
+  if (options.node !== undefined) await becomeNode(context, options.node, progressOptions)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)
   })
   let hasResigned = false
   try {
-    const listening = await listenLocally({ directory, open: () => open, isShared: true, resign })
+    const listening = await listenLocally({
+      directory,
+      open: () => context,
+      isShared: true,
+      resign,
+    })
     hasResigned = (await Promise.race([resigned, toEnd])) === true
-    // The other processes go on writing meanwhile, however long this takes.
-    if (!hasResigned) await open.bucket?.upload().catch(() => {})
+    // Upload while still listening, so that other processes can keep writing however long it takes.
+    if (!hasResigned) await context.bucket?.upload().catch(() => {})
     await listening.close()
   } finally {
-    // Whoever has asked a poisoned writer for the lock knows its error.
-    await closeStore(open).catch((error: unknown) => hasResigned || Promise.reject(error))
+    // A process that asked a poisoned writer for the lock already knows its error.
+    await closeStore(context).catch((error: unknown) => hasResigned || Promise.reject(error))
   }
   return hasResigned
 }
