@@ -76,6 +76,7 @@ import type {
   BackupOptions,
   BucketAddress,
   CheckedPersonal,
+  ClearFieldCheck,
   Compacted,
   CompactOptions,
   Connection,
@@ -94,6 +95,7 @@ import type {
   EntityOrMatch,
   Erased,
   EraseOptions,
+  ErasureCheck,
   EventsOf,
   EventType,
   Execute,
@@ -101,24 +103,20 @@ import type {
   FactInfo,
   Filter,
   Fold,
-  FoldAbout,
-  FoldOn,
-  IgnoredErasure,
+  FoldWithFacts,
   ImportSource,
   Indexes,
-  KnownFields,
   Lineage,
   Loaded,
   LoadedOver,
   LoadOptions,
+  MatchingEvents,
   MemoryOptions,
   Meta,
   NameOptions,
   NewEvent,
   OneOrMore,
-  Own,
   Personal,
-  Picked,
   Projection,
   ProjectOptions,
   Protected,
@@ -141,6 +139,8 @@ import type {
   ServeOptions,
   Serving,
   Snapshots,
+  StoreEvents,
+  StoreFold,
   StoreOptions,
   StoreStats,
   SubscribeOptions,
@@ -538,8 +538,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(receipt.lastVersion) // 1
    * ```
    */
-  append<E extends EventType = Own<Events>, Name extends string = string>(
-    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
+  append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
     options?: AppendOptions,
   ): Promise<Receipt> {
     return Store.#runAsync(this, 'append', ({ session, queue }) => {
@@ -557,8 +557,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @throws {TetralogError} The errors of `append()`. `ERR_INVALID_ARGUMENT` on a remote store or a cluster node, and
    *   if the append would have to wait for an asynchronous schema, a data key or a search of encrypted fields.
    */
-  appendSync<E extends EventType = Own<Events>, Name extends string = string>(
-    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
+  appendSync<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
     options?: AppendOptions,
   ): Receipt {
     const { session, queue } = Store.#contextOf(this, 'appendSync')
@@ -585,7 +585,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(one?.fact, two) // placed undefined
    * ```
    */
-  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  latest<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /**
@@ -599,7 +599,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log((await store.latest('order:1'))?.fact) // paid
    * ```
    */
-  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  latest<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entity: string,
   ): Promise<RecordedEvent<E> | undefined>
   latest<E extends EventType>(entity: string | readonly string[]): Promise<unknown> {
@@ -617,7 +617,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @param position The position in the log, starting at 0.
    */
-  event<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  event<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     position: number,
   ): Promise<RecordedEvent<E> | undefined> {
     return Store.#runAsync(this, 'event', (context) =>
@@ -690,7 +690,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * }
    * ```
    */
-  stream<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  stream<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entity: string,
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
@@ -704,7 +704,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options The start, limit and direction.
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, thrown by the call itself.
    */
-  all<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  all<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>> {
     return allReading<E>(Store.#contextOf(this, 'all').session, readWindow(options))
@@ -726,10 +726,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   // The unused type parameter `_` stops calls with one explicit type argument from selecting this overload.
-  query<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+  query<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
     options?: QueryOptions,
-  ): Query<Picked<Own<Events>, F>>
+  ): Query<MatchingEvents<StoreEvents<Events>, F>>
   /**
    * Reads the events that match a filter. This overload takes the event type as a type argument, and allows you to omit
    * the filter.
@@ -737,7 +737,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter A filter, or an array of filters of which at least one must match. Default: all events.
    * @param options The start, limit, direction and order.
    */
-  query<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  query<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: QueryOptions,
   ): Query<E>
@@ -765,7 +765,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @throws {TetralogError} `ERR_LIMIT_EXCEEDED` beyond 10,000 events, or `ERR_INVALID_ARGUMENT`.
    */
   async lineage<
-    E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>,
+    E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>,
   >(event: { readonly id: string; readonly metadata?: unknown }): Promise<Lineage<E>> {
     return await lineageOf<E>(Store.#contextOf(this, 'lineage').session, event)
   }
@@ -946,7 +946,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * }
    * ```
    */
-  subscribe<E extends EventType = Own<Events>>(
+  subscribe<E extends EventType = StoreEvents<Events>>(
     query: Query<E>,
     options?: SubscribeOptions,
   ): Subscription<E>
@@ -958,10 +958,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param options Where to start, and an abort signal.
    */
   // The unused type parameter `_` stops calls with one explicit type argument from selecting this overload.
-  subscribe<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+  subscribe<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
     options?: SubscribeOptions,
-  ): Subscription<Picked<Own<Events>, F>>
+  ): Subscription<MatchingEvents<StoreEvents<Events>, F>>
   /**
    * Starts a catch-up subscription, which yields the stored events that match, and then each new one as it arrives.
    * This overload takes the event type as a type argument, and allows you to omit the filter.
@@ -969,7 +969,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param filter A filter, or an array of filters of which at least one must match. Default: all events.
    * @param options Where to start, and an abort signal.
    */
-  subscribe<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  subscribe<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E>
@@ -998,8 +998,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   // The unused type parameter `_` stops calls with explicit type arguments from selecting the first two overloads.
-  load<S, const F extends Own<Events>['fact'], _>(
-    fold: FoldAbout<S, Own<Events>, F>,
+  load<S, const F extends StoreEvents<Events>['fact'], _>(
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
@@ -1024,9 +1024,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(state) // 1
    * ```
    */
-  load<S, const F extends Own<Events>['fact'], _>(
-    fold: FoldAbout<S, Own<Events>, F>,
-    over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
+  load<S, const F extends StoreEvents<Events>['fact'], _>(
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
+    over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
   /**
@@ -1036,8 +1036,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param entity The stream id, taken literally.
    * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
    */
-  load<S, E extends EventType = Own<Events>>(
-    fold: FoldOn<Events, S, E>,
+  load<S, E extends EventType = StoreEvents<Events>>(
+    fold: StoreFold<Events, S, E>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
@@ -1049,8 +1049,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param over A query, or an array of filters.
    * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
    */
-  load<S, E extends EventType = Own<Events>>(
-    fold: FoldOn<Events, S, E>,
+  load<S, E extends EventType = StoreEvents<Events>>(
+    fold: StoreFold<Events, S, E>,
     over: Query<E> | readonly Filter<NoInfer<E>>[],
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
@@ -1114,9 +1114,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   // The unused type parameter `_` stops calls with explicit type arguments from selecting this overload.
-  project<S, const F extends Own<Events>['fact'], _>(
-    fold: FoldAbout<S, Own<Events>, F>,
-    over?: Query<Own<Events>> | OneOrMore<Filter<Own<Events>>>,
+  project<S, const F extends StoreEvents<Events>['fact'], _>(
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
+    over?: Query<StoreEvents<Events>> | OneOrMore<Filter<StoreEvents<Events>>>,
     options?: ProjectOptions,
   ): Projection<S>
   /**
@@ -1128,8 +1128,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *   all events.
    * @param options An abort signal, a progress listener, and `partial` to accept missing events.
    */
-  project<S, E extends EventType = Own<Events>>(
-    fold: FoldOn<Events, S, E>,
+  project<S, E extends EventType = StoreEvents<Events>>(
+    fold: StoreFold<Events, S, E>,
     over?: Query<E> | OneOrMore<Filter<NoInfer<E>>>,
     options?: ProjectOptions,
   ): Projection<S>
@@ -1165,7 +1165,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await mails.upTo()
    * ```
    */
-  consume<E extends EventType = Own<Events>>(
+  consume<E extends EventType = StoreEvents<Events>>(
     name: string,
     query: Query<E>,
     handler: (event: DeliveredEvent<Events, E>, delivery: Delivery<Events>) => unknown,
@@ -1180,10 +1180,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param handler Handles one event. If it throws, the event is retried.
    * @param options The ordering, concurrency, retries, timers and other settings.
    */
-  consume<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+  consume<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     name: string,
     filter: F,
-    handler: (event: RecordedEvent<Picked<Own<Events>, F>>, delivery: Delivery<Events>) => unknown,
+    handler: (
+      event: RecordedEvent<MatchingEvents<StoreEvents<Events>, F>>,
+      delivery: Delivery<Events>,
+    ) => unknown,
     options?: ConsumerOptions,
   ): Promise<Consumer>
   /**
@@ -1195,7 +1198,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param handler Handles one event. If it throws, the event is retried.
    * @param options The ordering, concurrency, retries, timers and other settings.
    */
-  consume<E extends EventType = Own<Events>>(
+  consume<E extends EventType = StoreEvents<Events>>(
     name: string,
     filter: OneOrMore<Filter<E>>,
     handler: (event: DeliveredEvent<Events, E>, delivery: Delivery<Events>) => unknown,
@@ -1285,7 +1288,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   async export(
     target: string | URL | NodeJS.WritableStream,
-    options?: ExportOptions<Own<Events>>,
+    options?: ExportOptions<StoreEvents<Events>>,
   ): Promise<Transferred> {
     const context = Store.#contextOf(this, 'export')
     return await exportEvents(context, fileOrStream(target), exportOptions(options))
@@ -1314,7 +1317,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(await store.import([{ entity: 'order:2', fact: 'placed' }])) // { events: 1, skipped: 0 }
    * ```
    */
-  async import(source: ImportSource<Own<Events>>, options?: TransferOptions): Promise<Transferred> {
+  async import(
+    source: ImportSource<StoreEvents<Events>>,
+    options?: TransferOptions,
+  ): Promise<Transferred> {
     const context = Store.#contextOf(this, 'import')
     return await importEvents(context, importSource(source), importOptions(options))
   }
@@ -1413,7 +1419,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log((await store.latest('user:1'))?.payload) // { plan: 'pro' }
    * ```
    */
-  async erase(subjects: OneOrMore<string>, options?: EraseOptions<Own<Events>>): Promise<Erased> {
+  async erase(
+    subjects: OneOrMore<string>,
+    options?: EraseOptions<StoreEvents<Events>>,
+  ): Promise<Erased> {
     return await erase(Store.#contextOf(this, 'erase'), subjects, options)
   }
 

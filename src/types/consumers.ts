@@ -1,8 +1,15 @@
 // Consumers: subscriptions whose checkpoint the store keeps, with retries and dead letters.
 import type { AppendOptions, Receipt } from './appends.js'
-import type { AnyEvents, EventType, NewEvent, OneOrMore, Own, RecordedEvent } from './events.js'
+import type {
+  AnyEvents,
+  EventType,
+  NewEvent,
+  OneOrMore,
+  RecordedEvent,
+  StoreEvents,
+} from './events.js'
 import type { Execute } from './folds.js'
-import type { KnownFields } from './personal.js'
+import type { ClearFieldCheck } from './personal.js'
 import type { Filter, Reading } from './reads.js'
 
 /** The second argument of a consumer's handler. You can destructure it. */
@@ -22,8 +29,8 @@ export interface Delivery<Events extends EventType = AnyEvents> {
    * @param options The options of an append, and `step`. If a handler appends more than once, pass a different `step`
    *   each time.
    */
-  append<E extends EventType = Own<Events>, Name extends string = string>(
-    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
+  append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
     options?: AppendOptions & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**

@@ -1,9 +1,9 @@
 // Deletion, redaction and retention.
-import type { AnyEvents, EventType, NewEvent, OneOrMore, Own } from './events.js'
+import type { AnyEvents, EventType, NewEvent, OneOrMore, StoreEvents } from './events.js'
 import type { Match, Reading } from './reads.js'
 
 /** The events to delete or redact: a literal entity name, or filters or a query that select them. */
-export type EntityOrMatch<Events extends EventType> = string | Match<Own<Events>>
+export type EntityOrMatch<Events extends EventType> = string | Match<StoreEvents<Events>>
 
 /** The options of {@link Store.delete}. */
 export interface DeleteOptions {
@@ -148,12 +148,12 @@ export interface RetentionRule<E extends EventType = EventType> {
 export interface Retention<Events extends EventType = AnyEvents> {
   /** Counts the events that a rule would expire now, without setting it. This does not work with `readOnly`. */
   set(
-    rule: RetentionRule<Own<Events>>,
+    rule: RetentionRule<StoreEvents<Events>>,
     options: { readonly dryRun: true },
   ): Promise<{ readonly events: number }>
   /** Sets a rule or, if `dryRun` is `true`, only counts the events that it would expire. */
   set(
-    rule: RetentionRule<Own<Events>>,
+    rule: RetentionRule<StoreEvents<Events>>,
     options: { readonly dryRun?: boolean | undefined } | undefined,
   ): Promise<{ readonly events: number } | undefined>
   /**
@@ -163,7 +163,7 @@ export interface Retention<Events extends EventType = AnyEvents> {
    *
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or `ERR_CLOSED`.
    */
-  set(rule: RetentionRule<Own<Events>>): Promise<void>
+  set(rule: RetentionRule<StoreEvents<Events>>): Promise<void>
   /**
    * Lists the rules, ordered by name. Rules that were lost with a damaged state log are missing until you set them
    * again.

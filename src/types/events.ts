@@ -24,7 +24,7 @@ export type EventType = {
 export type AnyEvents = any
 
 /** The event type that a store's calls use by default: `Events`, or {@link EventType} if the store is untyped. */
-export type Own<Events extends EventType> = 0 extends 1 & Events ? EventType : Events
+export type StoreEvents<Events extends EventType> = 0 extends 1 & Events ? EventType : Events
 
 /** Marks the member of an event union that describes an erased event. Such an event can be read, but not appended. */
 export type ErasedMarker = { readonly '~erased': true }

@@ -6,11 +6,11 @@ import type {
   EventType,
   NewEvent,
   OneOrMore,
-  Own,
   RecordedEvent,
+  StoreEvents,
 } from './events.js'
-import type { ClearFieldsIn, DeliveredEvent, KnownFields } from './personal.js'
-import type { Apply, Filter, Picked, Query } from './reads.js'
+import type { ClearFieldCheck, ClearFieldsIn, DeliveredEvent } from './personal.js'
+import type { Filter, MatchingEvents, Query, Reducer } from './reads.js'
 
 /**
  * A reducer that builds a state from events, for {@link Store.load}, {@link Store.execute} and {@link Store.project}.
@@ -44,7 +44,7 @@ export interface Fold<S, E extends EventType = EventType> {
    * Returning a number or boolean in place of an object is rejected, because that is usually the accidental result of a
    * call such as `list.push(…)`.
    */
-  readonly apply: Apply<S, RecordedEvent<E>>
+  readonly apply: Reducer<S, RecordedEvent<E>>
   /**
    * The facts that the state depends on. Other events are not read, and retention rules for other facts do not affect
    * the fold. List them if the entity has many unrelated events, or if any of its events can expire. Default: all
@@ -80,17 +80,17 @@ export interface Fold<S, E extends EventType = EventType> {
 }
 
 /** A fold that lists its `facts` in the call, so that the compiler narrows the events of `apply` to those facts. */
-export type FoldAbout<S, E extends EventType, F extends E['fact']> = Fold<
+export type FoldWithFacts<S, E extends EventType, F extends E['fact']> = Fold<
   S,
-  Picked<E, { readonly fact: F }>
+  MatchingEvents<E, { readonly fact: F }>
 > & { readonly facts: readonly F[] }
 
 /**
  * A fold that a store with these `Events` accepts. It may have its own event type `E`, but `apply` must accept erased
  * events of the facts that the store declares personal.
  */
-export type FoldOn<Events extends EventType, S, E extends EventType> = Fold<S, E> & {
-  readonly apply: Apply<S, DeliveredEvent<Events, E>>
+export type StoreFold<Events extends EventType, S, E extends EventType> = Fold<S, E> & {
+  readonly apply: Reducer<S, DeliveredEvent<Events, E>>
 }
 
 /** The options of {@link Store.load}. */
@@ -148,7 +148,7 @@ export type CheckedDecision<
   E extends EventType,
   Name,
   K extends string = 'entity' | 'expect' | 'id',
-> = OneOrMore<NewEventWithout<E, K> & KnownFields<E, Name>> | Decision<never>
+> = OneOrMore<NewEventWithout<E, K> & ClearFieldCheck<E, Name>> | Decision<never>
 
 /** A value, or a promise of one. */
 export type Awaitable<T> = T | Promise<T>
@@ -212,12 +212,12 @@ export interface Execute<Events extends EventType = AnyEvents> {
    */
   <
     S,
-    const F extends Own<Events>['fact'],
-    const D extends CheckedDecision<Own<Events>, ClearFieldsIn<D>, 'id'>,
+    const F extends StoreEvents<Events>['fact'],
+    const D extends CheckedDecision<StoreEvents<Events>, ClearFieldsIn<D>, 'id'>,
     _,
   >(
-    fold: FoldAbout<S, Own<Events>, F>,
-    over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
+    over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
     decide: (state: S, head: number) => D | Promise<D>,
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
@@ -233,11 +233,11 @@ export interface Execute<Events extends EventType = AnyEvents> {
    */
   <
     S,
-    const F extends Own<Events>['fact'],
-    const D extends CheckedDecision<Own<Events>, ClearFieldsIn<D>>,
+    const F extends StoreEvents<Events>['fact'],
+    const D extends CheckedDecision<StoreEvents<Events>, ClearFieldsIn<D>>,
     _,
   >(
-    fold: FoldAbout<S, Own<Events>, F>,
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     entity: string,
     decide: (state: S, version: number) => D | Promise<D>,
     options?: ExecuteOptions,
@@ -271,9 +271,9 @@ export interface Execute<Events extends EventType = AnyEvents> {
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
-    fold: Fold<S, Own<Events>>,
-    over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
-    decide: (state: S, head: number) => Awaitable<CheckedDecision<Own<Events>, Name, 'id'>>,
+    fold: Fold<S, StoreEvents<Events>>,
+    over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
+    decide: (state: S, head: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name, 'id'>>,
     options?: Omit<ExecuteOptions, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
@@ -303,9 +303,9 @@ export interface Execute<Events extends EventType = AnyEvents> {
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
-    fold: Fold<S, Own<Events>>,
+    fold: Fold<S, StoreEvents<Events>>,
     entity: string,
-    decide: (state: S, version: number) => Awaitable<CheckedDecision<Own<Events>, Name>>,
+    decide: (state: S, version: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name>>,
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
 }

@@ -1,5 +1,5 @@
 // Secondary indexes.
-import type { AnyEvents, EventType, OneOrMore, Own } from './events.js'
+import type { AnyEvents, EventType, OneOrMore, StoreEvents } from './events.js'
 import type { Reading } from './reads.js'
 import type { Progress } from './transfer.js'
 
@@ -58,7 +58,7 @@ export interface Indexes<Events extends EventType = AnyEvents> {
    * @throws {TetralogError} `ERR_LIMIT_EXCEEDED` beyond 32 indexes. Also `ERR_INVALID_ARGUMENT`, `ERR_READ_ONLY`,
    *   `ERR_DISK_FULL` or `ERR_CORRUPT`.
    */
-  create(index: IndexDefinition<Own<Events>>, options?: IndexOptions): Promise<void>
+  create(index: IndexDefinition<StoreEvents<Events>>, options?: IndexOptions): Promise<void>
   /** Lists the indexes, ordered by name. */
   list(): Reading<IndexInfo>
   /** Removes an index, and returns whether it existed. */

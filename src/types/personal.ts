@@ -12,8 +12,8 @@ import type {
   EventType,
   EventView,
   MemberType,
-  Own,
   RecordedEvent,
+  StoreEvents,
 } from './events.js'
 
 /**
@@ -160,7 +160,7 @@ type MissingDeclarationMessage =
   'Add the declaration to the event type: WithPersonal<Events, typeof personal>, or EventsOf<typeof schemas, typeof personal>.'
 
 /** The members of a store's event union that describe erased events. */
-type ErasedIn<Events extends EventType> = Extract<Own<Events>, ErasedMarker>
+type ErasedIn<Events extends EventType> = Extract<StoreEvents<Events>, ErasedMarker>
 
 /** The declaration of personal data that a store's event type contains. An untyped store accepts any declaration. */
 export type DeclarationOf<Events extends EventType> = 0 extends 1 & Events
@@ -199,7 +199,7 @@ type ErasedViews<Erased, E extends EventType> = Erased extends EventType
  * A compile-time check on the type argument of a read. It is `never` if `E` allows for the erased events that the store
  * may return. Otherwise it is a message, which the compiler shows in its error.
  */
-export type IgnoredErasure<Events extends EventType, E extends EventType> = (Events extends unknown
+export type ErasureCheck<Events extends EventType, E extends EventType> = (Events extends unknown
   ? [MessageUnlessCovered<ErasedViews<ErasedIn<Events>, E>, E>]
   : never)[0]
 
@@ -210,7 +210,7 @@ type MessageUnlessCovered<Erased, E extends EventType> =
  * A compile-time check on a new event. It rejects a name in `encrypt.except` that no payload of the store has. `Name`
  * is inferred from the call.
  */
-export interface KnownFields<Events extends EventType, Name> {
+export interface ClearFieldCheck<Events extends EventType, Name> {
   /** The event type. */
   readonly fact: string
   /** The event's `encrypt`, with `except` limited to known fields. */

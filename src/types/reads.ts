@@ -111,7 +111,7 @@ type FactsOf<F> = F extends readonly (infer I)[]
 export type FactsMatchedBy<K> = K extends Glob ? string : K
 
 /** The members of the event union `E` that the filter `F` can match, judging by its facts. */
-export type Picked<E extends EventType, F> = E extends EventType
+export type MatchingEvents<E extends EventType, F> = E extends EventType
   ? string extends E['fact']
     ? E
     : E['fact'] extends FactsOf<F>
@@ -173,7 +173,7 @@ export interface QueryOptions extends ReadOptions {
  * synchronous.
  */
 // biome-ignore lint/suspicious/noConfusingVoidType: a function that is declared to return void must be accepted
-export type Apply<S, T> = (state: S, item: T) => S | void
+export type Reducer<S, T> = (state: S, item: T) => S | void
 
 /**
  * The lazy result of a read. Nothing is read until you loop over it with `for await` or call one of its methods, and
@@ -202,7 +202,7 @@ export interface Reading<T> extends AsyncIterable<T, undefined> {
    * console.log(await events.reduce((sum, event) => sum + event.payload, 0)) // 42
    * ```
    */
-  reduce<S>(apply: Apply<S, T>, initial: S): Promise<S>
+  reduce<S>(apply: Reducer<S, T>, initial: S): Promise<S>
   /** Returns the first item, or `undefined` if there is none. */
   first(): Promise<T | undefined>
   /** Returns the number of items. The indexes can often supply it without reading any events. */
