@@ -1,8 +1,11 @@
-// Applies one event to the state of a fold. It imports nothing of Node.js, because 'tetralog/client' uses it too.
+// Applies one event to the state of a fold. 'tetralog/client' uses this file too, so it must not import from Node.js.
 import type { EventType, Fold, RecordedEvent } from '../types/index.js'
 import { invalidArgument } from './coded-error.js'
 
-/** Returns what `apply` returns. Refuses the number of `(list, event) => list.push(event)`, which would replace the list. */
+/**
+ * Calls `apply` and returns its result. Throws if an object state would be replaced by a number or a boolean, which is
+ * almost always a mistake such as `(list, event) => list.push(event)`.
+ */
 export function applyEvent<S, E extends EventType>(
   fold: Fold<S, E>,
   last: S,
@@ -10,7 +13,8 @@ export function applyEvent<S, E extends EventType>(
 ): ReturnType<Fold<S, E>['apply']> {
   const next = fold.apply(last, event)
   if (typeof next !== 'number' && typeof next !== 'boolean') return next
-  // A fold that begins without an object may mean it, as one whose state is false or an order.
+  // If the initial state is not an object, this may be intended: a state can be either `false` or an order, for
+  // example.
   if (!isObject(last) || !isObject(fold.initial())) return next
   throw invalidArgument(
     'fold.apply',

@@ -1,48 +1,58 @@
-// The package's only error class. It imports nothing of Node.js, because 'tetralog/client' runs in browsers.
+// Defines `TetralogError`. 'tetralog/client' runs in browsers and uses this file, so it must not import from Node.js.
 import type { ErrorDetails } from '../types/errors.js'
 import { ERROR_BRAND } from './signed-formats.js'
 
 export type { ErrorDetails }
 
-/** The stable codes of {@link TetralogError}. */
+/** The codes of {@link TetralogError}. {@link ErrorDetails} describes each code and its fields. */
 export type ErrorCode = keyof ErrorDetails
 
 type Written = boolean | 'unknown'
 
 type Coded<C extends ErrorCode> = Error & {
+  /** Identifies the kind of error. Codes are stable across releases, unlike messages. */
   readonly code: C
   /**
-   * False if nothing was written; 'unknown' if only reopening the store can determine that. Then retry with the same ids.
-   * True if `execute()` has stored its events, and only their state could not be read.
+   * Whether the call changed the store.
+   *
+   * It is `false` if nothing was written, and `true` if the call took effect and only a later step failed, such as
+   * reading the state after `execute()`. It is `'unknown'` if only reopening the store can determine the outcome
+   * (`ERR_POISONED`), or if a remote writer or the journal did not respond. In that case, retry with the same ids.
    */
   readonly written: Written
-  /** Whether the same call may succeed later. */
+  /** Whether the same call may succeed later, for example once a full disk has space again. */
   readonly retryable: boolean
 } & Readonly<ErrorDetails[C]>
 
 /**
- * Every error of this package. Its `code` narrows the type to its further fields. `written` says whether an append may have
- * been stored all the same, `retryable` whether the same call may succeed later.
+ * An error from Tetralog. Check its `code`, which is stable across releases, rather than its message, which is not.
+ * In TypeScript, that check also narrows the error to the further fields of that code, which {@link ErrorDetails} lists.
+ *
+ * Every error has two more fields:
+ *
+ * - `written` says whether the call changed the store. It is `false` if nothing was written, and `true` if the call took
+ *   effect and only a later step failed, such as reading the state after `execute()`. It is `'unknown'` if only reopening
+ *   the store can determine the outcome (`ERR_POISONED`), or if a remote writer or the journal did not respond. In that
+ *   case, retry with the same ids.
+ * - `retryable` says whether the same call may succeed later, for example once a full disk has space again.
  *
  * @example
  * ```ts
- * import { Store, TetralogError } from 'tetralog'
+ * import { TetralogError } from 'tetralog'
  *
- * const store = await Store.memory()
  * await store.append({ entity: 'order:1', fact: 'placed' })
  * try {
  *   await store.append({ entity: 'order:1', fact: 'placed' }, { expect: 'none' })
  * } catch (error) {
  *   if (error instanceof TetralogError && error.code === 'ERR_WRONG_EXPECTED_VERSION') {
- *     console.log(error.actual) // 0
+ *     console.log(error.actual, error.written) // 0 false
  *   } else throw error
  * }
- * await store.close()
  * ```
  */
 export type TetralogError<C extends ErrorCode = ErrorCode> = { [K in C]: Coded<K> }[C]
 
-/** The fields of every error. Only errors of the engine have `written` or `retryable` other than false. */
+/** The fields that all errors share. `written` and `retryable` default to false. */
 export interface ErrorFields {
   readonly code: string
   readonly message: string
@@ -50,16 +60,16 @@ export interface ErrorFields {
   readonly retryable?: boolean | undefined
 }
 
-/** Frames of the package that may be above the caller in a stack. */
+/** The number of this package's own frames that may come before the caller's in a stack trace. */
 const OWN_FRAMES = 25
 
 /**
- * Returns the stacks that are taken next room for the caller, however deep in the package that is done. Returns the function
- * that ends this.
+ * Raises `Error.stackTraceLimit`, so that a stack captured deep inside the package still shows the caller. Returns a
+ * function that restores the limit.
  */
-export function makeRoomForCallers(): () => void {
+export function raiseStackTraceLimit(): () => void {
   const { stackTraceLimit } = Error
-  // A program may want no stacks, or have frozen Error.
+  // The program may have disabled stack traces, or frozen Error.
   const set = (limit: number) => stackTraceLimit > 0 && Reflect.set(Error, 'stackTraceLimit', limit)
   set(stackTraceLimit + OWN_FRAMES)
   return () => set(stackTraceLimit)
@@ -69,6 +79,7 @@ export function makeRoomForCallers(): () => void {
 const isError = (value: unknown): value is Error =>
   Object.prototype.toString.call(value) === '[object Error]'
 
+/** The implementation of `TetralogError`. The public type narrows its fields by `code`, which a class cannot express. */
 export class CodedError extends Error {
   readonly code: string
   readonly written: Written
@@ -79,7 +90,7 @@ export class CodedError extends Error {
     details: object,
     options?: ErrorOptions,
   ) {
-    const done = makeRoomForCallers()
+    const done = raiseStackTraceLimit()
     super(message, options)
     done()
     this.code = code
@@ -107,6 +118,10 @@ export class CodedError extends Error {
 }
 Object.defineProperty(CodedError, 'name', { value: 'TetralogError' })
 
+/**
+ * The class of Tetralog's errors, for use with `instanceof`. It also recognises errors from the package's other
+ * entries. Programs cannot construct one.
+ */
 export const TetralogError: {
   readonly prototype: TetralogError
   new (internal: never): TetralogError
@@ -125,7 +140,8 @@ export function coded<C extends ErrorCode>(
 }
 
 /**
- * Makes the error for a wrong argument. Its name is written like the caller's code, as in `events[3].payload.total`.
+ * Creates an ERR_INVALID_ARGUMENT. `argument` is spelled as in the caller's code, for example
+ * `events[3].payload.total`, and `problem` continues the sentence that it begins.
  */
 export function invalidArgument(
   argument: string,
@@ -142,7 +158,10 @@ export function invalidArgument(
   )
 }
 
-/** Returns a TetralogError as it is. An error that a getter or proxy of the caller threw becomes the cause of one. */
+/**
+ * Wraps an error that the caller's getter or proxy threw while an argument was read. A TetralogError is returned
+ * unchanged.
+ */
 export function wrapThrown(argument: string, error: unknown): TetralogError {
   if (error instanceof CodedError) return error as unknown as TetralogError
   const reason = isError(error) ? error.message : 'see the cause'

@@ -1,14 +1,14 @@
 // Describes values for error messages.
 
 /**
- * Whether a value is an object that is nothing but its properties. A Date, a Map or a promise that was not awaited
- * has none of the expected keys, and would pass for an empty one.
+ * Whether a value is an ordinary object. This rules out a Date, a Map and a promise that was not awaited, which have
+ * none of the expected keys and would otherwise be accepted as empty options.
  */
 export function isRecord(value: unknown): value is object {
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
-/** Returns the message of an error, or any other thrown value as text. Not every object can become text. */
+/** Returns the message of an error, or any other thrown value as text. Never throws, even if the conversion does. */
 export function messageOf(thrown: unknown): string {
   try {
     return String((thrown as Partial<Error> | undefined)?.message ?? thrown)
@@ -17,7 +17,7 @@ export function messageOf(thrown: unknown): string {
   }
 }
 
-/** Names a value in a few words, with the way to turn it into something that can be stored. */
+/** Describes a value in a few words. For common mistakes, it adds how to convert the value into one that can be stored. */
 export function describe(value: unknown): string {
   if (value === null) return 'null'
   switch (typeof value) {

@@ -1,4 +1,5 @@
-// Makes the package's errors, and converts those of the engine.
+// Creates the package's errors, and converts the engine's errors into them. Messages that several modules need are kept
+// here, so that each situation is described in one way. A message says what happened and what to do about it.
 import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
@@ -15,7 +16,7 @@ import { parseJson } from './platform.js'
 
 export * from './coded-error.js'
 
-/** Makes the error for a payload that does not fit the schema of its fact. `argument` is the member of the first issue. */
+/** A payload does not match the schema of its fact. `argument` is the path of the first issue. */
 export function payloadRefused(
   argument: string,
   fact: string,
@@ -47,7 +48,7 @@ export function limitExceeded(
 /** The largest `maxPayloadBytes`. */
 export const PAYLOAD_MAX_BYTES = 48 * 1024 * 1024
 
-/** Says what to do about a limit, if there is a way. */
+/** Returns advice for staying within a limit, or '' if there is none. */
 function limitAdvice(argument: string, actual: number): string {
   if (argument === 'events') return ': append them in several parts'
   if (argument === 'correlation') return ': read them with a query on their metadata'
@@ -71,7 +72,7 @@ export function payloadDecode(
   )
 }
 
-/** Makes the error for an event at which `upcast` has failed. One that could not be decoded names the event itself. */
+/** Wraps an error that `upcast` threw. A decoding error already names the event, and is returned unchanged. */
 export function upcastFailed(
   { position, entity, version }: Readonly<ErrorDetails['ERR_UPCAST']>,
   cause: unknown,
@@ -82,13 +83,13 @@ export function upcastFailed(
   const reason = isNativeError(cause) ? cause.message : inspect(cause, { depth: 0 })
   return coded(
     'ERR_UPCAST',
-    `The option upcast has failed at the event at position ${position}, version ${version} of '${entity}': ${reason}`,
+    `upcast() threw for the event at position ${position}, version ${version} of '${entity}': ${reason}`,
     { position, entity, version },
     { cause },
   )
 }
 
-/** Makes the error for a mistake in the file of an import, or in a stream. */
+/** An imported file or stream has a mistake. A `column` of 0 means that `line` counts events, not lines. */
 export function importRefused(
   path: string | undefined,
   { line, column, message }: { line: number; column: number; message: string },
@@ -103,7 +104,7 @@ export function importRefused(
   )
 }
 
-/** Makes the error for a call of node:fs that failed. Other errors stay as they are. */
+/** Converts an error of node:fs. Other errors are returned unchanged. */
 export function fromSystem(path: string, error: unknown): unknown {
   const { code, syscall, message } = error as NodeJS.ErrnoException
   if (typeof code !== 'string' || syscall === undefined) return error
@@ -111,19 +112,28 @@ export function fromSystem(path: string, error: unknown): unknown {
     const problem = `No space is left for ${path}: make room and try again.`
     return new CodedError({ code: 'ERR_DISK_FULL', message: problem, retryable: true }, { path })
   }
-  const retryable = PASSING.includes(code)
+  const retryable = TRANSIENT_CODES.includes(code)
   return new CodedError(
     { code: 'ERR_IO', message: `${path}: ${message}.`, retryable },
     { path, errno: code },
   )
 }
 
-/** Errors whose cause may pass, as in the engine. */
-const PASSING = ['EACCES', 'EBUSY', 'EMFILE', 'ENFILE', 'ENOENT', 'EPERM', 'EROFS', 'ETXTBSY']
+/** System errors that may be temporary. The engine treats the same ones as retryable. */
+const TRANSIENT_CODES = [
+  'EACCES',
+  'EBUSY',
+  'EMFILE',
+  'ENFILE',
+  'ENOENT',
+  'EPERM',
+  'EROFS',
+  'ETXTBSY',
+]
 
-/** Makes the error for an event of a self-contained batch whose previous link is asked for, and could not be read. */
+/** An event of a self-contained batch was asked for its previous link, which damage has made unreadable. */
 export function previousLinkLost(position: number): TetralogError {
-  const message = `The event before the one at position ${position} is damaged, and its link with it: store.verify() says where.`
+  const message = `The event before the one at position ${position} is damaged, so its link cannot be read: run store.verify() to locate the damage.`
   return coded('ERR_CORRUPT', message, { damage: [] })
 }
 
@@ -145,7 +155,7 @@ export function forbiddenIfLimited(
   return coded('ERR_FORBIDDEN', message, { needed })
 }
 
-/** Makes the error for a limit of a server. `problem` says which, and what to do. */
+/** Creates an ERR_OVERLOADED. `problem` is the whole message: which limit was reached, and what to do. */
 export function overloaded(problem: string, pendingBytes = 0): TetralogError {
   const fields = { code: 'ERR_OVERLOADED', message: problem, retryable: true }
   return new CodedError(fields, { pendingBytes }) as unknown as TetralogError
@@ -161,13 +171,13 @@ export function bucketError(reason: BucketReason, message: string): TetralogErro
   return new CodedError(fields, { reason }) as unknown as TetralogError<'ERR_BUCKET'>
 }
 
-/** Returns the reason of an ERR_BUCKET, or of its data. */
+/** Returns the reason of an ERR_BUCKET, whether it is an Error or plain data from RPC. */
 export function bucketReason(error: unknown): BucketReason | undefined {
   const { code, reason } = (error ?? {}) as { code?: unknown; reason?: BucketReason }
   return code === 'ERR_BUCKET' ? reason : undefined
 }
 
-/** Whether a read of cold events has failed for a reason that passes, or that an operator can remove while the program runs. */
+/** Whether a read of cold events failed for a reason that is temporary, or that an operator can fix without a restart. */
 export function isBucketUnavailable(error: unknown): boolean {
   return bucketReason(error) === 'unreachable' || bucketReason(error) === 'refused'
 }
@@ -176,14 +186,13 @@ export function closed(): TetralogError {
   return coded('ERR_CLOSED', 'The store is closed: open it again to continue.', {})
 }
 
-/** Makes the error for a store that this process closes, and opens again before that is done. */
+/** This process tried to reopen a store before its close() had finished. */
 export function stillClosing(path: string): TetralogError {
   const message = `The store at ${path} is still being closed in this process: await its close() before you open it again.`
   const error = { code: 'ERR_LOCKED', message, retryable: true } as const
   return new CodedError(error, { path, pid: process.pid }) as unknown as TetralogError
 }
 
-/** Makes the error of an append whose signal was aborted. */
 export function appendAborted(reason: unknown, written: false | 'unknown'): TetralogError {
   const message =
     written === false
@@ -193,17 +202,17 @@ export function appendAborted(reason: unknown, written: false | 'unknown'): Tetr
   return new CodedError(fields, {}, { cause: reason }) as unknown as TetralogError
 }
 
-/** Makes the error for a call that is too old to be deduplicated. A new call needs a time after the `horizon`. */
+/** A retried call is too old to be deduplicated. The time of a new call must be after `horizon`. */
 export function callExpired(horizon: number | undefined): TetralogError {
   const message =
-    'The call was retried for so long that the writer cannot tell whether it has taken effect, so it was not run again: read whether it has.'
+    'The call was retried for so long that the writer cannot tell whether it took effect, so it was not run again: read the store to find out.'
   return coded('ERR_CALL_EXPIRED', message, { horizon })
 }
 
 export const mayBeWritten = (error: unknown): boolean =>
   error instanceof CodedError && error.written !== false
 
-/** Returns an error of a step after its call has taken effect. It says so. */
+/** Marks an error as `written`, because the call took effect before the step that failed. */
 export function afterAppend(error: unknown): unknown {
   return error instanceof CodedError ? Object.assign(error, { written: true }) : error
 }
@@ -211,42 +220,42 @@ export function afterAppend(error: unknown): unknown {
 export function readOnly(): TetralogError {
   return coded(
     'ERR_READ_ONLY',
-    'The store is read-only, and a consumer runs where the store is written: open it for writing.',
+    'The store is read-only, and a consumer has to save its progress: open it for writing.',
     {},
   )
 }
 
-/** Makes the error for a state whose events are hidden in part. */
+/** A state cannot be loaded, because retention has hidden some of its events. */
 export function historyHidden(entity: string, version: number): TetralogError {
   const whose = entity === '' ? 'an entity whose name was purged' : `'${entity}'`
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `A retention rule has hidden events of ${whose} up to version ${version}, and no snapshot of the fold contains them: use partial: true to make a state from those that are left.`,
+    `A retention rule has hidden events of ${whose} up to version ${version}, and no snapshot of the fold contains them: use partial: true to load the state from the remaining events.`,
     { entity, version },
   )
 }
 
-/** Makes the error for a state that needs an event which was lost with damage. An unknown entity is empty. */
+/** A state needs an event that was lost to damage. `entity` is '' if it is unknown. */
 export function historyLost(entity: string, version: number, position: number): TetralogError {
   const which = entity === '' ? '' : `, version ${version} of '${entity}',`
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `The event at position ${position}${which} was lost to damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to make a state from the events that are left.`,
+    `The event at position ${position}${which} was lost to damage, and no snapshot of the fold contains it: restore a backup, or use partial: true to load the state from the remaining events.`,
     { entity, version },
   )
 }
 
-/** Makes the error for a read model whose saved state is of no use any more, or lacks hidden events. */
+/** A projection needs hidden events, and has no usable saved state that covers them. */
 export function modelHistoryHidden(name: string, entity: string, version: number): TetralogError {
-  const which = entity === '' ? 'events' : `events, as version ${version} of '${entity}',`
+  const which = entity === '' ? 'events' : `events, such as version ${version} of '${entity}',`
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `Retention rules have hidden ${which} that the read model '${name}' needs, and it has no saved state with them that it can use: give the fold an upgrade if its revision was raised, undo a deletion, or start over with partial: true.`,
+    `Retention rules have hidden ${which} that the projection '${name}' needs, and it has no usable saved state that contains them: add an upgrade to the fold if its revision was raised, undo a deletion, or start over with partial: true.`,
     { entity, version },
   )
 }
 
-/** Makes the error for a snapshot that has what a retention rule has hidden. */
+/** A value may have been lost together with the state log. */
 export function stateLost(name: string): TetralogError {
   const message = `the stored value of '${name}' may be lost, because the state log is missing, damaged or newer than the log: set the value again, or remove it`
   return new CodedError(
@@ -259,13 +268,13 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
   return (error as { code?: unknown } | undefined)?.code === code
 }
 
-/** Whether a call has failed because its writer, its server or its journal does not answer. */
+/** Whether a call failed because the writer, the server or the journal did not respond. */
 export function isWriterUnavailable(error: unknown): boolean {
   const isJournal = hasCode(error, 'ERR_JOURNAL') && (error as CodedError).retryable
   return isJournal || isUnreachable(error)
 }
 
-/** Whether a call has failed because its server, or the writer of its shared directory, does not answer. */
+/** Whether a call failed because the server, or the writer of a shared directory, did not respond. */
 export function isUnreachable(error: unknown): boolean {
   return hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_LOCKED')
 }
@@ -279,25 +288,26 @@ export function isStateLost(error: unknown): boolean {
   return hasCode(error, 'ERR_STATE_LOST')
 }
 
-/** Makes the error of Emmett's `aggregateStream()`, whose stream positions are versions plus one. */
+/** The equivalent of `historyHidden()` for Emmett's `aggregateStream()`, whose stream positions are versions plus one. */
 export function streamHistoryHidden(entity: string, version: number, cause: Error): TetralogError {
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `Events of the stream '${entity}' up to position ${version + 1} have expired or were lost: give read: { from: ${version + 2}n } to make a state from the later ones.`,
+    `Events of the stream '${entity}' up to position ${version + 1} have expired or were lost: pass read: { from: ${version + 2}n } to load the state from the later ones.`,
     { entity, version },
     { cause },
   )
 }
 
+/** A snapshot cannot be deleted, because it covers events that retention has hidden. */
 export function snapshotNeeded(entity: string, version: number, name: string): TetralogError {
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `The snapshot '${name}' of '${entity}' contains events up to version ${version} that a retention rule has hidden, so it cannot be made again: delete the entity first, with store.delete().`,
+    `The snapshot '${name}' of '${entity}' contains events up to version ${version} that a retention rule has hidden, so it cannot be rebuilt: delete the entity first, with store.delete().`,
     { entity, version },
   )
 }
 
-/** `pid` is that of its process, if that is on this machine. */
+/** `pid` identifies the process that runs the consumer, if it is on this machine. */
 export function consumerRunning(
   name: string,
   pid: number | undefined,
@@ -331,7 +341,7 @@ export function consumerClosed(name: string): TetralogError {
 export function leaseLost(consumer: string, position: number): TetralogError {
   return coded(
     'ERR_CONSUMER_RUNNING',
-    `This worker of '${consumer}' has lost its lease on the event at position ${position}, which may run elsewhere now. If handlers block the event loop, raise leaseMs.`,
+    `This worker of '${consumer}' lost its lease on the event at position ${position}, which another worker may be handling now. If handlers block the event loop, raise leaseMs.`,
     { consumer, pid: undefined },
   )
 }
@@ -360,7 +370,7 @@ function parseNative(text: string): NativeDetails | undefined {
   }
 }
 
-/** Fields that an error always has. They are `undefined` if the engine leaves them out. */
+/** Fields that are always present on these errors, and are `undefined` if the engine omits them. */
 const OPTIONAL_FIELDS: Readonly<Record<string, string>> = {
   ERR_WRONG_EXPECTED_VERSION: 'index',
   ERR_INVALID_ARGUMENT: 'suggestion',
@@ -370,10 +380,11 @@ const OPTIONAL_FIELDS: Readonly<Record<string, string>> = {
   ERR_CONSUMER_RUNNING: 'pid',
 }
 
-/** Says what to do about an error, for each remedy of the engine, in words of this package. */
+/** The engine names a remedy without knowing the JavaScript API. This table turns it into advice. */
 const REMEDIES: Readonly<Record<string, string>> = {
   OpenForWriting: 'open it without readOnly',
-  FindOrCreate: 'check the path: a store is made only without readOnly and without create: false',
+  FindOrCreate:
+    'check the path: a store is created only without readOnly and without create: false',
   ShareOrRead: 'share that Store, or open another one with readOnly',
   WaitOrRead:
     'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
@@ -384,14 +395,17 @@ const REMEDIES: Readonly<Record<string, string>> = {
   Repair: 'Store.repair() writes it again from the segments',
 }
 
-/** What releases without globs and `id` say of them: in a packed filter, and in that of a rule or projection. */
+/** Matches how older releases reject globs and `id`, both in a packed filter and in the filter of a rule or projection. */
 const UNKNOWN_FILTER =
   /^(?:filter is cut off or malformed|(?:rule\.match|over)\[\d+\]\S*\.(?:(?:glob|id) is not known|fact\[\d+\] must be a string, not an object))/
 
 /** The name under which an append carries the restriction of a limited token. An older writer quotes it in its refusal. */
 export const RESTRICTION_ENTRY = 'limited token'
 
-/** Explains an older writer's refusal of something that was valid here. Other errors stay as they are. */
+/**
+ * If an older writer rejected an argument that is valid in this version, advises upgrading it. Other errors are
+ * unchanged.
+ */
 export function explainOlderWriter(error: NativeDetails): NativeDetails {
   if (error.code !== 'ERR_INVALID_ARGUMENT') return error
   const feature = missingFeatureIn(error.message)
@@ -403,7 +417,7 @@ export function explainOlderWriter(error: NativeDetails): NativeDetails {
 function missingFeatureIn(refusal: string): string | undefined {
   if (refusal.includes(`['${RESTRICTION_ENTRY}'] is of no known kind`)) return 'limited tokens'
   if (UNKNOWN_FILTER.test(refusal)) return 'globs and ids in filters'
-  // The package checks all else about the members of a filter before it packs them.
+  // Everything else about a filter's members is validated before it is packed, so only a long number can cause this.
   return refusal.includes('is not an object of members with values to match')
     ? 'long numbers in filters'
     : undefined
@@ -424,13 +438,13 @@ function fromDetails(native: NativeDetails): TetralogError {
   return new CodedError(outcome, fields) as unknown as TetralogError
 }
 
-/** Makes the error from the JSON in an outcome. */
+/** Creates an error from the JSON in an append's outcome. */
 export function fromNativeText(text: string): Error {
   const native = parseNative(text)
   return native === undefined ? new Error(text) : fromDetails(native)
 }
 
-/** Turns an error of the engine into a TetralogError. Other errors stay as they are. */
+/** Converts an error of the engine into a TetralogError. Other errors are returned unchanged. */
 export function fromNative(error: unknown): unknown {
   if (!isNativeError(error) || error instanceof CodedError) return error
   const native = parseNative(error.message)
@@ -438,7 +452,7 @@ export function fromNative(error: unknown): unknown {
   return (error as { code?: unknown }).code === PANIC_CODE ? panicked(error) : error
 }
 
-/** The code of an error from napi itself, which a call that panicked throws. The engine's own errors are JSON. */
+/** The code of the error that napi throws when a call panics. The engine's own errors have JSON as their message. */
 const PANIC_CODE = 'GenericFailure'
 
 function panicked(cause: Error): unknown {
@@ -446,7 +460,7 @@ function panicked(cause: Error): unknown {
   return new CodedError({ code: 'ERR_POISONED', message, written: 'unknown' }, {}, { cause })
 }
 
-/** Returns damage as the engine reports it, frozen, and without empty fields. */
+/** Returns a frozen copy of the engine's damage report, without its empty fields. */
 export function toDamage(raw: Damage): Damage {
   const { file, segment, offset, length, reason, positions, entities, tampered } = raw
   const names = Object.freeze([...(entities ?? [])])

@@ -1,9 +1,9 @@
 import { open } from 'node:fs/promises'
 import { platform } from './platform.js'
 
-/** Makes the names in a folder durable. */
+/** Syncs a directory, which makes the creation, renaming and removal of its files durable. */
 export async function syncFolder(path: string): Promise<void> {
-  // Node.js cannot sync a directory there.
+  // Node.js cannot sync a directory on Windows.
   if (platform === 'win32') return
   const folder = await open(path, 'r')
   await folder.sync().finally(() => folder.close())

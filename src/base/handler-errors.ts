@@ -1,4 +1,4 @@
-// The errors with which a consumer's handler says what a failure means.
+// Errors that a consumer's handler throws to control what happens to the event next.
 import { describe } from './describe.js'
 import { invalidArgument } from './errors.js'
 import { isDateValue } from './validate/clock.js'
@@ -11,13 +11,15 @@ const has = (value: unknown, brand: symbol): boolean =>
   typeof value === 'object' && value !== null && brand in value
 
 /**
- * Throw this in a consumer's handler if trying again cannot help. The event is dead-lettered (parked) at once.
+ * Throw this from a consumer's handler when retrying cannot help. The event is dead-lettered (parked) immediately. With
+ * `onExhausted: 'stop'`, the consumer stops instead.
+ *
+ * It takes the same arguments as `Error`: `new PermanentError(message, { cause })`.
  *
  * @example
  * ```ts
- * import { PermanentError, Store } from 'tetralog'
+ * import { PermanentError } from 'tetralog'
  *
- * const store = await Store.memory()
  * await store.append({ entity: 'invoice:1', fact: 'issued' })
  * const charge = () => {
  *   throw new PermanentError('No such customer.')
@@ -25,7 +27,6 @@ const has = (value: unknown, brand: symbol): boolean =>
  * const payments = await store.consume('payments', { fact: 'issued' }, charge, { onParked() {} })
  * await payments.upTo()
  * console.log((await store.consumers.parked('payments').first())?.error) // No such customer.
- * await store.close()
  * ```
  */
 export class PermanentError extends Error {}
@@ -35,13 +36,13 @@ Object.defineProperties(PermanentError.prototype, {
 })
 
 /**
- * Throw this in a consumer's handler to get the event again at a known time, for example after a rate limit. It uses up no attempt.
+ * Throw this from a consumer's handler to receive the event again at a known time, for example when a rate limit ends.
+ * It does not count as a failure: it uses no attempt, and calls no listener.
  *
  * @example
  * ```ts
- * import { RetryLater, Store } from 'tetralog'
+ * import { RetryLater } from 'tetralog'
  *
- * const store = await Store.memory()
  * await store.append({ entity: 'invoice:1', fact: 'issued' })
  * let isLimited = true
  * const mails = await store.consume('mails', { fact: 'issued' }, (_, { attempt }) => {
@@ -50,11 +51,10 @@ Object.defineProperties(PermanentError.prototype, {
  *   throw new RetryLater(50)
  * })
  * await mails.upTo()
- * await store.close()
  * ```
  */
 export class RetryLater extends Error {
-  /** The time of the next delivery, or the milliseconds until then. A time that has passed means at once. */
+  /** The time of the next delivery, or the delay until then in milliseconds. A time in the past means immediately. */
   readonly when: Date | number
 
   /** @throws {TetralogError} ERR_INVALID_ARGUMENT if `when` is neither a valid date nor a delay of up to 10 years. */

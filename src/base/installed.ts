@@ -1,9 +1,13 @@
-// Finds the installed package, because a bundle has only what was imported.
+// Finds the installed package at run time. A program's bundle has only the files that it imports, so others are loaded
+// this way.
 import { isAbsolute } from 'node:path'
 import { invalidArgument } from './errors.js'
 import { getBuiltinModule } from './platform.js'
 
-/** Returns `require` as the installed package has it. If there is none, it throws that `argument` has a `problem`. */
+/**
+ * Returns a `require` that resolves from the installed package. If it is not installed, throws an error about
+ * `argument`.
+ */
 export function requireInstalled(argument: string, problem: string): NodeJS.Require {
   const own =
     typeof __filename === 'string' && isAbsolute(__filename) ? __filename : import.meta.url

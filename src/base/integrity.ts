@@ -1,4 +1,5 @@
-// The option `integrity`: validates it at the call, and reads its secrets once for each opening.
+// The option `integrity`. Its form is validated during the call, and its secrets are read each time the store is
+// opened.
 import type { Secret } from '../types/index.js'
 import { isRecord } from './describe.js'
 import { invalidArgument } from './errors.js'
@@ -10,7 +11,7 @@ import { type Fields, readFields } from './validate/options.js'
 
 /** The option before its secrets are read. */
 export interface GivenIntegrity {
-  /** The object that it came in, for messages. */
+  /** The name of the enclosing argument, for error messages. */
   readonly argument: string
   readonly keys: Secret
   readonly legacy: boolean
@@ -18,7 +19,7 @@ export interface GivenIntegrity {
   readonly since: HeadText | undefined
 }
 
-/** The keys of a protected store. They cross to the store's threads as they are. */
+/** The keys of a protected store, in a form that can be posted to its worker threads. */
 export interface Integrity {
   readonly keys: KeyRing
   readonly legacy: boolean
@@ -30,7 +31,7 @@ const NAMES = ['keys', 'legacy', 'signer', 'since'] as const
 export function checkIntegrity(value: unknown): GivenIntegrity | undefined {
   const argument = 'options.integrity'
   if (value === undefined) return undefined
-  // Anything else may be the keys themselves, which a message must not quote.
+  // The value may be the keys themselves, so the message must not quote it.
   if (!isRecord(value)) throw invalidArgument(argument, 'must be an object like { keys }')
   return integrityIn(readFields(value, argument, NAMES), argument)
 }
@@ -50,17 +51,17 @@ export function integrityIn(
   }
 }
 
-/** Reads a head that the caller trusts, so its signatures are ignored. */
+/** Parses a signed head. The caller trusts it, so its signatures are ignored. */
 export function trustedHead(value: unknown, argument: string): HeadText | undefined {
   if (value === undefined) return undefined
-  // Only the lines before the signatures count, so a head may end with the blank line.
+  // Only the lines before the signatures matter, so the text may end at the blank line.
   const note = typeof value === 'string' ? `${plainText(value).trimStart()}\n` : ''
   const head = parseHead(note.slice(0, note.indexOf('\n\n') + 1))
   if (head !== undefined) return head
   throw invalidArgument(argument, 'must be a signed head, as signHead() returns it')
 }
 
-/** `directory` is that of the store, if it has one. */
+/** Reads the secrets. Secret files must be outside `directory`, which is the store's directory if it has one. */
 export async function readIntegrity(
   { argument, keys, legacy, signer }: GivenIntegrity,
   directory: string | undefined,

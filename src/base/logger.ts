@@ -1,4 +1,4 @@
-// Structured log lines, with a limit for each kind of event.
+// Writes log lines as JSON. Each kind of line is rate-limited, so that a repeated failure cannot flood the log.
 import { clearTimeout, setTimeout, stringifyJson } from './platform.js'
 import { printable } from './printable.js'
 
@@ -9,7 +9,7 @@ export type LogLevel = (typeof LOG_LEVELS)[number]
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>>
 
 const WINDOW_MS = 10_000
-/** The lines of one kind in a window. Further ones are only counted. */
+/** The maximum number of lines of one kind per window. Further lines are only counted. */
 const MAX_LINES: Readonly<Record<LogLevel, number>> = {
   debug: 10_000,
   info: 100,
@@ -19,7 +19,7 @@ const MAX_LINES: Readonly<Record<LogLevel, number>> = {
 
 export class Logger {
   readonly level: LogLevel
-  /** Takes a finished line, without its line break. */
+  /** Receives each formatted line, without a line break. */
   readonly write: (line: string) => void
   readonly #counts = new Map<string, { level: LogLevel; kind: LogFields; lines: number }>()
   #timer: NodeJS.Timeout | undefined
@@ -44,7 +44,7 @@ export class Logger {
     if (++count.lines <= MAX_LINES[level]) this.#line(level, event, fields)
   }
 
-  /** Ends the window, with a line for each kind that has exceeded its limit. */
+  /** Ends the current window, and logs how many lines of each kind were suppressed. */
   flush(): void {
     clearTimeout(this.#timer)
     this.#timer = undefined

@@ -1,6 +1,6 @@
-/** A reading that nobody has read yet. `JSON.stringify()` would make `{}` of it, without a word. */
+/** The base class of lazy readings. Without it, `JSON.stringify()` would silently turn an unread one into `{}`. */
 export abstract class NotAwaited {
-  // Missing in the types, because it exists only for its text. An error would end a logger.
+  // Omitted from the public types. It returns advice instead of throwing, because an error could crash a logger.
   toJSON(): string {
     return 'a read that was not awaited: use await reading.toArray()'
   }

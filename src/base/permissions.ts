@@ -5,7 +5,7 @@ import { forbidden } from './errors.js'
 export const PERMISSIONS = ['read', 'append', 'admin'] as const
 export type Permission = (typeof PERMISSIONS)[number]
 
-/** Throws ERR_FORBIDDEN unless a permission includes the one that a call needs. An unknown caller has none. */
+/** Throws ERR_FORBIDDEN unless `has` includes `needed`. An unauthenticated caller has no permission. */
 export function demand(has: Permission | undefined, needed: Permission, call: string): void {
   if (has !== undefined && PERMISSIONS.indexOf(has) >= PERMISSIONS.indexOf(needed)) return
   throw forbidden(call, needed, has)

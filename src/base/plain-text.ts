@@ -1,5 +1,6 @@
-// Keys, certificates, tokens, heads and proofs pass through editors, shells, git and mail, which change their encoding and their
-// white space. All of them are read through `plainText()`. It imports nothing, because 'tetralog/proof' runs in browsers.
+// Keys, certificates, tokens, heads and proofs pass through editors, shells, git and mail, which change their encoding
+// and their white space. `plainText()` undoes such changes, and all of them are read through it. This file imports
+// nothing, because 'tetralog/proof' runs in browsers.
 
 /** Detects UTF-16 by its byte-order mark, or by a zero beside the first character. */
 export function utf16Of([first, second]: Uint8Array): 'utf-16le' | 'utf-16be' | undefined {
@@ -18,7 +19,7 @@ function fromUtf16(bytes: Uint8Array, isLittleEndian: boolean): string {
 
 /** Returns the text of a file in UTF-8 or UTF-16, without its byte-order mark. */
 export function decodedText(given: string | Buffer): string {
-  // UTF-16 that was read as UTF-8 has lost its byte-order mark, but has kept all bytes below 128.
+  // UTF-16 that was decoded as UTF-8 has lost its byte-order mark, but all its bytes below 128 survive.
   const text = given.toString().replace(/^(?:\ufffd{2}|\ufeff)/, '')
   if (typeof given === 'string' && !text.slice(0, 2).includes('\0')) return text
   const bytes =
@@ -28,8 +29,8 @@ export function decodedText(given: string | Buffer): string {
 }
 
 /**
- * Returns text as it was before somebody saved it: each line ends with LF, none ends with white space, and no blank lines follow the
- * last one. Files that were joined may each have begun with a byte-order mark.
+ * Normalises text: every line ends with LF and has no trailing white space, and trailing blank lines are removed. So is
+ * a byte-order mark at the start of any line, which concatenated files may have.
  */
 export function plainText(given: string | Buffer): string {
   const text = decodedText(given)
@@ -40,5 +41,5 @@ export function plainText(given: string | Buffer): string {
   return text === '' ? '' : `${text}\n`
 }
 
-/** The same for a value of one line, such as a token. It has no line break. */
+/** Normalises a single-line value, such as a token. The result has no final line break. */
 export const plainLine = (given: string): string => plainText(given).trim()

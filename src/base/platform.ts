@@ -1,5 +1,5 @@
-// Functions of the platform, taken when the package is loaded. The package works although tests replace the global ones
-// to stop the time, and libraries patch them. The linter refuses the global ones elsewhere in src/.
+// Platform functions, captured when the package is loaded. This keeps a store working when tests install fake timers,
+// or when libraries patch the globals. The linter forbids those globals in the rest of src/.
 import { performance } from 'node:perf_hooks'
 import process from 'node:process'
 import timers from 'node:timers'
@@ -14,7 +14,7 @@ export const { env, pid, platform } = process
 export const getBuiltinModule: typeof process.getBuiltinModule = process.getBuiltinModule
 export const emitWarning: typeof process.emitWarning = process.emitWarning.bind(process)
 
-// Fake timers that were installed before the package was loaded rarely replace this.
+// Fake timers rarely replace `scheduler`, so this works even if they were installed before the package was loaded.
 const waitFor = scheduler.wait.bind(scheduler) as (
   ms: number,
   options?: { ref: boolean },
@@ -23,7 +23,7 @@ const waitFor = scheduler.wait.bind(scheduler) as (
 /** Resolves after a number of milliseconds. */
 export const wait = (ms: number): Promise<void> => waitFor(ms)
 
-/** The same without keeping the process alive. */
+/** Like `wait()`, but does not keep the process alive. */
 export const pause = (ms: number): Promise<void> => waitFor(ms, { ref: false })
 
 type Schedule = (callback: () => void) => void
@@ -43,20 +43,20 @@ const nextTurn: Schedule = (callback) => {
 export let setImmediate = nextTurn
 export let nextTick = nextTurn
 
-// The global functions are used if they call back within this turn of the event loop. Fakes do not.
-const given = { setImmediate: timers.setImmediate, nextTick: process.nextTick }
+// Switch to the faster native functions once they prove to be real, by calling back within this turn. Fakes do not.
+const globals = { setImmediate: timers.setImmediate, nextTick: process.nextTick }
 let isTurnOver = false
-given.setImmediate(() => {
-  if (!isTurnOver) setImmediate = given.setImmediate
+globals.setImmediate(() => {
+  if (!isTurnOver) setImmediate = globals.setImmediate
 })
-given.nextTick(() => {
-  if (!isTurnOver) nextTick = given.nextTick
+globals.nextTick(() => {
+  if (!isTurnOver) nextTick = globals.nextTick
 })
 nextTurn(() => {
   isTurnOver = true
 })
 
-/** Whether this machine has a process with an id. */
+/** Whether a process with this id is running on this machine. */
 export function isAlive(pid: number): boolean {
   try {
     return pid > 0 && process.kill(pid, 0)

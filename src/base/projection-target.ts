@@ -1,7 +1,7 @@
 // The contract between a store and a database that keeps a projection's rows together with its checkpoint.
 import type { Checkpoint } from '../types/index.js'
 
-/** Names the hidden method of a store that runs such a projection. 'tetralog/sql' is a separate entry, and calls it. */
+/** The key of the store's hidden method that runs such a projection. 'tetralog/sql', a separate entry, calls it. */
 export const PROJECT_INTO = Symbol.for('tetralog.projectInto')
 
 /** What the database records about a projection. */
@@ -10,7 +10,7 @@ export interface TargetState {
   readonly id: string
   /** The id of the store that the events came from. */
   readonly store: string
-  /** It is -1 before the first `reset`. */
+  /** The projection's revision, or -1 before the first `reset`. */
   readonly revision: number
   readonly checkpoint: Checkpoint
 }
@@ -24,7 +24,10 @@ export type Steps<Result = void> = Generator<unknown, Result, unknown>
 export interface ProjectionTarget<Sql> {
   /** Reads the state, and creates it if it is missing. */
   read(): Promise<TargetState>
-  /** Runs the steps and stores `next` in one transaction. Returns false, and runs nothing, if the state is not as expected. */
+  /**
+   * Runs the steps and stores `next` in one transaction. Returns false without running them if the state is not
+   * `expected`.
+   */
   commit(
     expected: Partial<TargetState>,
     next: TargetState,
@@ -38,5 +41,5 @@ export interface ProjectionTarget<Sql> {
   close(): void
 }
 
-/** Opens the target for the name of a projection. */
+/** Opens the target of the projection with this name. */
 export type OpenTarget<Sql> = (name: string) => ProjectionTarget<Sql>

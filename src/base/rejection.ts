@@ -1,22 +1,23 @@
-// Rejections whose stack names the caller. The engine answers when no function of the caller runs, so the stack of a
-// new error would name nobody. Remembering the stack of each call would slow down the calls that succeed. But V8 knows
-// which functions wait for a promise while a callback settles it, so the stack is taken there, for failed calls only.
-import { makeRoomForCallers, TetralogError } from './errors.js'
+// Gives rejections a stack trace that shows the caller. When the engine responds, none of the caller's functions is
+// running, so a new error would have a useless stack. Capturing a stack at every call would slow down the calls that
+// succeed. However, V8 can list the async functions that await a promise while a callback is settling it. The stack is
+// captured at that moment, and only for calls that fail.
+import { raiseStackTraceLimit, TetralogError } from './errors.js'
 
 const { captureStackTrace } = Error
 
-/** Replaces the stack of a TetralogError by the calls that led to the function `below`, and returns the error. */
+/** Recaptures the stack of a TetralogError, omitting `below` and the frames that it called. Returns the error. */
 export function withCallerStack(error: unknown, below: (...args: never) => unknown): unknown {
   if (!(error instanceof TetralogError)) return error
-  const done = makeRoomForCallers()
+  const done = raiseStackTraceLimit()
   captureStackTrace?.(error, below)
   done()
   return error
 }
 
 /**
- * Rejects the promise that `resolve` belongs to, after some microtasks. The error's stack names the functions that wait
- * for the promise. `done` is called after their callbacks.
+ * Rejects the promise of `resolve` after a few microtasks, with a stack that shows the functions awaiting it. `done` is
+ * called after their callbacks.
  */
 export function rejectTraced(
   resolve: (value: PromiseLike<never>) => void,
@@ -29,11 +30,11 @@ export function rejectTraced(
   })
   const failing = begun.then(function fail(): never {
     withCallerStack(error, fail)
-    // Not earlier, because V8 follows a promise only if exactly one other waits for it.
+    // This must come after the capture, because V8 follows a promise only if it has exactly one reaction.
     if (done !== undefined) failing.then(undefined, done)
     throw error
   })
-  // Resolved first, because the promise has to wait for this one before it fails.
+  // The caller's promise must adopt `failing` before that rejects, or V8 cannot find the caller.
   resolve(failing)
   begin?.()
 }

@@ -1,4 +1,4 @@
-// Reads secrets and key rings. No message quotes a secret, not even a malformed one.
+// Reads secrets and key rings. Error messages must never quote a secret, even a malformed one.
 import { open, realpath } from 'node:fs/promises'
 import { isAbsolute, relative, sep } from 'node:path'
 import process from 'node:process'
@@ -12,7 +12,9 @@ export const KEY_BYTES = 32
 const KEY_TEXT = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
 
 /**
- * Returns a new key: 32 random bytes in base64.
+ * Generates a secret key for `integrity.keys` or `encryption.keys`.
+ *
+ * @returns 32 random bytes in base64.
  *
  * @example
  * ```ts
@@ -37,25 +39,25 @@ export function checkSecret(value: unknown, argument: string): Secret {
   throw invalidArgument(argument, 'must be a string, { env: name }, { file: path } or a function')
 }
 
-/** Returns the text of a secret. Its file must lie outside the `stores`, which are directories. */
+/** Returns the text of a secret. A secret file must be outside all the directories in `stores`. */
 export async function readSecret(
   secret: Secret,
   argument: string,
   stores: readonly (string | undefined)[],
 ): Promise<string> {
   if (typeof secret === 'string') return plainText(secret)
-  if (typeof secret === 'function') return plainText(await ask(secret, argument))
+  if (typeof secret === 'function') return plainText(await callSecretFunction(secret, argument))
   if ('file' in secret) return plainText(await readPrivateFile(secret.file, argument, stores))
   const text = process.env[secret.env]
   if (text !== undefined && text !== '') return plainText(text)
   throw invalidArgument(argument, `names the variable ${shownName(secret.env)}, which is not set`)
 }
 
-/** A secret may have been given in place of the name of its variable or file. */
+/** Hides the name of a variable or file if it looks as if the secret itself was passed by mistake. */
 const shownName = (name: string): string =>
   /[A-Za-z0-9+/]{43}=|PRIVATE\+KEY/.test(name) ? '(it looks like a key itself)' : name
 
-async function ask(secret: () => unknown, argument: string): Promise<string> {
+async function callSecretFunction(secret: () => unknown, argument: string): Promise<string> {
   let text: unknown
   try {
     text = await secret()
@@ -77,7 +79,7 @@ async function readPrivateFile(
     const real = await realpath(path)
     for (const store of stores) {
       if (store === undefined || !isInside(real, await realpath(store).catch(() => store))) continue
-      throw refused('lies in the directory of the store that it protects: move it elsewhere')
+      throw refused('is inside the directory of the store that it protects: move it elsewhere')
     }
     const file = await open(real)
     try {
@@ -96,11 +98,11 @@ async function readPrivateFile(
 }
 
 function isInside(file: string, directory: string): boolean {
-  const way = relative(directory, file)
-  return way.split(sep)[0] !== '..' && !isAbsolute(way)
+  const path = relative(directory, file)
+  return path.split(sep)[0] !== '..' && !isAbsolute(path)
 }
 
-/** The keys of a ring. The first one writes, and all read. */
+/** The first key is used for writing, and all keys for reading. */
 export type KeyRing = readonly [Uint8Array, ...Uint8Array[]]
 
 /** Parses keys that are separated by white space. */
@@ -108,12 +110,12 @@ export function keyRing(text: string, argument: string): KeyRing {
   const keys = text.trim().split(/\s+/)
   const wrong = keys.findIndex((key) => !KEY_TEXT.test(key))
   if (wrong >= 0) {
-    const which = keys.length === 1 ? 'is no key' : `has a malformed key, number ${wrong + 1}`
+    const which = keys.length === 1 ? 'is not a key' : `has a malformed key, number ${wrong + 1}`
     throw invalidArgument(
       argument,
-      `${which}: a key is 32 random bytes in base64, as generateKey() and 'tetralog keygen' make`,
+      `${which}: a key is 32 random bytes in base64, as from generateKey() or 'tetralog keygen'`,
     )
   }
-  // Not Buffer.from(), whose pool would share the memory of a key with unrelated buffers.
+  // Buffer.from() would put the key into a pool whose memory unrelated buffers share.
   return keys.map((key) => Buffer.alloc(KEY_BYTES, key, 'base64')) as unknown as KeyRing
 }

@@ -1,5 +1,5 @@
-// What the signer and the verifiers of heads have in common. It imports nothing, because 'tetralog/proof' runs in browsers.
-// docs/format.md, "Signed heads", has the formats.
+// The formats that the signer and the verifiers of heads share, as specified under "Signed heads" in docs/format.md.
+// This file imports nothing, because 'tetralog/proof' runs in browsers.
 
 /** The first line of an event's proof. */
 export const PROOF_FORMAT = 'c2sp.org/tlog-proof@v1'
@@ -20,14 +20,14 @@ export interface HeadText {
 export const formatHead = ({ origin, size, root }: HeadText): string =>
   `${origin}\n${size}\n${root}\n`
 
-/** Reads the lines of a head before its signatures. Returns undefined if they are something else. */
+/** Parses the lines of a head that precede its signatures. Returns undefined if they are malformed. */
 export function parseHead(text: string): HeadText | undefined {
   const [, origin, digits, root] = /^([^\n]+)\n([^\n]+)\n([A-Za-z0-9+/]{43}=)\n$/.exec(text) ?? []
   const size = parseCount(digits ?? '')
   return origin && root && size !== undefined ? { origin, size, root } : undefined
 }
 
-/** Reads a size or a position, which has no leading zeros. */
+/** Parses a size or a position. Leading zeros are not allowed. */
 export function parseCount(digits: string): number | undefined {
   const count = Number(digits)
   return /^(?:0|[1-9]\d*)$/.test(digits) && Number.isSafeInteger(count) ? count : undefined

@@ -16,7 +16,7 @@ export interface Signer {
   readonly key: KeyObject
 }
 
-/** `encoded` is the type and the seed. It is kept out of Buffer's pool, whose memory unrelated buffers share. */
+/** `encoded` is the key type followed by the seed. The seed is kept out of Buffer's pool, which unrelated buffers share. */
 function signerOf(name: string, encoded: Buffer): Signer & { readonly publicKey: Buffer } {
   const der = Buffer.alloc(PKCS8_PREFIX.length / 2 + KEY_BYTES)
   encoded.copy(der, der.write(PKCS8_PREFIX, 'hex'), 1)
@@ -28,10 +28,12 @@ function signerOf(name: string, encoded: Buffer): Signer & { readonly publicKey:
 }
 
 /**
- * Makes an Ed25519 key pair for signed heads. The `signer` is secret, and goes into the option `integrity`. The `verifier` is
- * public, and goes to whoever checks heads and proofs.
+ * Generates an Ed25519 key pair with which one store signs its heads.
  *
- * @param name Names one store for good, like `'example.com/shop'`. It has no spaces and no `+`.
+ * @param name The permanent name of the store, such as `'example.com/shop'`. It must not contain spaces or `+`.
+ * @returns The secret `signer`, for the option `integrity.signer`, and the public `verifier`, for whoever checks heads
+ * and proofs.
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if the name is not valid.
  *
  * @example
  * ```ts
@@ -63,11 +65,11 @@ export function parseSigner(text: string, argument: string): Signer {
   if (signer !== undefined && signer.id === id) return { name, id, key: signer.key }
   throw invalidArgument(
     argument,
-    "is no signer: that is one line which begins with PRIVATE+KEY+, from generateSigner() or the first line of 'tetralog keygen NAME'",
+    "is not a signer: pass the line that begins with PRIVATE+KEY+, from generateSigner() or the first line of 'tetralog keygen NAME'",
   )
 }
 
-/** Returns a text as a signed note. */
+/** Signs a text, and returns it with its signature line. */
 export function signNote(text: string, { name, id, key }: Signer): string {
   const signature = Buffer.concat([Buffer.from(id, 'hex'), sign(null, Buffer.from(text), key)])
   return `${text}\n— ${name} ${signature.toString('base64')}\n`

@@ -3,10 +3,13 @@
 /** The events of these entities count the resets of a consumer. */
 export const RESERVED_PREFIX = '$consumer/'
 
-/** The consumers behind the persistent subscriptions of KurrentDB's protocol. Like `$all`, they get the store's own events too. */
+/**
+ * The name prefix of the consumers that back KurrentDB's persistent subscriptions. Like `$all`, they receive system
+ * events.
+ */
 export const GROUP_PREFIX = '$kurrent/'
 
-/** The fact that the store appends by itself, when the effects of a consumer are to be made again. It has no payload. */
+/** The fact that the store appends when a consumer is reset so that its effects are repeated. It has no payload. */
 export const AGAIN = '$again'
 
 /** Whether an event is a reset of a consumer, or stream metadata of KurrentDB's protocol. */

@@ -1,4 +1,4 @@
-// Publishes telemetry on node:diagnostics_channel. Without a subscriber, only `hasSubscribers` is read.
+// Publishes telemetry on node:diagnostics_channel. Without a subscriber, the only cost is a check of `hasSubscribers`.
 import {
   channel as plainChannel,
   type TracingChannel,
@@ -23,8 +23,7 @@ import type {
 import { now } from './platform.js'
 
 type Channel<T extends object> = TracingChannel<unknown, T>
-/** A trace while its work goes on. */
-type Open<T> = { -readonly [K in keyof T]: T[K] }
+type MutableTrace<T> = { -readonly [K in keyof T]: T[K] }
 
 const channel = <T extends object>(name: string): Channel<T> => tracingChannel(`tetralog:${name}`)
 
@@ -45,7 +44,6 @@ export const channels = {
 
 const consumerChanges = plainChannel('tetralog:consumer-change')
 
-/** Publishes a change of a consumer. */
 export function publishChange(change: ConsumerChange): void {
   if (consumerChanges.hasSubscribers) consumerChanges.publish(change)
 }
@@ -58,16 +56,16 @@ export function publishNodeChange(change: NodeChange): void {
   if (nodeChanges.hasSubscribers) nodeChanges.publish(change)
 }
 
-/** Does work that somebody listens to. The work may complete its trace. */
+/** Runs work under a tracing channel, and measures its duration. The work may fill in further fields of the trace. */
 export function traced<T extends { readonly durationMs?: number }, R>(
   channel: Channel<T>,
   trace: NoInfer<T>,
-  work: (trace: Open<T>) => Promise<R>,
+  work: (trace: MutableTrace<T>) => Promise<R>,
 ): Promise<R> {
   const end = measure(trace)
   return channel.tracePromise(() => {
-    // The trace is complete before listeners get it. The promise has no other callbacks, because V8 follows it to the caller
-    // only if exactly one waits for it, and then errors name the caller.
+    // The duration is set before listeners receive the trace. Do not attach another callback to this promise: V8 finds
+    // the caller for an error's stack only through promises with exactly one reaction.
     return work(trace).then(
       (result) => {
         end()
@@ -81,11 +79,11 @@ export function traced<T extends { readonly durationMs?: number }, R>(
   }, trace)
 }
 
-/** Does the same, but keeps the result out of the trace, because it may have decrypted payloads. */
+/** Like `traced()`, but keeps the result out of the trace, because it may contain decrypted payloads. */
 export function tracedWithoutResult<T extends { readonly durationMs?: number }, R>(
   channel: Channel<T>,
   trace: NoInfer<T>,
-  work: (trace: Open<T>) => R | Promise<R>,
+  work: (trace: MutableTrace<T>) => R | Promise<R>,
 ): Promise<R> {
   let result: R
   return traced(channel, trace, async (trace) => {
@@ -109,16 +107,16 @@ export function tracedSync<T extends { readonly durationMs?: number }, R>(
   }, trace)
 }
 
-function measure(trace: Open<{ readonly durationMs?: number }>): () => void {
+function measure(trace: MutableTrace<{ readonly durationMs?: number }>): () => void {
   const startedAt = now()
   return () => {
     trace.durationMs = now() - startedAt
   }
 }
 
-/** A read that somebody listens to. */
+/** The trace of one read, which stays open across its batches. */
 export class TracedRead {
-  readonly #trace: Open<ReadTrace>
+  readonly #trace: MutableTrace<ReadTrace>
   #end!: (error: unknown) => void
 
   constructor(path: string | undefined) {
@@ -131,7 +129,7 @@ export class TracedRead {
         else reject(error)
       }
     })
-    // The error reaches the reader too.
+    // The reader receives the error itself, so it can be ignored here.
     channels.read.tracePromise(() => ended, this.#trace).catch(() => {})
   }
 

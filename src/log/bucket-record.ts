@@ -1,4 +1,5 @@
-// The file BUCKET, by which a directory remembers its bucket, also while it is opened without one.
+// Reads and writes the file BUCKET. It records which bucket a directory uses, even while the store is opened without
+// one.
 import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../base/errors.js'
@@ -10,11 +11,11 @@ export const BUCKET_FILE = 'BUCKET'
 export interface BucketRecord {
   /** The bucket's URL, without secrets. */
   readonly url: string
-  /** Whether a compaction has begun whose purge has not reached the bucket. */
+  /** Whether a compaction has begun, and the data that it removes has not yet been purged from the bucket. */
   readonly purge: boolean
-  /** The limit with which the store was last opened. Commands keep to it. */
+  /** The `localBytes` limit with which the store was last opened. The command-line tools respect it. */
   readonly localBytes?: number | undefined
-  /** The part of the history from which the directory was restored, and the lease that it took for that. */
+  /** The point in the bucket's history from which the directory was restored, and the lease that the restore acquired. */
   readonly origin?: { readonly lease: string; readonly manifest: string; readonly end: number }
 }
 
@@ -29,7 +30,8 @@ export async function readBucketRecord(directory: string): Promise<BucketRecord 
   } catch {
     // Handled like any other damage.
   }
-  // A needless purge costs restore points. A missed one would keep what somebody has erased.
+  // The file is damaged, so assume that a purge is due. A needless purge only costs restore points, whereas a missed
+  // one would keep erased data.
   return { url: '', purge: true }
 }
 

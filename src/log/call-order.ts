@@ -1,7 +1,8 @@
-// The writing calls of one `Store` take effect in the order in which they were made.
+// Makes the writing calls of one `Store` take effect in the order in which they were made.
 //
-// Appends keep their order in their queue. Every other writing call begins when all calls before it have settled, and later calls
-// wait until it has settled. So a client has at most one of them in flight, which deduplication relies on.
+// The append queue keeps appends in order. Any other writing call starts once all earlier calls have settled, and holds
+// back all later ones until it has settled itself. A client therefore has at most one such call in flight, which
+// deduplication relies on.
 
 import { CodedError, isUnreachable, isWriterUnavailable } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
@@ -12,33 +13,33 @@ import { isVaultError } from './codec/envelope.js'
 import { newestPosition, type Session } from './read/session.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 
-/** A call whose predecessors have settled. */
+/** Passed to a call once all earlier calls have settled. */
 export interface Slot {
   /** Returns the position that "everything up to now" means for the call. */
   position(): Promise<number>
 }
 
 export interface OrderOptions {
-  /** Calls of one batch that follow each other run together. Their work has to keep their order itself. */
+  /** Consecutive calls of the same batch run concurrently. They must preserve their order among themselves. */
   readonly batch?: 'meta' | 'snapshots'
   readonly signal?: AbortSignal | undefined
-  /** Lets it wait for the calls of `runBeside()` about the same thing too. */
+  /** Makes the call also wait for earlier `runBeside()` calls with the same subject. */
   readonly subject?: string
 }
 
-/** Calls that run together. */
+/** One call, or several calls of a batch that run concurrently. */
 interface Step {
   readonly batch: OrderOptions['batch']
   readonly barrier: Barrier
   calls: number
-  /** Settles when its predecessors have. */
+  /** Resolves when all earlier calls have settled. */
   readonly begun: Promise<void>
   readonly begin: () => void
   /** Rejects its calls, unless it has begun. */
   readonly fail: (error: unknown) => void
   hasFailed: boolean
   readonly onSettled: (() => void)[]
-  /** Whether somebody waits for it, so that no further calls join it. */
+  /** Set once `settled()` waits for this step. No further calls may join it then. */
   isAwaited?: true
   /** Called when its last call has settled. */
   end?: () => void
@@ -48,7 +49,7 @@ export class CallOrder {
   readonly #session: Session
   readonly #queue: AppendQueue
   readonly #shutdown: ShutdownSteps
-  /** The first one runs, or waits for appends. */
+  /** Only the first step is active. It is either running or waiting for earlier appends. */
   readonly #steps: Step[] = []
   readonly #subjects = new Locks()
 
@@ -58,13 +59,14 @@ export class CallOrder {
     this.#shutdown = shutdown
   }
 
-  /** Runs a writing call after all before it. `close()` waits for it. */
+  /** Runs a writing call after all earlier ones. `close()` waits for it. */
   async run<T>(
     work: (slot: Slot) => Promise<T>,
     { batch, signal, subject }: OrderOptions = {},
   ): Promise<T> {
     this.#session.refuseIfClosed()
-    // Values read nothing, so a store that has only these to finish refuses further calls at once.
+    // Setting a value needs no reads, so it registers no shutdown step, and a closing store can refuse further calls at
+    // once.
     const ended = batch === 'meta' ? undefined : this.#shutdown.begin('commands')
     const step = this.#stepFor(batch)
     try {
@@ -90,8 +92,8 @@ export class CallOrder {
   }
 
   /**
-   * Runs a call after all before it, while later calls go on, except for those about the same subject. It is for calls that wait
-   * for a consumer, which may be waiting for its own appends.
+   * Runs a call after all earlier ones, but holds back only later calls with the same subject. Use it for calls that
+   * wait for a consumer: the consumer may be waiting for its own appends, so holding those back would deadlock.
    */
   async runBeside<T>(subject: string, work: () => Promise<T>): Promise<T> {
     const earlier = this.run(async () => {})
@@ -153,7 +155,7 @@ export class CallOrder {
 
   async #runSteps(): Promise<void> {
     for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
-      // One that has failed holds nothing up, so the appends behind it time out together with those before it.
+      // A failed step does not wait, so the appends behind it time out together with those before it.
       if (step.calls > 0 && !step.hasFailed) await this.#queue.settledBefore(step.barrier.sequence)
       const { outage } = step.barrier
       if (outage === undefined || step.hasFailed) step.begin()
@@ -170,7 +172,7 @@ export class CallOrder {
     }
   }
 
-  /** Rejects all calls that have not begun. Otherwise each would take a whole timeout, one after the other. */
+  /** Rejects all waiting calls after an outage. Otherwise each would wait for a full timeout, one after the other. */
   #failWaiting(first: Step, error: CodedError): void {
     const { code, written: _, ...details } = error
     const notWritten = () =>
@@ -179,7 +181,7 @@ export class CallOrder {
       step.hasFailed = true
       step.fail(notWritten())
     }
-    // After an error of one node's journal, another node may take the appends.
+    // If only one node's journal failed, another node may still accept the appends.
     if (isUnreachable(error)) this.#queue.rejectHeld(first.barrier, notWritten)
   }
 

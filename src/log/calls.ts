@@ -1,4 +1,4 @@
-// Declares the writer calls that the log itself makes. Each feature declares its own in a file of this name.
+// Declares the calls that the log itself makes to the writer. Each feature declares its calls in its own calls.ts.
 
 import type { BucketStats, ClusterStats, StoreStats } from '../types/index.js'
 import type { Call, CallDeclaration } from './writer.js'
@@ -25,7 +25,7 @@ export const UPLOAD: CallDeclaration<undefined, void> = {
   lasts: 'long',
 }
 
-/** Resolves when a node has applied all that its journal has at the call. */
+/** Resolves when the node has applied every entry that its journal had at the time of the call. */
 export const CATCH_UP: CallDeclaration<undefined, void> = {
   name: 'catchUp',
   action: 'Reading',
@@ -39,7 +39,7 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
   right: 'read',
 }
 
-/** The figures that only the writer knows. */
+/** Returns the statistics that only the writer has. */
 export const WRITER_STATS: CallDeclaration<
   undefined,
   Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & {
@@ -47,20 +47,20 @@ export const WRITER_STATS: CallDeclaration<
   }
 > = { name: 'unsettled', action: 'stats()', right: 'read' }
 
-/** An entry of a journal. */
+/** Identifies an entry of a journal. */
 export interface EntryId {
   readonly journal: string
   readonly n: number
 }
 
-/** Returns the applied index that a node has on its disk. */
+/** Returns the last journal entry that the node has applied and saved to disk. */
 export const SAVED_INDEX: CallDeclaration<undefined, EntryId | undefined> = {
   name: 'savedPlace',
   action: 'backup()',
   right: 'read',
 }
 
-/** Records that a backup has the journal up to an entry, which may be pruned then. */
+/** Records that a backup covers the journal up to an entry, which allows pruning up to there. */
 export const NOTE_BACKUP: CallDeclaration<EntryId, void> = {
   name: 'noteBackup',
   action: 'backup()',
@@ -70,7 +70,10 @@ export const NOTE_BACKUP: CallDeclaration<EntryId, void> = {
 
 export type LockCall = Call<'go', 'conflict' | undefined>
 
-/** Locks what `execute()` decides on, from a callback until its reply. After the reply `conflict` a node calls back once more. */
+/**
+ * Acquires the lock for the entity or query of an `execute()`. The caller holds it from the writer's callback until it
+ * replies. If it replies `conflict`, a node calls back a second time.
+ */
 export const LOCK: CallDeclaration<string, void, LockCall> = {
   name: 'turn',
   action: 'execute()',
@@ -78,5 +81,5 @@ export const LOCK: CallDeclaration<string, void, LockCall> = {
   lasts: 'long',
 }
 
-/** The same if another caller has the lock. Otherwise it ends without a callback. */
+/** Like `LOCK`, but only if another caller holds the lock. Otherwise it returns without a callback. */
 export const JOIN_LOCK: typeof LOCK = { ...LOCK, name: 'joinLock', since: 3 }

@@ -1,4 +1,4 @@
-// Waits for pending appends, and closes the store.
+// Syncs and closes a store, after waiting for the writing calls that were made before.
 
 import { fromNative } from '../base/errors.js'
 import { channels, traced } from '../base/telemetry.js'
@@ -15,38 +15,38 @@ export async function afterEarlierWrites({ session, queue, order }: StoreContext
   await handedOver
 }
 
-export async function syncStore(open: StoreContext): Promise<void> {
-  await afterEarlierWrites(open)
-  await open.writer.call(SYNC, undefined)
+export async function syncStore(context: StoreContext): Promise<void> {
+  await afterEarlierWrites(context)
+  await context.writer.call(SYNC, undefined)
 }
 
-export function closeStore(open: StoreContext): Promise<void> {
-  const { path } = open
-  if (path === undefined) return closeContext(open)
-  const { readOnly } = open.info
-  const closed = traced(channels.closing, { path, readOnly }, () => closeContext(open))
+export function closeStore(context: StoreContext): Promise<void> {
+  const { path } = context
+  if (path === undefined) return closeContext(context)
+  const { readOnly } = context.info
+  const closed = traced(channels.closing, { path, readOnly }, () => closeContext(context))
   if (!readOnly) noteClosing(path, closed)
   return closed
 }
 
-async function closeContext(open: StoreContext): Promise<void> {
-  const { session, queue, info, state, writer } = open
+async function closeContext(context: StoreContext): Promise<void> {
+  const { session, queue, info, state, writer } = context
   writer.beginClosing()
-  // Without anything to wait for, the store refuses calls at once.
-  const ended = open.shutdown.close()
+  // If there is nothing to wait for, nothing is awaited, so that the store refuses further calls at once.
+  const ended = context.shutdown.close()
   if (ended !== undefined) await ended
   // A schema may read the store while it checks an append.
   const checked = queue.schemas?.settled()
   if (checked !== undefined) await checked
   if (queue.needsSession) await queue.handedOver()
-  // Properties of a closed store show its last state.
+  // The properties of a closed store keep their last values.
   info.refresh()
   const handedOver = queue.handedOver()
   const native = session.close()
   await handedOver
   await queue.schemas?.settled()
-  await open.order.settled()
-  await open.shutdown.last?.()
+  await context.order.settled()
+  await context.shutdown.last?.()
   await state.settled()
   if (writer.isOverRpc) await queue.drained()
   try {
@@ -54,19 +54,19 @@ async function closeContext(open: StoreContext): Promise<void> {
   } catch (error) {
     throw fromNative(error)
   } finally {
-    // Every pending append has its outcome by now or gets it, in a poisoned store too.
+    // Every pending append receives an outcome, even if the store is poisoned, so this cannot hang.
     await queue.drained()
     queue.detach()
     session.keys?.close()
-    open.shutdown.onClosed?.()
+    context.shutdown.onClosed?.()
   }
 }
 
-/** Reports that the owner of a store cannot go on with it, because of a file that this process has made there. */
+/** Warns that this process created a file in the store to which the store's owner cannot write. */
 export function warnOfForeignFile(path: string | null): void {
   if (path === null) return
   warn(
     'TETRALOG_FOREIGN_FILE',
-    `The owner of the store cannot write to ${path}, which belongs to the user of this process. Give the store's files to the owner with 'chown -R', and run this as the owner or as root.`,
+    `The owner of the store cannot write to ${path}, which belongs to the user of this process. Restore the ownership of the store's files with 'chown -R', and run this as the owner or as root.`,
   )
 }

@@ -1,11 +1,11 @@
-// Directories of stores that this thread is closing. Whoever opens one of them before that is done has probably forgotten
-// to wait.
+// Tracks the directories of stores that this thread is closing. If opening one of them fails on its lock, the program
+// probably forgot to await close(), and the error can say so.
 import { resolve } from 'node:path'
 import { stillClosing } from '../base/errors.js'
 
 const closing = new Set<string>()
 
-/** Notes that a writer's directory is in use until `closed` settles. */
+/** Records that a writer's directory is in use until `closed` settles. */
 export function noteClosing(directory: string, closed: Promise<void>): void {
   const path = resolve(directory)
   closing.add(path)
@@ -13,10 +13,10 @@ export function noteClosing(directory: string, closed: Promise<void>): void {
   closed.then(unregister, unregister)
 }
 
-/** Opens a directory. The error says so if its lock belongs to a store that is being closed here. */
+/** Runs `open`, and explains an ERR_LOCKED that is caused by a store that this thread is still closing. */
 export async function explainClosing<T>(directory: string, open: () => Promise<T>): Promise<T> {
   const path = resolve(directory)
-  // The store may be closed when the error comes, so this is asked before.
+  // Checked first, because closing may have finished by the time the error arrives.
   const wasClosing = closing.has(path)
   try {
     return await open()

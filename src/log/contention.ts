@@ -1,10 +1,14 @@
-// Which entities and queries callers of `execute()` compete for, in any process or node.
+// Tracks the entities and queries for which callers of `execute()` compete, across processes and nodes.
 //
-// A command takes no lock until it has lost a conflict. Its lock then marks the key, and other callers queue too, so that they
-// cannot overtake it for ever. Safety never depends on this, because every append is validated.
+// A command takes no lock until it has had a conflict. Its lock then marks the key as contended, and other callers
+// queue for the lock too, so that they cannot starve it. This affects only fairness, not correctness, because the
+// engine validates every append.
 import { hash } from 'node:crypto'
 
-/** Names a key among processes and nodes. It is a hash, because a key has the name of an entity, which may have to be erased. */
+/**
+ * Returns the mark that identifies a key across processes and nodes. It is a hash, because a key contains an entity
+ * name, which may have to be erased.
+ */
 export const markOf = (key: string): string => hash('sha256', key, 'hex').slice(0, 32)
 
 export type MarkListener = (mark: string, isSet: boolean) => void
@@ -12,9 +16,9 @@ export type MarkListener = (mark: string, isSet: boolean) => void
 const NONE: ReadonlySet<string> = new Set()
 
 export class Contention {
-  /** Returns the marks of a writer elsewhere. Undefined stands for an older one, whose callers all take the lock. */
+  /** Returns the marks of a remote writer. Undefined means an older writer, with which every command takes the lock. */
   ofWriter: () => ReadonlySet<string> | undefined = () => NONE
-  /** How often each mark is set here. */
+  /** The reference count of each mark that is set locally. */
   readonly #own = new Map<string, number>()
   readonly #listeners = new Set<MarkListener>()
 
@@ -26,7 +30,7 @@ export class Contention {
     return this.#own.has(mark) || ofWriter.has(mark)
   }
 
-  /** The marks that are set here. */
+  /** The marks that are set locally. */
   get marks(): string[] {
     return [...this.#own.keys()]
   }
@@ -53,7 +57,7 @@ export class Contention {
   }
 }
 
-/** Shows a caller only the marks of its own keys, which `ownKey` makes of the plain ones. */
+/** Shows a caller only the contention on its own keys. `ownKey` maps a key into that caller's namespace. */
 export class OwnContention extends Contention {
   readonly #whole: Contention
   readonly #ownKey: (key: string) => string

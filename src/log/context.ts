@@ -1,4 +1,9 @@
-// The context of an open store: what its methods and features share.
+// The log layer gives features ordered appends, reads, subscriptions and small durable values, whether the engine runs
+// in this thread, in another process or on a server. Features reach all of that through the `StoreContext` defined
+// here, which src/open/ assembles.
+//
+// Reads go through the `session` (read/), appends through the `queue` (append/), and all other changes through the
+// `writer`.
 
 import type { Integrity } from '../base/integrity.js'
 import type { Locks } from '../base/loop/locks.js'
@@ -24,16 +29,16 @@ import type { StateLog } from './state/state-log.js'
 import type { BucketBackup } from './upload.js'
 import type { Writer } from './writer.js'
 
-/** A read model that runs through this open store. */
+/** A projection that was started through this open store. */
 export interface OwnModel {
   readonly key: StateKey | undefined
-  /** Identifies the functions of the fold, in this process. */
+  /** Identifies the fold's functions within this process. */
   readonly functions: string
-  /** Settles when it has gone on from its saved state. */
+  /** Settles when the projection has resumed from its saved state. */
   readonly begun: Promise<unknown>
 }
 
-/** The context that every open store has. It reads through its session, and changes the store through its queue and its writer. */
+/** The parts that every open store has, however it was opened. */
 export interface StoreContext {
   readonly session: Session
   readonly queue: AppendQueue
@@ -43,7 +48,7 @@ export interface StoreContext {
   readonly info: StoreInfo
   /** The clock and timers of everything above the log. */
   readonly time: Time
-  /** The locks among this store's own callers. */
+  /** The `execute()` locks among this store's own callers. */
   readonly decisionLocks: DecisionLocks
   readonly contention: Contention
   readonly recentStates: RecentStates
@@ -52,19 +57,19 @@ export interface StoreContext {
   /** The steps that have to finish before the log closes. */
   readonly shutdown: ShutdownSteps
   readonly ownModels: Set<OwnModel>
-  /** This open store's consumers by name, running or on standby. A worker is one with `distribute`. */
+  /** This open store's consumers by name, whether running or on standby. Workers are those with `distribute`. */
   readonly ownConsumers: Map<string, 'handler' | 'worker'>
-  /** False if it was opened to be read, or with a token that is limited or may only read. */
+  /** False if the store is read-only, or its token is limited or allows only reading. */
   readonly maySaveState: boolean
-  /** Returns the permission of its present token, if it reaches its writer over RPC. */
+  /** Returns the permission of the current token. Set only if the writer is reached over RPC. */
   readonly permission?: () => Permission
   /** Whether its token may only read. */
   readonly hasReadToken?: boolean
   /** Whether its token is limited to some events. */
   readonly isLimited?: boolean | undefined
-  /** Set in a server for a limited token: what identifies its limits, and the deletion epoch that it may know. */
+  /** Set in a server for a limited token: the digest of its limits, and the deletion epoch that it is allowed to see. */
   readonly limits?: { readonly digest: string; readonly deletions: { readonly epoch: number } }
-  /** Calls back when a client has reconnected with a token that covers other events. Returns the function that ends this. */
+  /** Subscribes to reconnections with a token that covers different events. Returns a function that unsubscribes. */
   readonly onLimitsChanged?: (listener: () => void) => () => void
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
@@ -74,7 +79,7 @@ export interface StoreContext {
   bucket?: BucketBackup
   /** Set for a store on a server. */
   readonly connection?: () => Connection
-  /** Its options, if it shares its directory with other processes. */
+  /** The store's options, if it shares its directory with other processes. */
   readonly shared?: NativeOptions & {
     readonly directory: string
     readonly lockTimeoutMs?: number
@@ -82,19 +87,22 @@ export interface StoreContext {
   }
 }
 
-/** The context of a store that is its own writer. A feature extends it with what its handlers need. */
+/** The context of a store that is its own writer. Each feature extends it with what its call handlers need. */
 export interface WriterContext extends StoreContext {
-  /** The engine, also for what was called before the store began to close. */
+  /** The engine. Unlike `session.addon`, it remains available to calls that were made before the store began to close. */
   readonly addon: NativeStore
   /** The absolute path of its directory, if it is on disk. */
   readonly directory: string | undefined
   readonly submissions: Submissions
   readonly sharedLocks: SharedLocks
   readonly deduplication: Deduplication
-  /** Held from comparing a client's snapshot with the newest one until it is stored. */
+  /** Held while a client's snapshot is compared with the newest one and stored. */
   readonly snapshotLocks: Locks
-  /** The first use of the Merkle tree may take long, and calls that wait for it must not take all threads of the pool. */
+  /**
+   * Serialises use of the Merkle tree. Its first use may be slow, and waiting calls must not occupy the whole thread
+   * pool.
+   */
   readonly treeLock: Mutex
-  /** Held while indexes are counted, and one is declared or deleted. */
+  /** Held while an index is declared or deleted, including the count of existing indexes. */
   readonly indexLock: Mutex
 }

@@ -1,33 +1,34 @@
-// Locks for callers that decide on the same thing. If they all decided at once, all but one would have to retry.
+// Serialises commands that decide on the same entity or query. If they ran concurrently, all but one would have to
+// retry.
 
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { systemTime, type Timer } from '../base/loop/time.js'
 import { now } from '../base/platform.js'
 
-/** The longest time for which others wait for a caller. It goes on beside the next one then. */
+/** How long a holder may keep others waiting. After that the next caller gets the lock, and the two run concurrently. */
 const HOLD_MS = 1000
 
 export type Release = () => void
 
 interface Lock {
-  /** Identifies the present holder. */
+  /** The current holder's release function, which also identifies that holder. */
   release: Release | undefined
   heldSince: number
   /** The callers that wait, in order. */
   waiting: Set<() => void> | undefined
-  /** Ends the holder's time. It is set only while somebody waits. */
+  /** Releases the lock after HOLD_MS. It runs only while another caller waits. */
   timer: Timer | undefined
 }
 
 export class DecisionLocks {
-  /** By what is decided on. */
+  /** Keyed by the entity or query that is decided on. */
   readonly #locks = new Map<string, Lock>()
 
   isHeld(key: string): boolean {
     return this.#locks.has(key)
   }
 
-  /** Acquires a lock, at once if it is free. Fails on an abort. */
+  /** Acquires a lock, synchronously if it is free. Fails if the signal is aborted. */
   acquire(key: string, signal: AbortSignal | undefined): Release | Promise<Release> {
     signal?.throwIfAborted()
     const lock = this.#locks.get(key)
@@ -72,7 +73,7 @@ export class DecisionLocks {
   }
 
   #limitHolder(lock: Lock): void {
-    // The machine's time, because a caller that waits for its own lock would stop a test whose time is frozen.
+    // Uses real time. With a frozen fake clock, a caller that waits for its own lock would otherwise hang the test.
     const leftMs = Math.max(lock.heldSince + HOLD_MS - now(), 0)
     lock.timer ??= systemTime.after(leftMs, lock.release as Release)
   }

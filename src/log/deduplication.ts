@@ -1,10 +1,11 @@
-// Makes the calls that are declared as `once` take effect exactly once.
+// Makes calls that are declared as `once` take effect exactly once, even if they are retried.
 //
-// The state log has a record of each client's newest call. It is written in the same commit as the effect, so it is replicated
-// with it. A client has one such call in flight at a time, so one record is enough.
+// The state log has a record of each client's latest call. The record is written in the same commit as the call's
+// effect, so the two are replicated together. One record is enough, because a client has only one such call in flight.
 //
-// Invariant: a retry first writes its attempt into the record, and every effect is fenced by the record as its attempt has read
-// it. So once a retry runs, no earlier attempt can take effect, on any node, however far it had come.
+// Invariant: a retry first writes its attempt number into the record, and every effect is fenced by the record as its
+// own attempt read it. So once a retry is running, no earlier attempt can take effect on any node, however far it had
+// progressed.
 import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '../base/errors.js'
 import { Locks } from '../base/loop/locks.js'
 import { dateNow, now } from '../base/platform.js'
@@ -15,20 +16,20 @@ import type { Effect, FencingToken, NewValue, RetryHeader } from './writer.js'
 const CLIENTS = 'client/'
 /** The newest `time` of all records that were pruned. A call up to this time may have lost its record. */
 const HORIZON = 'clientHorizon'
-/** A record is kept for this long after its call. */
+/** How long a record is kept after its call. */
 export const RECORD_MS = 3_600_000
 const PRUNE_MS = 600_000
 
 interface ClientRecord extends Omit<RetryHeader, 'client'> {
   /** The writer's clock when it wrote this. */
   readonly writtenAt: number
-  /** What the call is about to do, if its effect is not a commit of its own. */
+  /** The result of `Effect.plan()`, for a call whose effect is not a commit to the state log. */
   readonly plan?: unknown
-  /** Set when the call has taken effect. It never has names or values of the application. */
+  /** Set once the call has taken effect. It never contains the application's names or values. */
   readonly done?: { readonly result?: unknown }
 }
 
-/** The effect of one attempt of a call. Without a header the call cannot be repeated, and needs no record. */
+/** One attempt of a call. A call without a retry header cannot be repeated, so it needs no record. */
 class Attempt implements Effect {
   fencingTokens: readonly FencingToken[] = []
   isCommitted = false
@@ -94,7 +95,7 @@ class Attempt implements Effect {
 
 export class Deduplication {
   readonly #state: StateLog
-  /** Fencing tokens apply only on nodes. In one writer, this keeps a retry from running beside its original. */
+  /** Keeps a retry from running concurrently with its original in one writer. Fencing tokens do this only on nodes. */
   readonly #clients = new Locks()
   #pruneAt = 0
 
@@ -102,16 +103,18 @@ export class Deduplication {
     this.#state = state
   }
 
-  /** Runs a call, or returns the result that it has had. `work` runs again if another node has changed what it depends on. */
+  /** Runs a call, or returns its recorded result. `work` is repeated if another node changes a value that it depends on. */
   run<T>(header: RetryHeader | undefined, work: (effect: Effect) => Promise<T>): Promise<T> {
-    if (header === undefined) return untilCurrent(() => perform(new Attempt(this.#state), work))
+    if (header === undefined) return retryIfOutdated(() => perform(new Attempt(this.#state), work))
     const checked = checkedHeader(header)
     if (now() >= this.#pruneAt) {
       this.#pruneAt = now() + PRUNE_MS
-      // What is left is pruned the next time.
+      // If this fails, the next run prunes the rest.
       this.prune(dateNow()).catch(() => {})
     }
-    return this.#clients.run(checked.client, () => untilCurrent(() => this.#runOnce(checked, work)))
+    return this.#clients.run(checked.client, () =>
+      retryIfOutdated(() => this.#runOnce(checked, work)),
+    )
   }
 
   async #runOnce<T>(header: RetryHeader, work: (effect: Effect) => Promise<T>): Promise<T> {
@@ -125,7 +128,7 @@ export class Deduplication {
     }
     const same = record?.sequence === header.sequence ? record : undefined
     if (same?.done !== undefined) return same.done.result as T
-    // Its client has given this attempt up, and nobody waits for the error.
+    // The client has abandoned this attempt, so the error reaches nobody.
     if (header.sequence < (record?.sequence ?? 0) || header.attempt < (same?.attempt ?? 0))
       throw callExpired(undefined)
     const attempt = new Attempt(this.#state, header, fencingTokens, same?.plan)
@@ -137,7 +140,7 @@ export class Deduplication {
     return { kind: 'node', name, value: await this.#state.get('node', name) }
   }
 
-  /** Removes the records of clients that have not written for a while. The horizon moves first, so no call runs twice. */
+  /** Removes the records of idle clients. The horizon is advanced first, so that no call can run twice. */
   async prune(time: number): Promise<void> {
     for await (const page of this.#state.list('node', CLIENTS)) {
       const old = page
@@ -172,7 +175,7 @@ async function perform<T>(attempt: Attempt, work: (effect: Effect) => Promise<T>
   }
 }
 
-async function untilCurrent<T>(work: () => Promise<T>): Promise<T> {
+async function retryIfOutdated<T>(work: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await work()
@@ -182,7 +185,7 @@ async function untilCurrent<T>(work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** A time beyond this could move the horizon to where no later time exists. */
+/** A later time could push the horizon so far that no new call could be after it. */
 const LATEST_TIME = 2 ** 48
 
 function checkedHeader(header: RetryHeader): RetryHeader {

@@ -1,4 +1,4 @@
-// Information about a store: the state that its properties show, and counts and sizes.
+// Provides the values of a store's properties, such as `id` and `damage`, and the result of `stats()`.
 
 import { fromNative, toDamage } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
@@ -25,10 +25,10 @@ export class StoreInfo {
   #text = ''
   #info!: Info
   #state = -1
-  /** The text that was last made of both. */
+  /** Caches the JSON of the local info merged with the writer's. */
   #joined: { readonly own: Info; readonly ofWriter: OfWriter; readonly text: string } | undefined
 
-  /** `ofWriter` returns what only the writer knows, if the engine is a reader beside it. */
+  /** Pass `ofWriter` if this engine is only a reader, and another one writes the store. */
   constructor(session: Session, ofWriter?: () => OfWriter) {
     this.#session = session
     this.#ofWriter = ofWriter
@@ -55,7 +55,7 @@ export class StoreInfo {
     return this.refresh().damage
   }
 
-  /** All of it as JSON, for clients. */
+  /** The whole info as JSON, for clients. */
   get text(): string {
     const own = this.refresh()
     const ofWriter = this.#ofWriter?.()
@@ -71,7 +71,7 @@ export class StoreInfo {
     return this.#joined.text
   }
 
-  /** Asks the engine for the state. After close() it stays as it was. */
+  /** Fetches the current info from the engine. After close(), it returns the last one. */
   refresh(): Info {
     if (this.#session.closed) return this.#info
     const { native } = this.#session

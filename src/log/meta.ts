@@ -1,4 +1,4 @@
-// store.meta: small values of the application, as JSON.
+// Implements `store.meta`, which keeps the application's small values as JSON in the state log.
 
 import { parseJson } from '../base/platform.js'
 import { readFields } from '../base/validate/options.js'
@@ -37,7 +37,7 @@ export function metaOf({ state, order }: StoreContext): Meta {
   }
 }
 
-/** Returns a function that turns values into JSON, in memory that it uses again. */
+/** Returns a function that encodes values as JSON, reusing one buffer. */
 function encoder(): (value: unknown) => Uint8Array {
   let packer: Packer | undefined
   return (value) => {

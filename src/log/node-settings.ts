@@ -4,7 +4,7 @@ import type { Journal } from '../types/index.js'
 export interface PeerAddress {
   readonly url: URL
   readonly token: string | undefined
-  /** These three are in PEM. */
+  /** `ca`, `cert` and `key` are in PEM format. */
   readonly ca: string | undefined
   readonly cert: string | undefined
   readonly key: string | undefined

@@ -1,15 +1,15 @@
-// The writer's own appends.
+// Appends that the writer makes itself, while it handles a call.
 
 import { KeepAlive } from '../base/loop/alive.js'
 import { Outcomes } from './append/receipt.js'
 import type { WriterContext } from './context.js'
 
-/** Appends for a handler. The queue of the program's appends may be waiting for the handler's own call. */
+/** Appends on behalf of a call handler. It bypasses the append queue, which may be waiting for that very call. */
 export async function appendHere(
   { queue, submissions }: WriterContext,
   events: object,
 ): Promise<void> {
-  // Submissions are usually those of other processes, and keep this one alive no more than a socket does.
+  // Submissions usually come from other processes, so they do not keep this one alive by themselves.
   const alive = new KeepAlive()
   const appending = submissions.append(await queue.pack(events, {}))
   alive.set(true)

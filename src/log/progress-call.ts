@@ -3,7 +3,7 @@ import { offAbort, onAbort } from '../base/loop/abort.js'
 import type { Progress } from '../types/index.js'
 import type { Call } from './writer.js'
 
-/** Makes a call that stops on an abort, and if the listener throws. */
+/** Runs a call that reports progress. The call is stopped if the signal is aborted or the listener throws. */
 export async function withProgress<T>(
   signal: AbortSignal | undefined,
   onProgress: ((progress: Progress) => void) | undefined,
@@ -29,7 +29,7 @@ export async function withProgress<T>(
   }
 }
 
-/** The handler's side. A caller that has gone receives no progress. */
+/** Sends progress from a handler to its caller. Errors are ignored, because the caller may have disconnected. */
 export function reportProgress(call: Call<Progress>, progress: Progress): void {
   Promise.resolve(call.ask?.(progress)).catch(() => {})
 }

@@ -1,15 +1,18 @@
-// A cache of the most recent states. It spares hot entities a lookup in the state log, and most of their events.
+// An LRU cache of fold states. For a hot entity, it saves a lookup in the state log and the replay of most events.
 import type { DataKey } from './codec/envelope.js'
 import type { CopiedState, StateKey } from './state/saved-states.js'
 
 const MAX_STATES = 256
-/** Bytes of the largest state that is kept here. */
+/** The size of the largest state that is cached. */
 const MAX_BYTES = 4 << 10
 
 export interface RecentState extends CopiedState {
-  /** Number of events in it that no saved state has. */
+  /** The number of events that were applied since the state was last saved. */
   readonly unsaved: number
-  /** Number of times that retention rules had hidden events. A state that was saved since may have more of them. */
+  /**
+   * How often retention rules had hidden events when it was cached. A state saved since then may cover more hidden
+   * events.
+   */
   readonly expiries: number
   /** The data keys of its events. */
   readonly keys: readonly DataKey[] | undefined
@@ -40,7 +43,7 @@ export class RecentStates {
     this.#states.delete(key)
   }
 
-  /** Drops the states that were made with a data key, which is erased. */
+  /** Drops the states that were computed with a data key that has now been erased. */
   deleteWith(erased: DataKey): void {
     for (const [key, { keys }] of this.#states) if (keys?.includes(erased)) this.#states.delete(key)
   }

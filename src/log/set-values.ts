@@ -1,4 +1,4 @@
-// The handler of the call by which other processes set values.
+// Handles the call with which other processes set `meta` values and snapshots.
 import { invalidArgument } from '../base/errors.js'
 import type { WriterContext } from './context.js'
 import type { SentValue } from './state/calls.js'
@@ -29,7 +29,7 @@ export async function setValues(
 const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
   kind === 'snapshot' && isKeyOfNewest(name)
 
-/** The newest snapshot of an entity stays, also if another client has saved it since this one has checked. */
+/** Drops snapshots that are older than the stored one, which another client may have saved after this client checked. */
 async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
   const [kept, fencingTokens] = [[] as NewValue[], [] as FencingToken[]]
   for (const { kind, name, value, restsOn } of values) {
@@ -43,7 +43,10 @@ async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[
   return { kept, fencingTokens }
 }
 
-/** A client of protocol version 1 has no retry header. Its retry is left out if the name has another value than before the call. */
+/**
+ * Handles a retry from a client of protocol version 1, which sends no retry header. A value is skipped if the stored
+ * one has changed since the original call.
+ */
 async function withoutReplaced(
   state: StateLog,
   values: readonly SentValue[],
@@ -53,7 +56,7 @@ async function withoutReplaced(
     await state.settled()
     return state.get('meta', name).then(
       (now) => (now && before ? Buffer.compare(now, before) === 0 : (now ?? null) === before),
-      // Setting a value is the way to replace one that cannot be read.
+      // A value that cannot be read can only be repaired by setting it, so allow that.
       () => true,
     )
   }

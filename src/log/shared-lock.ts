@@ -1,4 +1,5 @@
-// The decision lock among all processes and nodes of a store. The writer keeps it, and a command takes it only among rivals.
+// Extends the lock of `execute()` to all processes and nodes of a store. The writer keeps the lock, and a command
+// requests it only under contention.
 
 import { hasCode } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -14,7 +15,7 @@ export interface NodeLocks {
   take(key: string, signal: AbortSignal | undefined): Promise<() => void>
 }
 
-/** The writer's side. */
+/** The writer's side of the lock. */
 export class SharedLocks {
   readonly #locks = new DecisionLocks()
   readonly #contention: Contention
@@ -23,7 +24,10 @@ export class SharedLocks {
     this.#contention = contention
   }
 
-  /** Notifies a caller when it has the lock, which it holds until it replies. On a node, `nodes` makes that fair. */
+  /**
+   * Acquires the lock, calls the caller back, and holds the lock until the caller replies. On a node, `nodes` extends
+   * the lock to the other nodes.
+   */
   async hold(key: string, call: LockCall, nodes?: NodeLocks): Promise<void> {
     const { signal } = call
     const decide = () => Promise.race([aborted(signal), call.ask?.('go')])
@@ -43,13 +47,16 @@ export class SharedLocks {
     }
   }
 
-  /** Does the same if anybody has the lock. Otherwise callers that merely saw a mark would keep it alive for each other. */
+  /**
+   * Like `hold()`, but only if the lock is held. Otherwise callers that merely saw a mark would keep it set for each
+   * other.
+   */
   async join(key: string, call: LockCall, nodes?: NodeLocks): Promise<void> {
     if (this.#locks.isHeld(key) || nodes?.isContended(key)) await this.hold(key, call, nodes)
   }
 }
 
-/** The side of one command. */
+/** One command's side of the lock. */
 export class SharedLock {
   /** Whether the command has asked for the lock. */
   isRequested = false
@@ -74,7 +81,7 @@ export class SharedLock {
     return this.#request(LOCK)
   }
 
-  /** Waits for the lock if another caller has it. An older writer cannot tell. */
+  /** Waits for the lock if another caller holds it. An older writer lacks this call, so then the lock is always taken. */
   join(): Promise<void> {
     return this.#request(JOIN_LOCK).catch((error: unknown) => {
       if (!hasCode(error, 'ERR_FORMAT')) throw error
@@ -82,10 +89,11 @@ export class SharedLock {
     })
   }
 
-  /** Waits until the rivals let this command go first. */
+  /** Waits until this command has priority over competing ones. */
   async afterConflict(isOnNode: boolean): Promise<void> {
     if (isOnNode) return this.#takeTicket()
-    // A lock that is held may be about to expire. It is released after the request for the next one, so the key stays marked.
+    // The lock that this command holds may be about to expire. Request it again before releasing it, so the key stays
+    // marked.
     const releaseHeld = this.#reply
     this.#reply = undefined
     const taking = this.take()
@@ -93,7 +101,7 @@ export class SharedLock {
     return taking
   }
 
-  /** Rivals on other nodes wait only for a ticket. */
+  /** Acquires the cluster-wide ticket, which is the only lock that commands on other nodes wait for. */
   async #takeTicket(): Promise<void> {
     if (this.#hasTicket) return
     this.#hasTicket = true
@@ -110,7 +118,7 @@ export class SharedLock {
   #request(declared: typeof LOCK): Promise<void> {
     const signal = this.#signal
     this.isRequested = true
-    // A call that is retried after it got the lock is answered at once.
+    // If RPC repeats the call after the lock was granted, reply immediately.
     const ask = (): Promise<'conflict' | undefined> | undefined => {
       const onGo = this.#onGo
       this.#onGo = undefined
@@ -120,7 +128,7 @@ export class SharedLock {
         onGo()
       })
     }
-    // The writer may call back before `#next()` listens.
+    // Deferred, because the writer could otherwise call back before `#next()` is listening.
     const ended = Promise.resolve()
       .then(() => this.#writer.call(declared, this.#key, { signal, ask }))
       .then(() => {

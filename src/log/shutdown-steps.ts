@@ -1,36 +1,40 @@
-// The steps that have to finish before the log closes, in stages. Subscriptions and reads need not: closing ends them.
+// Runs the work that must finish before the log closes, in stages. Reads and subscriptions need no step: closing just
+// ends them.
 
 import { closed } from '../base/errors.js'
 
 /**
- * Servers let the calls of their clients finish. Consumers and imports append until they have ended, and commands that are
- * being stored get their answers. Projections see all that, and save their states. Then a node notifies the others that it has
- * gone.
+ * The stages, in order. Servers first let their clients' calls finish. Consumers and imports may append until they have
+ * stopped, and commands that are being stored receive their results. Projections then apply all of those events and
+ * save their states. Finally, a node tells the others that it is leaving.
  */
 const STAGES = ['servers', 'consumers', 'commands', 'projections', 'node'] as const
 export type Stage = (typeof STAGES)[number]
 
 export class ShutdownSteps {
   readonly #byStage = new Map<Stage, Set<() => Promise<void>>>()
-  /** Ends what has to end while the lock is held, but keeps no call from being refused at once. */
+  /**
+   * A final step that runs while the store's lock is still held. Unlike the stages, it does not delay refusing new
+   * calls.
+   */
   last: (() => Promise<void>) | undefined
-  /** Ends what the writer has needed until it closed. */
+  /** Releases resources that the writer needed until it was closed. */
   onClosed: (() => void) | undefined
   #isClosing = false
-  /** Number of stages that have begun to end. */
+  /** The number of stages that have started. */
   #ending = 0
 
-  /** Whether the store has begun to close, so that nothing more is to be added. */
+  /** Whether the store has begun to close. No new steps should be added then. */
   get isClosing(): boolean {
     return this.#isClosing
   }
 
-  /** Whether closing has reached a stage, so that it takes no more steps. */
+  /** Whether a stage has started, after which steps added to it would not run. */
   hasReached(stage: Stage): boolean {
     return this.#ending > STAGES.indexOf(stage)
   }
 
-  /** Adds a function that ends something when the store closes. Returns a function that takes it back. */
+  /** Registers a function to run when the store closes. Returns a function that unregisters it. */
   add(stage: Stage, close: () => Promise<void>): () => void {
     const steps = this.#byStage.get(stage) ?? new Set()
     this.#byStage.set(stage, steps)
@@ -40,7 +44,7 @@ export class ShutdownSteps {
     }
   }
 
-  /** Lets work end before the log closes, until the returned function is called. Throws if it comes too late. */
+  /** Makes a stage wait until the returned function is called. Throws ERR_CLOSED if the stage has already started. */
   begin(stage: Stage): () => void {
     if (this.hasReached(stage)) throw closed()
     let end = (): void => {}
@@ -54,7 +58,7 @@ export class ShutdownSteps {
     }
   }
 
-  /** Ends everything, stage by stage. Returns undefined if there is nothing to wait for. */
+  /** Runs all steps, stage by stage. Returns undefined if there are none. */
   close(): Promise<void> | undefined {
     this.#isClosing = true
     const isEmpty = [...this.#byStage.values()].every((steps) => steps.size === 0)
@@ -67,7 +71,7 @@ export class ShutdownSteps {
     for (const stage of STAGES) {
       this.#ending++
       const steps = [...(this.#byStage.get(stage) ?? [])]
-      // Each reports its errors to its own owner. The log closes in any case.
+      // Each step reports errors to its own owner. The log must close regardless.
       if (steps.length > 0) await Promise.allSettled(steps.map((close) => close()))
     }
   }

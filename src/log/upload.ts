@@ -1,4 +1,4 @@
-// The backup to a bucket, as the rest of a store sees it.
+// The interface through which the rest of a store uses its continuous backup to a bucket.
 import { isUnknownCall } from '../base/error-data.js'
 import { bucketError } from '../base/errors.js'
 import type { BucketStats } from '../types/index.js'
@@ -6,7 +6,7 @@ import { UPLOAD } from './calls.js'
 import { afterEarlierWrites } from './close.js'
 import type { StoreContext } from './context.js'
 
-/** The engine adds the rest. */
+/** `coldBytes` comes from the engine instead. */
 export type UploadStats = Omit<BucketStats, 'coldBytes'>
 
 export interface BucketBackup {
@@ -14,8 +14,8 @@ export interface BucketBackup {
   /** Resolves when the bucket has everything that is synced. */
   upload(): Promise<void>
   /**
-   * Runs a compaction, and then ends all earlier restore points, also if it has failed. `purged` rejects if the bucket fails, and
-   * the purge then goes on by itself.
+   * Runs a compaction, and then removes all earlier restore points, even if the compaction failed. If the bucket fails,
+   * `purged` rejects and the purge continues in the background.
    */
   purgeAfter<T>(compact: () => Promise<T>): Promise<{ result: T; purged: Promise<void> }>
   /** Makes `close()` give up after some time, even if its uploads make progress. */
@@ -26,12 +26,12 @@ export interface BucketBackup {
 export const unconfigured = (): Error =>
   bucketError(
     'unconfigured',
-    'The store has no bucket to upload to: give the process that writes it the option bucket, or --bucket.',
+    'The store has no bucket to upload to: set the option bucket, or --bucket, in the process that writes it.',
   )
 
-export async function uploadStore(open: StoreContext): Promise<void> {
-  await afterEarlierWrites(open)
-  await open.writer.call(UPLOAD, undefined).catch((error: unknown) => {
+export async function uploadStore(context: StoreContext): Promise<void> {
+  await afterEarlierWrites(context)
+  await context.writer.call(UPLOAD, undefined).catch((error: unknown) => {
     throw isUnknownCall(error) ? unconfigured() : error
   })
 }

@@ -1,4 +1,5 @@
-// The writer of a store, as everything above the log calls it: in this thread, or over RPC.
+// The interface through which features change a store. The writer may be in this thread or behind RPC, and callers need
+// not know which. Each call is described by a `CallDeclaration`.
 
 import type { Permission } from '../base/permissions.js'
 
@@ -21,7 +22,10 @@ export interface NewValue {
   readonly restsOn: number
 }
 
-/** A value that must still be as it was read when a set runs on a node. Elsewhere nobody else sets values. */
+/**
+ * A precondition of a commit: this value must be unchanged since it was read. Only nodes check it, because any other
+ * store has a single writer.
+ */
 export interface FencingToken {
   readonly kind: StateKind
   readonly name: string
@@ -32,7 +36,7 @@ export interface FencingToken {
 export interface RetryHeader {
   /** A random id of the `Store` that makes the call. */
   readonly client: string
-  /** Counts the calls of that client. */
+  /** The number of the call among those of its client. */
   readonly sequence: number
   /** Above 0 if an earlier attempt, or an earlier call whose outcome is unknown, may still be in flight. */
   readonly attempt: number
@@ -42,11 +46,11 @@ export interface RetryHeader {
 
 /** How the handler of a `once` call changes the store. */
 export interface Effect {
-  /** They fail once a later attempt has begun. A change that does not go through `commit()` has to be fenced by them. */
+  /** Preconditions that fail once a later attempt has begun. A change that bypasses `commit()` must be fenced with them. */
   readonly fencingTokens: readonly FencingToken[]
   /**
-   * Sets values, and records the result for retries, in one commit. Values beyond `COMMIT_VALUES` go in commits before it. The
-   * result must not have data of the application.
+   * Sets values and records the result for retries, in one commit. If there are more than `COMMIT_VALUES` values, the
+   * excess is committed first. The result must not contain application data.
    */
   commit(
     values: readonly NewValue[],
@@ -54,38 +58,38 @@ export interface Effect {
     fencingTokens?: readonly FencingToken[],
   ): Promise<void>
   /**
-   * For an effect that takes place elsewhere: records what `decide` returns, and returns the same to every retry. The effect has
-   * to be idempotent for that plan.
+   * For an effect outside the state log. Records the result of `decide`, and returns that same plan to every retry. The
+   * effect must be idempotent for a given plan.
    */
   plan<T>(decide: () => Promise<T>): Promise<T>
 }
 
-/** One call, as its caller has made it. */
+/** The options of one call, and the facts about it that its handler needs. */
 export interface Call<Request = never, Reply = unknown> {
-  /** Ends it early. A reason that is text is sent over RPC. */
+  /** Cancels the call. If the abort reason is a string, it is sent over RPC. */
   readonly signal?: AbortSignal | undefined
-  /** Whether it was sent before, over a connection that was lost, and so may have been done. */
+  /** Whether the call was already sent over a connection that was lost, and so may have taken effect. */
   readonly isRepeated?: boolean | undefined
   /** Whether it came over RPC, from one of several processes. */
   readonly isOverRpc?: boolean | undefined
-  /** Set if a client has sent it with one. */
+  /** The retry header, if the client sent one. */
   readonly retry?: RetryHeader | undefined
   /** Sends the caller a notification or a callback request while the call runs. */
   ask?(request: Request): Reply | Promise<Reply>
 }
 
 /**
- * All that clients and servers know of a call. The feature that makes the call declares it, and `open/handlers.ts` binds its
- * handler.
+ * Describes a call to both clients and servers. The feature that makes the call declares it, and `open/handlers.ts`
+ * binds it to its handler.
  */
 export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
-  /** Its name in messages. */
+  /** The call's name in the RPC protocol. */
   readonly name: string
-  /** What the program has tried, as the subject of an error message. */
+  /** The operation as the user knows it, such as 'append()'. Error messages begin with it. */
   readonly action: string
   /** The permission that the call needs. */
   readonly right: Permission
-  /** Set if callers have another way with older writers: the first version of the RPC protocol that has the call. */
+  /** The first version of the RPC protocol that has the call. Set only if callers have a fallback for older writers. */
   readonly since?: number
   /** A `long` call may wait for others. A `long-lived` one lasts until it is stopped, and keeps no process alive. */
   readonly lasts?: 'long' | 'long-lived'
@@ -99,11 +103,11 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
    * - `checkpoint`: it saves what can be computed again, and the handler keeps a newer one.
    */
   readonly writes?: 'append' | 'once' | 'checkpoint'
-  /** Whether later calls of its `Store` run beside it. It has a client id of its own then. */
+  /** Whether later calls of the same `Store` may run concurrently with it. If so, it uses a separate client id. */
   readonly runsBeside?: true
-  /** Returns the packed appends among its arguments, which get a server's own settings in their retry headers. */
+  /** Returns the packed appends in the arguments, so that a server can write its own settings into their retry headers. */
   readonly appendsOf?: (args: Args) => Uint8Array | null
-  /** Whether it decides on what it reads, so that a node has to catch up with its journal first. */
+  /** Whether the handler acts on what it reads, in which case a node must first catch up with its journal. */
   readonly decides?: true
   /** Whether it may hide events, or show them again. */
   readonly hides?: true
@@ -120,10 +124,13 @@ export interface Writer {
     args: NoInfer<Args>,
     call?: NoInfer<C>,
   ): Promise<Result>
-  /** Says that the store begins to close. Calls go on. */
+  /** Announces that the store is closing. Calls are still accepted. */
   beginClosing(): void
-  /** Ends the calls that are left. */
+  /** Ends any remaining calls. */
   close(): Promise<void>
-  /** Says that an answer had values of the state log, which the next node of this client must have too. */
+  /**
+   * Records that the client has read values from the state log. If it switches to another node, that node must have
+   * them too.
+   */
   noteValuesRead?(): void
 }

@@ -1,5 +1,5 @@
-// Callbacks for aborts. A signal gets one listener for all of them, because Node.js warns of a leak when it has more
-// than ten.
+// Helpers for AbortSignals. All callbacks for a signal share one listener, because Node.js warns about a leak when a
+// signal has more than ten.
 type Callback = () => void
 
 class AbortCallbacks {
@@ -8,7 +8,7 @@ class AbortCallbacks {
 
   readonly #onAbort = (): void => {
     const callbacks = [...this.#callbacks]
-    // Node.js keeps a signal of `AbortSignal.any()` for as long as it has a listener, and with it all that its reason refers to.
+    // Node.js retains a signal from `AbortSignal.any()`, and everything its reason refers to, while it has a listener.
     for (const callback of callbacks) this.delete(callback)
     for (const callback of callbacks) callback()
   }
@@ -30,7 +30,7 @@ class AbortCallbacks {
 
 const bySignal = new WeakMap<AbortSignal, AbortCallbacks>()
 
-/** Calls back when the signal is aborted, until `offAbort`. The callback must not throw. */
+/** Registers a callback for the signal's abort, until `offAbort()` removes it. The callback must not throw. */
 export function onAbort(signal: AbortSignal | undefined, callback: Callback): void {
   if (signal === undefined) return
   let callbacks = bySignal.get(signal)
@@ -41,12 +41,11 @@ export function onAbort(signal: AbortSignal | undefined, callback: Callback): vo
   callbacks.add(callback)
 }
 
-/** Removes a callback. */
 export function offAbort(signal: AbortSignal | undefined, callback: Callback): void {
   if (signal !== undefined) bySignal.get(signal)?.delete(callback)
 }
 
-/** Settles like a promise, or rejects with the signal's reason, if it is aborted before. */
+/** Settles like `promise`, but rejects with the signal's reason if the signal is aborted first. */
 export function unlessAborted<T>(
   promise: T | Promise<T>,
   signal: AbortSignal | undefined,

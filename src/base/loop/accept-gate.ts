@@ -1,12 +1,13 @@
-// Lets new connections in while old ones keep a server busy. Node.js accepts one connection in each turn of the event loop,
-// and a turn takes as long as the work of all busy connections. So that work waits while connections are being accepted.
+// Keeps a busy server from starving new connections. Node.js accepts only one connection per turn of the event loop,
+// and a turn lasts as long as the work of all busy connections. The gate therefore delays that work while connections
+// are being accepted.
 import { setImmediate } from '../platform.js'
 
-/** In a flood of new connections, the old ones go on after so many. */
+/** During a flood of new connections, existing ones are served after this many accepts. */
 const MAX_ACCEPTS = 64
 
 export class AcceptGate {
-  /** Is set while the gate is closed. */
+  /** The delayed work. Defined only while the gate is closed. */
   #waiting: (() => void)[] | undefined
   #accepts = 0
   #hasAccepted = false
@@ -24,7 +25,7 @@ export class AcceptGate {
     setImmediate(this.#endTurn)
   }
 
-  /** Runs work now, or in the order of the calls when the gate opens. */
+  /** Runs the work immediately if the gate is open, and otherwise queues it until the gate opens. */
   run(work: () => void): void {
     if (this.#waiting === undefined) work()
     else this.#waiting.push(work)

@@ -1,7 +1,7 @@
-// Keeps the process alive during waits that Node.js does not know of.
+// Keeps the process alive during waits that Node.js cannot see, such as a wait for one of the engine's threads.
 import { clearInterval, setInterval } from '../platform.js'
 
-/** The longest interval that Node.js knows. Its timer only represents those who wait. */
+/** The longest interval that Node.js supports. It suits a timer that exists only to keep the process alive. */
 export const FOREVER_MS = 2 ** 31 - 1
 
 export class KeepAlive {

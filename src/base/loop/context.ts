@@ -1,11 +1,11 @@
-// The async context of callbacks, as an AsyncLocalStorage sees it.
+// Preserves the caller's async context, as AsyncLocalStorage sees it, for callbacks that run later.
 import { AsyncResource } from 'node:async_hooks'
 
 const NAME = 'tetralog.callback'
 
 /**
- * Returns a function that runs in the async context of now, whoever calls it. What one call does to its context, as by
- * `enterWith()`, reaches neither the next call nor the caller.
+ * Binds a function to the current async context. If one invocation changes its context, for example with `enterWith()`,
+ * the change affects neither the next invocation nor the invoker.
  */
 export function inPresentContext<A extends readonly unknown[], R>(
   run: (...args: A) => R,
@@ -13,7 +13,7 @@ export function inPresentContext<A extends readonly unknown[], R>(
   const present = new AsyncResource(NAME)
   return (...args) =>
     present.runInAsyncScope(() =>
-      // Node.js before 24 keeps changes in the resource that is running, so each call gets one of its own.
+      // Before version 24, Node.js stores such changes in the running resource, so each invocation needs its own.
       new AsyncResource(NAME).runInAsyncScope(() => run(...args)),
     )
 }

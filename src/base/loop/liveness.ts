@@ -1,9 +1,10 @@
-// The liveness rule of the RPC client and the journals: a connection is alive while bytes move in either direction.
+// Detects dead connections for the RPC client and the journals. A connection is alive while bytes move in either
+// direction.
 //
-// Its owner calls `tick()` from a timer while calls are pending. Silence is counted in ticks and not by the clock, so a process
-// that was busy or suspended does not blame its peer.
+// The connection's owner calls `tick()` from a timer while calls are pending. Silence is counted in ticks rather than
+// clock time, so that a process that was busy or suspended does not blame its peer.
 
-/** Uploads are assumed to be at least this fast, in bytes a millisecond. */
+/** The slowest upload that is assumed, in bytes per millisecond. */
 const SLOWEST_UPLOAD = 50
 /** The most bytes that the kernel and proxies are assumed to buffer. */
 const MAX_BUFFERED_BYTES = 8 << 20
@@ -17,14 +18,15 @@ export interface Traffic {
 
 export class Liveness {
   #last: Traffic = { received: 0, sent: 0 }
-  /** How much longer the bytes that were sent since the peer's last ones may be in flight. */
+  /** How much longer the bytes that were sent since the peer's last response may still be in flight. */
   #uploadMs = 0
 
   /** Returns whether the connection has made progress in the `tickMs` since the last call. */
   tick(traffic: Traffic, tickMs: number): boolean {
     const last = this.#last
     this.#last = traffic
-    // A sender cannot see its bytes move: buffers take megabytes at once.
+    // A sender cannot observe an upload's progress, because buffers accept megabytes at once. So its duration is
+    // estimated.
     const uploadMs = (traffic.sent - last.sent) / SLOWEST_UPLOAD
     const hasReceived = traffic.received !== last.received
     const leftMs = hasReceived ? 0 : Math.max(this.#uploadMs - tickMs, 0)

@@ -1,6 +1,6 @@
-/** A lock for each name. Work under one name runs in the order of the calls. */
+/** A set of named mutexes. Work under the same name runs in the order of the calls. */
 export class Locks {
-  /** The end of the last work under each name that is locked. */
+  /** For each locked name, a promise that resolves when the last queued work has finished. */
   readonly #ends = new Map<string, Promise<unknown>>()
 
   isLocked(name: string): boolean {
@@ -23,7 +23,7 @@ export class Locks {
     }
   }
 
-  /** Runs work under several names. They are locked in one order, so two callers never wait for each other. */
+  /** Runs work while holding several locks. They are acquired in sorted order to prevent deadlocks. */
   runAll<T>(names: readonly string[], work: () => Promise<T>): Promise<T> {
     const sorted = [...new Set(names)].sort()
     return sorted.reduceRight((inner, name) => () => this.run(name, inner), work)()

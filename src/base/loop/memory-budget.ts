@@ -1,11 +1,11 @@
 // One memory limit shared by all callers of a server, whichever protocol they use.
 
-/** A call of up to this size is never refused, so that a few large ones cannot lock out all others. */
+/** Calls up to this size are never refused, so that a few large calls cannot lock out all others. */
 export const SMALL_CALL_BYTES = 64 * 1024
 
 /**
- * Whether a limit has room for one token to hold `own`, when all together would then hold `total`. A token that holds little may go
- * a quarter beyond the limit, so a token that has used it all up has not locked the others out.
+ * Whether a token may hold `own` bytes if all tokens together would then hold `total`. A token that holds little may
+ * exceed the limit by a quarter, so that one token cannot lock the others out by using it all.
  */
 export const hasRoom = (limit: number, total: number, own: number): boolean =>
   total <= limit || (own <= limit / 8 && total <= limit * 1.25)
@@ -13,12 +13,12 @@ export const hasRoom = (limit: number, total: number, own: number): boolean =>
 export const MEMORY_LEVELS = ['normal', 'elevated', 'critical'] as const
 export type MemoryLevel = (typeof MEMORY_LEVELS)[number]
 
-/** The share of the limit from which on the level is `elevated`, and `critical`. */
+/** The fractions of the limit at which the level becomes `elevated` and `critical`. */
 const THRESHOLDS = [0.7, 0.9]
-/** A level ends only this far below its threshold, so that a steady load does not change it with each call. */
+/** Usage must fall this far below a threshold before the level drops, so that a steady load does not make it flap. */
 const HYSTERESIS = 0.1
 
-/** What one token holds of a budget. */
+/** The part of a budget that one token is using. */
 export interface Holder {
   heldBytes: number
 }
@@ -43,7 +43,7 @@ export class MemoryBudget {
     return MEMORY_LEVELS[this.#level] as MemoryLevel
   }
 
-  /** Only reservations call it. */
+  /** Only `Reservation` may call this. */
   add(bytes: number): void {
     this.#used += bytes
     const share = this.#used / this.limit
@@ -56,9 +56,9 @@ export class MemoryBudget {
   }
 }
 
-/** The share of one call in a budget. */
+/** The memory that one call has reserved in a budget. */
 export class Reservation {
-  /** The token of the call. It can be set only while nothing is reserved. */
+  /** The usage of the call's token. It may be set only while nothing is reserved. */
   holder: Holder | undefined
   readonly #budget: MemoryBudget
   #bytes = 0
@@ -68,7 +68,7 @@ export class Reservation {
     this.holder = holder
   }
 
-  /** Whether the budget has room for the call to hold so many bytes in all. */
+  /** Whether the budget allows this call to hold a total of `bytes`. */
   fits(bytes: number): boolean {
     if (bytes <= SMALL_CALL_BYTES) return true
     const { limit, used } = this.#budget
@@ -76,7 +76,7 @@ export class Reservation {
     return hasRoom(limit, used + more, (this.holder?.heldBytes ?? used) + more)
   }
 
-  /** Raises it to the bytes that the call holds now. Returns false, and changes nothing, if the budget has no room. */
+  /** Grows the reservation to `bytes`. Returns false, and changes nothing, if the budget has no room. */
   growTo(bytes: number): boolean {
     if (bytes <= this.#bytes) return true
     if (!this.fits(bytes)) return false
@@ -84,7 +84,7 @@ export class Reservation {
     return true
   }
 
-  /** Sets it to bytes that are held already, even beyond the limit. Their holder has to stop taking more then. */
+  /** Accounts for memory that is already in use, even beyond the limit. The caller must then stop allocating. */
   setTo(bytes: number): void {
     const more = (bytes > SMALL_CALL_BYTES ? bytes : 0) - this.#bytes
     if (more === 0) return

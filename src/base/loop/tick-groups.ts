@@ -1,21 +1,24 @@
-// Gathers the calls of one tick into groups. While calls come one at a time, each is sent at once, as without groups.
+// Batches the calls that are made in one tick. As long as there is only one call per tick, each is sent without delay.
 import { nextTick } from '../platform.js'
 
 export class TickGroups<T> {
-  readonly #most: number
+  readonly #maxSize: number
   readonly #send: (group: T[]) => void
   readonly #group: T[] = []
   #calls = 0
-  /** Whether the last tick with calls had several. Then the next one probably has too, and its first call saves a message. */
+  /**
+   * Whether the last active tick had several calls. If so, the next probably will too, so its first call is batched as
+   * well.
+   */
   #isBusy = false
 
-  /** `send` gets a group when it has `most` calls, or when the tick ends. */
-  constructor(most: number, send: (group: T[]) => void) {
-    this.#most = most
+  /** `send` receives a group when it has `maxSize` calls, or when the tick ends. */
+  constructor(maxSize: number, send: (group: T[]) => void) {
+    this.#maxSize = maxSize
     this.#send = send
   }
 
-  /** Counts a call, and returns whether it is to be sent alone. Only the others may be added. */
+  /** Counts a call, and returns whether the caller should send it alone. If not, the caller passes it to `add()`. */
   goesAlone(): boolean {
     if (this.#calls++ > 0) return false
     nextTick(this.#flush)
@@ -23,7 +26,7 @@ export class TickGroups<T> {
   }
 
   add(call: T): void {
-    if (this.#group.push(call) === this.#most) this.#send(this.#group.splice(0))
+    if (this.#group.push(call) === this.#maxSize) this.#send(this.#group.splice(0))
   }
 
   readonly #flush = (): void => {

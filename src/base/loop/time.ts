@@ -1,7 +1,8 @@
-// The clock and timers for retries, ages and pauses. An in-memory store can have a fake clock, which only a test advances.
+// The clock and timers for retries, ages and pauses. They are behind an interface so that tests can give an in-memory
+// store a fake clock.
 import { clearTimeout, dateNow, setTimeout } from '../platform.js'
 
-/** A callback that is due later. It keeps the process alive unless it is unref'd. */
+/** A scheduled callback. It keeps the process alive unless `unref()` is called. */
 export interface Timer {
   cancel(): void
   ref(): void
@@ -9,23 +10,23 @@ export interface Timer {
 }
 
 export interface Time {
-  /** Milliseconds since 1970 by the system clock. They may go back. */
+  /** Returns milliseconds since 1970. Like the system clock, the result may go backwards. */
   now(): number
   /**
-   * Calls back once, in a later turn of the event loop. A delay of more than 24 days ends after 24 days. Work that may come
-   * late is `maintenance`: if a test moves its time by a long step, that is called once, at the end.
+   * Calls back once, in a later turn of the event loop. Delays are capped at 24 days. Pass `maintenance` for work that
+   * may run late: when a test advances a fake clock by a long step, such a callback runs only once, at the end.
    */
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer
-  /** Notes work that goes on, for which a step of a test has to wait before it calls back again. */
+  /** Registers running work. A fake clock waits for it before firing the next timer. */
   during(work: Promise<unknown>): void
-  /** Makes a test's clock stop at each due time for everybody, instead of jumping ahead. Returns the function that ends this. */
+  /** Makes a fake clock stop at every due timer instead of jumping ahead, until the returned function is called. */
   stepThrough?(): () => void
 }
 
-// Node.js takes longer delays for one millisecond.
+// Node.js treats a delay of more than 2^31 - 1 ms as one millisecond.
 const MAX_DELAY_MS = 24 * 24 * 3_600_000
 
-/** The machine's clock, and timers of Node.js. */
+/** The system clock, with the timers of Node.js. */
 export const systemTime: Time = {
   now: dateNow,
   after(ms, callback) {
@@ -39,7 +40,7 @@ export const systemTime: Time = {
   during() {},
 }
 
-/** Settles like a promise, or resolves with `otherwise` if that takes longer than some milliseconds of the machine's time. */
+/** Settles like `promise`, but resolves with `otherwise` after `ms` milliseconds of real time. */
 export async function within<T, U>(
   ms: number,
   promise: T | Promise<T>,

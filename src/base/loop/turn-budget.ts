@@ -1,12 +1,12 @@
-// Time budgets for the work of one turn of the event loop. An answer that is there at once resolves before timers and
-// sockets get their turn, so a loop that awaits such answers could keep them waiting for ever. Work that finds its
-// budget spent waits for a later turn.
+// Limits how long the store works in one turn of the event loop. A result that is available immediately resolves before
+// timers and sockets are served, so a loop that awaits such results could starve them for ever. Work therefore checks a
+// budget, and waits for a later turn once that is spent. See docs/internals/event-loop.md.
 import { now, queueMicrotask, setImmediate } from '../platform.js'
 
-// Leaves room for the last step, which begins before the budget is spent. It may take half a millisecond, twice as much
-// in cold code, and meet a garbage collection.
-const ANSWERING_MS = 0.25
-// Arrays are packed in steps of a few events, so they need less room.
+// This is low because a step that begins just within the budget still runs to its end. Such a step may take half a
+// millisecond, twice that in cold code, and may include a garbage collection.
+const RESULTS_MS = 0.25
+// Packing checks its budget every few events, so it needs less margin.
 const PACKING_MS = 0.5
 const SAMPLE_EVERY = 8
 
@@ -16,7 +16,7 @@ export class TurnBudget {
   #startedAt = -1
   #isSpent = false
   #samples = 0
-  /** Callers that wait for a turn, in order. The first #released of them have continued in this turn. */
+  /** The callers that wait for a turn, in order. The first #released of them have resumed in this turn. */
   readonly #waiting: (() => void)[] = []
   #released = 0
 
@@ -28,7 +28,7 @@ export class TurnBudget {
     this.#releaseNext()
   }
 
-  /** Lets callers continue one after another until the budget is spent. Their work counts too. */
+  /** Resumes waiting callers one by one until the budget is spent. The work that they do counts against it. */
   readonly #releaseNext = (): void => {
     const release = this.#waiting[this.#released]
     if (release === undefined || this.isSpent()) return
@@ -56,8 +56,8 @@ export class TurnBudget {
   }
 
   /**
-   * Checks the same before work of a few microseconds. It reads the clock once in eight times, because that takes a thirtieth
-   * of such work.
+   * A cheaper `isSpent()` for work of a few microseconds. It reads the clock only on every eighth call, because that
+   * read would add a thirtieth to such work.
    */
   isSpentSampled(): boolean {
     if (this.#startedAt < 0 || this.#isSpent) return this.isSpent()
@@ -65,12 +65,12 @@ export class TurnBudget {
     return this.#samples === 0 && this.isSpent()
   }
 
-  /** Whether anybody waits for a turn. */
+  /** Whether any caller is waiting for a turn. */
   get isAwaited(): boolean {
     return this.#waiting.length > 0
   }
 
-  /** Resolves in a later turn with time left, after all callers that waited before. */
+  /** Resolves in a later turn that has time left. Callers resume in the order in which they began to wait. */
   nextTurn(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve)
@@ -78,8 +78,8 @@ export class TurnBudget {
   }
 }
 
-/** The budget for answers that are there at once, and for settling appends. */
-export const answering = new TurnBudget(ANSWERING_MS)
+/** The budget for reads that are answered without waiting, and for settling appends. */
+export const answering = new TurnBudget(RESULTS_MS)
 
 /** The budget for packing arrays of events. */
 export const packing = new TurnBudget(PACKING_MS)

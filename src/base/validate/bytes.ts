@@ -7,14 +7,14 @@ export function isUint8(value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && isUint8Array(value)
 }
 
-/** Rejects bytes whose buffer was detached, which would pass for an empty value. */
+/** Rejects a view whose buffer was detached, which would otherwise look like an empty value. */
 export function refuseDetached(value: Uint8Array, argument: string): void {
   if (value.length === 0 && isDetached(value)) {
-    throw invalidArgument(argument, 'has lost its bytes: its buffer was transferred, or has shrunk')
+    throw invalidArgument(argument, 'has lost its bytes: its buffer was transferred or shrunk')
   }
 }
 
-/** Whether a value is a Uint8Array. Throws if its bytes are gone. */
+/** Whether a value is a Uint8Array. Throws if its buffer was detached. */
 export function isBytes(value: unknown, argument: string): value is Uint8Array {
   if (!isUint8(value)) return false
   refuseDetached(value, argument)

@@ -1,5 +1,5 @@
-// Validates clocks and encodes them as bytes. All of them compare with each other, because a date has the encoding of the
-// store's own clock, a big-endian u64 of nanoseconds since 1970.
+// Validates clocks and encodes them as bytes. A Date is encoded like the store's own clock, as a big-endian u64 of
+// nanoseconds since 1970, so the two can be compared.
 import { isDate } from 'node:util/types'
 import type { Bytes, ClockRange } from '../../types/index.js'
 import { describe } from '../describe.js'
@@ -10,7 +10,7 @@ import { NS_PER_MS, PreciseDate, readTime } from './time.js'
 export const MAX_NS = 0xffff_ffff_ffff_ffffn
 export const MAX_MS = Number(MAX_NS / NS_PER_MS)
 const MAX_BYTES = 64
-/** Numbers that are days of our time in seconds since 1970, and hardly any in milliseconds. */
+/** Numbers in this range are plausible as seconds since 1970, but not as milliseconds. */
 const SECONDS = { start: 1e8, end: 1e11 }
 
 /** Whether a value is a Date, of this realm or of another one. */
@@ -27,9 +27,9 @@ export function writeDate(view: DataView, at: number, date: Date, argument: stri
 /** Converts milliseconds since 1970 to nanoseconds. `what` names the kind of value in errors. */
 export function nsOfMs(ms: number, argument: string, what: string): bigint {
   if (Number.isNaN(ms)) throw invalidArgument(argument, `is not a valid ${what}`)
-  if (ms < 0) throw invalidArgument(argument, 'lies before 1970, where clocks begin')
-  if (ms > MAX_MS) throw invalidArgument(argument, 'lies after the year 2554, where clocks end')
-  // A fraction of a millisecond is kept as far as a double has it.
+  if (ms < 0) throw invalidArgument(argument, 'is before 1970, where clocks begin')
+  if (ms > MAX_MS) throw invalidArgument(argument, 'is after the year 2554, where clocks end')
+  // Fractions of a millisecond are kept, as far as a double can represent them.
   const whole = Math.floor(ms)
   return atMostMax(BigInt(whole) * NS_PER_MS + BigInt(Math.round((ms - whole) * 1e6)))
 }
@@ -50,7 +50,7 @@ export function nsOfClock(clock: Uint8Array): bigint {
   return scratch.getBigUint64(0, false)
 }
 
-/** Returns a clock as bytes of its own, which stay the same when the caller changes the value that was given. */
+/** Returns a clock as a copy of its bytes, so that the caller may change the original afterwards. */
 export function clockBytes(value: unknown, argument: string): Bytes {
   try {
     return bytesOf(value, argument)
@@ -69,7 +69,7 @@ function bytesOf(value: unknown, argument: string): Bytes {
   throw refusedClock(value, argument)
 }
 
-/** Makes the error for a value that is no clock. Numbers and strings are often times, bigints nanoseconds. */
+/** Creates the error for a value that is not a clock, with advice on converting a number, string or bigint. */
 export function refusedClock(value: unknown, argument: string): Error {
   return invalidArgument(
     argument,
@@ -94,11 +94,11 @@ function adviceFor(value: unknown): string {
 }
 
 /**
- * Returns the bytes at which a range of clocks begins or ends.
+ * Returns the bytes of one bound of a clock range.
  *
- * Bytes are taken as they are. A Date covers its whole millisecond, so `from` and `to` include all of it, with its clocks
- * of more than 8 bytes, and `before` excludes all of it. A date before 1970 comes before all clocks, one later than 2554 after
- * them.
+ * Bytes are used unchanged. A Date covers its whole millisecond, including clocks that are longer than 8 bytes: `from`
+ * and `to` include all of it, and `before` excludes all of it. A date before 1970 sorts before every clock, and one
+ * after 2554 after every clock.
  */
 export function clockBound(value: unknown, bound: keyof ClockRange, argument: string): Bytes {
   try {

@@ -16,14 +16,14 @@ export function directoryOf(path: unknown, argument = 'path'): string {
   if (text === '') throw invalidArgument(argument, "is empty: '.' is the current directory")
   if (text.includes('\0')) throw invalidArgument(argument, 'has a NUL character, which no path has')
   const mistake = mistakenPath(text)
-  // The name is no mistake if there is such a directory.
+  // An odd name is accepted if such a directory exists.
   if (mistake !== undefined && !existsSync(text)) {
     throw invalidArgument(argument, `is ${describe(text)}, ${mistake}`)
   }
   return resolve(wellFormed(text, argument))
 }
 
-/** Returns the absolute path of the file to write, or the stream that was given instead. */
+/** Validates an output target. Returns a stream unchanged, and a file as its absolute path. */
 export function fileOrStream(target: unknown): string | NodeJS.WritableStream {
   if (Object.prototype.toString.call(target) === '[object WritableStream]') {
     const problem = "is a web stream: convert it with Writable.fromWeb() from 'node:stream'"
@@ -48,16 +48,16 @@ function pathOfUrl({ protocol, href }: URL, argument: string): string {
   }
 }
 
-/** Says what a text means if not a directory, and how to say that; undefined if it may be a directory. */
+/** Recognises common mistakes in a path, and returns an explanation. Returns undefined if the path is plausible. */
 function mistakenPath(path: string): string | undefined {
   if (path === ':memory:') return 'not a directory: use Store.memory() for a store in memory'
-  if (/^file:/i.test(path)) return `a URL in a string: give new URL(${describe(path)})`
+  if (/^file:/i.test(path)) return `a URL in a string: pass new URL(${describe(path)})`
   if (/^[a-z][a-z\d+.-]+:\/\//i.test(path)) {
     return 'a URL, but it must be a path on this machine'
   }
   if (/^[a-z]:[\\/]/i.test(path) && process.platform !== 'win32') return 'a Windows path'
   const [first = ''] = path.split(/[\\/]/, 1)
-  if (first === '~') return "but only a shell knows '~': use join(homedir(), …) of node:os"
+  if (first === '~') return "but only a shell expands '~': use join(homedir(), …) of node:os"
   if (/^(\$\w+|\$\{\w+\}|%\w+%)$/.test(first)) {
     return `but only a shell expands variables: use process.env.${first.replaceAll(/\W/g, '')}`
   }

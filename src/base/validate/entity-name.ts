@@ -6,7 +6,7 @@ import { wellFormed } from './text.js'
 const entities = (quoted: string): string =>
   `store.entities({ prefix: ${quoted.replace(/\*(.)$/, '$1')} }) lists the entities with this prefix`
 
-/** Says for each call that takes a name which one to use for all entities that begin so. */
+/** For each call that takes a literal name, the way to address all entities with a prefix instead. */
 const ADVICE = {
   stream: (quoted: string) =>
     `use store.query({ entity: ${quoted} }) for all entities with this prefix`,
@@ -27,7 +27,7 @@ const ADVICE = {
     `use store.execute(fold, [{ entity: ${quoted} }], decide) to decide on all entities with this prefix`,
 } as const
 
-/** Returns a name that can be looked up. One that ends in `*` is valid, but no event has it, which a warning says. */
+/** Validates a name to look up. A name that ends in `*` is accepted with a warning, because no event can have it. */
 export function entityName(value: unknown, call: keyof typeof ADVICE, argument = 'entity'): string {
   const name = wellFormed(value, argument)
   warnOfStar(
@@ -39,7 +39,7 @@ export function entityName(value: unknown, call: keyof typeof ADVICE, argument =
   return name
 }
 
-/** Returns such a name, or a copy of a list of them. */
+/** Validates one name or a list of names. A list is copied. */
 export function entityNames(value: unknown, call: keyof typeof ADVICE): string | string[] {
   if (typeof value === 'string') return entityName(value, call)
   try {

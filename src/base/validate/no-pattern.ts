@@ -1,5 +1,5 @@
-// Warns of names that end in `*` where names are taken literally. The caller probably means a pattern, and would silently get
-// nothing.
+// Warns about a name that ends in `*` where names are literal. The caller probably meant a pattern, and would otherwise
+// get an empty result with no explanation.
 
 import { inspect } from 'node:util'
 import { warn } from '../warnings.js'
@@ -7,7 +7,7 @@ import { warn } from '../warnings.js'
 const STAR = 42
 const warned = new Set<string>()
 
-/** Warns of such a name, once in a process for each `use` of names. `explain` gets the name in quotes. */
+/** Warns once per process for each `use`. `explain` receives the quoted name, and returns the message. */
 export function warnOfStar(name: string, use: string, explain: (quoted: string) => string): void {
   if (name.charCodeAt(name.length - 1) !== STAR || warned.has(use)) return
   warned.add(use)

@@ -1,5 +1,5 @@
-// Validates option objects and common kinds of option values. Each known key is read once, and unknown keys are rejected.
-// It imports nothing of Node.js, because 'tetralog/client' uses it too.
+// Validates option objects and common kinds of option values. Each known key is read once, and unknown keys are
+// rejected. 'tetralog/client' uses this file too, so it must not import from Node.js.
 
 import { invalidArgument, wrapThrown } from '../coded-error.js'
 import { describe, isRecord } from '../describe.js'
@@ -8,7 +8,7 @@ import { suggest } from './suggestion.js'
 /** The fields of an object that a caller supplied, before their values are checked. */
 export type Fields<K extends string> = { readonly [P in K]?: unknown }
 
-/** Refuses the first own key that is not known. */
+/** Throws for the first own key that is not in `known`. */
 export function refuseUnknownKeys(value: object, argument: string, known: readonly string[]): void {
   for (const key of Object.keys(value)) {
     if (!known.includes(key)) {
@@ -22,7 +22,10 @@ export function refuseUnknownKeys(value: object, argument: string, known: readon
   }
 }
 
-/** Whether an object has more keys than were read from it, so that one may be unknown. Counting makes no garbage. */
+/**
+ * Whether an object has more than `read` keys, in which case one may be unknown. Unlike Object.keys(), this allocates
+ * nothing.
+ */
 export function hasMoreKeys(value: object, read: number): boolean {
   let count = 0
   for (const _ in value) if (++count > read) return true
@@ -44,7 +47,7 @@ export function readFields<K extends string>(
     for (const key of known) {
       const field = (value as Fields<K>)[key]
       if (field === null) {
-        throw invalidArgument(`${argument}.${key}`, 'is null: leave it out, or give undefined')
+        throw invalidArgument(`${argument}.${key}`, 'is null: leave it out, or pass undefined')
       }
       if (field !== undefined) fields[key] = field
     }
@@ -61,7 +64,7 @@ export function numberAdvice(value: unknown): string {
   return isNumeric ? `: use ${Number(value)}` : ''
 }
 
-/** Returns an integer between two bounds. NaN, infinities and fractions are refused. */
+/** Validates an integer from `min` to `max`, inclusive. */
 export function integer(value: unknown, argument: string, min: number, max: number): number {
   if (typeof value !== 'number') {
     const advice = numberAdvice(value)
@@ -71,7 +74,7 @@ export function integer(value: unknown, argument: string, min: number, max: numb
     const top = max === Number.MAX_SAFE_INTEGER ? '2^53 - 1' : String(max)
     throw invalidArgument(argument, `must be an integer from ${min} to ${top}, not ${value}`)
   }
-  // Never -0.
+  // Turns -0 into 0.
   return value === 0 ? 0 : value
 }
 
@@ -82,7 +85,7 @@ export function boolean(value: unknown, argument: string): boolean {
   return value
 }
 
-/** Returns one of a few words. The error for another one suggests the word that is nearest. */
+/** Validates that a value is one of `words`. The error suggests the closest one. */
 export function oneOf<W extends string>(value: unknown, argument: string, words: readonly W[]): W {
   if (typeof value === 'string' && (words as readonly string[]).includes(value)) return value as W
   const list = words.map((word) => `'${word}'`).join(', ')
@@ -93,14 +96,14 @@ export function oneOf<W extends string>(value: unknown, argument: string, words:
   )
 }
 
-/** Returns an AbortSignal. It is known by its members, because it may come from another realm. */
+/** Validates an AbortSignal by its members, because it may come from another realm. */
 export function abortSignal(value: unknown, argument: string): AbortSignal {
   try {
     if (isSignal(value)) return value
   } catch (error) {
     throw wrapThrown(argument, error)
   }
-  const advice = value instanceof AbortController ? ': give its signal' : ''
+  const advice = value instanceof AbortController ? ': pass its signal' : ''
   throw invalidArgument(argument, `must be an AbortSignal, not ${describe(value)}${advice}`)
 }
 
@@ -124,12 +127,12 @@ export function optionalFunction<F>(value: unknown, argument: string): F | undef
   throw invalidArgument(argument, `must be a function, not ${describe(value)}`)
 }
 
-/** Returns what a function of the caller has returned. Refuses a promise, because the value is needed at once. */
+/** Checks that a user's callback returned a value rather than a promise, and returns that value. */
 export function syncResult<T>(result: T, argument: string): T {
-  // Not isThenable(): this runs for each event of a fold, and is fast only while it sees few kinds of objects.
+  // This runs for every event of a fold. Sharing isThenable() would make the check megamorphic, and slow.
   const promise = result as Partial<Promise<unknown>> | null | undefined
   if (typeof promise?.then !== 'function') return result
-  // Nobody else waits for it, so its error would end the process.
+  // Nothing awaits this promise, so a rejection would crash the process.
   promise.then(undefined, () => {})
   throw invalidArgument(
     argument,

@@ -3,7 +3,7 @@ import { synonym } from './synonyms.js'
 
 const LONGEST_WORD = 64
 
-/** The known word that was probably meant, a synonym or one that is spelled nearly the same; undefined without one. */
+/** Returns the known word that was probably meant: a synonym, or a word with a similar spelling. */
 export function suggest(word: string, known: readonly string[]): string | undefined {
   if (word.length > LONGEST_WORD) return undefined
   const meant = synonym(word, known)
@@ -20,9 +20,7 @@ export function suggest(word: string, known: readonly string[]): string | undefi
   return bestDistance <= Math.max(1, Math.floor(word.length / 3)) ? best : undefined
 }
 
-/**
- * Counts the edits from one short word to another. An edit inserts, deletes or replaces a letter, or swaps neighbours.
- */
+/** Returns the number of insertions, deletions, substitutions and swaps of neighbours that turn `a` into `b`. */
 export function editDistance(a: string, b: string): number {
   let before: number[] = []
   let previous = Array.from({ length: b.length + 1 }, (_, j) => j)

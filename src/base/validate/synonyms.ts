@@ -1,8 +1,7 @@
 // Maps the terms of other event stores, databases and CloudEvents to the names used here.
 
 const MEANINGS: Readonly<Record<string, string>> = {
-  // Members of events and coordinates of filters. `type` appears in two lines, because it may be the
-  // content's.
+  // Fields of events and filters. `type` appears twice, because it may also mean the content type.
   fact: 'type types event events eventtype eventtypes eventname name kind action',
   entity:
     'stream streamid streamname streams aggregate aggregateid subject key topic entityid entities prefix streamprefix',
@@ -63,7 +62,7 @@ for (const [word, others] of Object.entries(MEANINGS)) {
     KNOWN_WORDS.set(other, [...(KNOWN_WORDS.get(other) ?? []), word])
 }
 
-/** Returns the first known word with the meaning of another one, if there is one. */
+/** Returns the first word in `known` for which `word` is a synonym. */
 export function synonym(word: string, known: readonly string[]): string | undefined {
   const plain = word.toLowerCase().replaceAll(/[^a-z]/g, '')
   return KNOWN_WORDS.get(plain)?.find((candidate) => known.includes(candidate))

@@ -6,19 +6,18 @@ import { describe } from '../describe.js'
 export const NOT_UNICODE =
   'is not valid Unicode: it has half of a surrogate pair (String.prototype.toWellFormed() replaces it)'
 
-/** Makes the error for text with half of a surrogate pair. */
 export function notUnicode(argument: string): Error {
   return invalidArgument(argument, NOT_UNICODE)
 }
 
-/** Returns the name of a snapshot. */
+/** Validates the name of a snapshot. */
 export function snapshotName(value: unknown, argument: string): string {
   const name = wellFormed(value, argument)
   if (name.includes('\0')) throw invalidArgument(argument, 'contains a NUL character; names cannot')
   return name
 }
 
-/** Returns a string that can be stored, or throws. */
+/** Validates that a value is a string of well-formed Unicode. */
 export function wellFormed(value: unknown, argument: string): string {
   if (typeof value !== 'string') {
     throw invalidArgument(argument, `must be a string, not ${describe(value)}`)

@@ -1,31 +1,31 @@
-// Timestamps as text, in ISO 8601 and in the formats of databases.
+// Parses and formats timestamps, in ISO 8601 and in the formats that databases print.
 
 export const NS_PER_MS = 1_000_000n
 const DAY_NS = 86_400_000n * NS_PER_MS
 
-/** A time that was read. */
+/** A parsed timestamp. */
 export interface TextTime {
   /** Nanoseconds since 1970, in UTC if the text has no zone. */
   readonly ns: bigint
-  /** The nanoseconds that the text stands for: a day, or the millisecond, microsecond or nanosecond of its last digits. */
+  /** The length of the interval that the text denotes: a day, a millisecond, a microsecond or a nanosecond. */
   readonly spanNs: bigint
-  /** Whether the text is a day alone. */
+  /** Whether the text is a date without a time. */
   readonly isDay: boolean
   readonly hasZone: boolean
 }
 
-// A day; then hours, minutes, seconds and their fraction; then a zone. What follows an offset only names it.
+// A date, an optional time, and an optional zone. A zone name after an offset is ignored.
 const TIME =
   /^(\d{4})(-?)(\d\d)\2(\d\d)(?:[T ](\d\d):?(\d\d)(?::?(\d\d)(?:[.,](\d+))?)?(?: ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)(?: ?\[[\w/+-]+\]| [A-Z]{3,4})?)?)?$/i
 const OTHER_ZONE = /^\d{4}-?\d\d-?\d\d[T ][\d:.,]+ ?\[?([A-Z][\w/+-]+)\]?$/i
 
-/** Reads a time, or returns the reason why the text is none; '' if it is in no known form. */
+/** Parses a timestamp. On failure it returns the reason, which is '' if the text is in no known format. */
 export function readTime(given: string): TextTime | string {
   const text = given.trim()
   const found = TIME.exec(text)
   if (found === null || (found[2] === '' && found[5] === undefined)) return otherForm(text)
   const [, year, , month, day, hour, minute = '00', second = '00', fraction = '', zone] = found
-  // Date.UTC() would take the year 21 for 1921. Both take 30 February for 2 March.
+  // Date.UTC() would read the year 21 as 1921. Both it and this setter turn 30 February into 2 March, hence the check.
   const date = new Date(0)
   const start = date.setUTCFullYear(Number(year), Number(month) - 1, Number(day))
   if (date.getUTCDate() !== Number(day) || date.getUTCFullYear() !== Number(year)) {
@@ -33,7 +33,7 @@ export function readTime(given: string): TextTime | string {
   }
   if (second === '60') return "a leap second has no time of its own: write ':59'"
   const time = `${hour ?? '00'}:${minute}:${second}`
-  // The end of a day is the start of the next one.
+  // 24:00:00 is allowed, and means the start of the next day.
   const isEnd = time === '24:00:00' && !/[1-9]/.test(fraction)
   if (!(isEnd || (Number(hour ?? 0) < 24 && Number(minute) < 60 && Number(second) < 60))) {
     return `there is no ${time}`
@@ -50,7 +50,7 @@ export function readTime(given: string): TextTime | string {
   return { ns, spanNs: isDay ? DAY_NS : unitNs, isDay, hasZone: zone !== undefined }
 }
 
-/** Units of numbers that represent a time, by the digits that they have in our days. */
+/** The likely unit of a numeric timestamp, by the number of digits that present-day times have in it. */
 const UNITS: Readonly<Record<number, readonly [name: string, perMs: number]>> = {
   10: ['seconds', 0.001],
   13: ['milliseconds', 1],
@@ -63,7 +63,7 @@ function otherForm(text: string): string {
   const digits = /^(\d+)(?:\.\d+)?$/.exec(text)?.[1]
   if (digits !== undefined) {
     const [unit, perMs] = UNITS[digits.length] ?? []
-    if (perMs === undefined) return 'digits alone do not say what they count'
+    if (perMs === undefined) return 'digits alone are ambiguous without a unit'
     const time = new Date(Math.floor(Number(digits) / perMs)).toISOString()
     return `if these are ${unit} since 1970, it is '${time}'`
   }
@@ -71,16 +71,16 @@ function otherForm(text: string): string {
   return zone === undefined ? '' : `'${zone}' is not a supported time zone: write one like '+01:00'`
 }
 
-/** Writes a time of nanoseconds since 1970 in ISO 8601, with 6 or 9 digits after the second. */
+/** Formats nanoseconds since 1970 in ISO 8601, with 6 or 9 fractional digits. */
 export function isoTime(ns: bigint, digits: 6 | 9): string {
   const rest = String(Number(ns % NS_PER_MS)).padStart(6, '0')
   const time = new Date(Number(ns / NS_PER_MS)).toISOString()
   return `${time.slice(0, -1)}${rest.slice(0, digits - 3)}Z`
 }
 
-/** A Date that keeps the digits below the millisecond of the text that it was read from. Clocks and bounds use all of them. */
+/** A Date that keeps the sub-millisecond digits of the text that it was parsed from, for use in clocks and bounds. */
 export class PreciseDate extends Date {
-  /** The first and the last nanosecond that it stands for, since 1970. */
+  /** The first and last nanosecond of the interval that it denotes, since 1970. */
   readonly firstNs: bigint
   readonly lastNs: bigint
 
@@ -91,7 +91,7 @@ export class PreciseDate extends Date {
   }
 }
 
-/** Returns a time as a Date. As the end of a range, a day means its last millisecond. */
+/** Converts a parsed timestamp to a Date. At the end of a range, a date without a time means its last millisecond. */
 export function dateOfTime({ ns, spanNs }: TextTime, isEnd: boolean): Date {
   if (spanNs < NS_PER_MS) return new PreciseDate(ns, ns + spanNs - 1n)
   return new Date(Number((isEnd ? ns + spanNs - NS_PER_MS : ns) / NS_PER_MS))

@@ -13,13 +13,18 @@ import { APPEND, EXPECT } from '../../native/layouts.js'
 import type { Packer } from '../codec/packer.js'
 import { type ConditionHook, writeConditions } from './conditions.js'
 import { durabilityNumber } from './durability.js'
-import { expectationKind, kindOfExpectation, NO_EXPECTATION, refuseNoMap } from './expectation.js'
+import {
+  expectationKind,
+  kindOfExpectation,
+  NO_EXPECTATION,
+  requireVersionMap,
+} from './expectation.js'
 
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 
 /**
- * Writes the options into the header of an append and after it. Returns whether `expect` is among them. The signal goes to
- * `append`.
+ * Packs the options into an append's header and after it, and stores the signal in `append`. Returns whether `expect`
+ * is set.
  */
 export function writeOptions(
   packer: Packer,
@@ -30,7 +35,7 @@ export function writeOptions(
 ): boolean {
   if (!isRecord(options)) {
     const isVersion = kindOfExpectation(options) !== NO_EXPECTATION
-    const advice = isVersion ? `: give { expect: ${describe(options)} }` : ''
+    const advice = isVersion ? `: pass { expect: ${describe(options)} }` : ''
     throw invalidArgument('options', `must be a plain object, not ${describe(options)}${advice}`)
   }
   const { expect, unless, durability, signal } = options as Fields<(typeof APPEND_OPTIONS)[number]>
@@ -62,7 +67,7 @@ export function writeOptions(
 
 /** Writes expected versions by entity, and returns their number. */
 function writeExpectMap(packer: Packer, map: object): number {
-  refuseNoMap(map, 'options.expect')
+  requireVersionMap(map, 'options.expect')
   let count = 0
   for (const entity of Object.keys(map)) {
     const expected = (map as Fields<string>)[entity]

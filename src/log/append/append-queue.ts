@@ -1,23 +1,23 @@
-// The queue of appends on their way to the engine. Appends of the same tick go over together, in few native calls.
+// Carries appends from `store.append()` to the engine. A native call for each append would be slow, so an append is
+// validated and packed into a buffer, the submission, during its call. The submission is handed over at the end of the
+// tick, or as soon as it has a few kilobytes. The engine returns outcomes in the same order, and these settle the
+// promises.
+//
+// Three classes do parts of the job. `PendingAppends` holds the promises. `PausedAppends` takes over appends that are
+// too large for one turn of the event loop, or that need data keys. `HeldAppends` holds back appends that must wait for
+// an earlier call, such as a deletion. See docs/internals/append.md.
 
-import {
-  appendAborted,
-  closed,
-  fromNative,
-  invalidArgument,
-  overloaded,
-} from '../../base/errors.js'
+import { appendAborted, closed, fromNative, invalidArgument } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { packing, type TurnBudget } from '../../base/loop/turn-budget.js'
-import { nextTick, queueMicrotask, setImmediate } from '../../base/platform.js'
+import { nextTick, queueMicrotask } from '../../base/platform.js'
 import { channels, traced, tracedSync } from '../../base/telemetry.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { AppendTrace, Receipt } from '../../types/index.js'
 import type { WakeUps } from '../read/wake-ups.js'
 import type { Encryption } from './envelope-packer.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
-import { LargeAppend } from './large-append.js'
 import { isAtOrAfter, withdrawFrom } from './packed.js'
+import { PausedAppends } from './paused-appends.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 import { PendingAppend, PendingAppends } from './pending-appends.js'
 import type { ReadBack } from './read-back.js'
@@ -25,28 +25,13 @@ import { Outcomes } from './receipt.js'
 import { checkRecordedTime } from './recorded-time.js'
 import { type AppendedEntities, Submission } from './submission.js'
 
-// Packed bytes that are handed over before the tick has ended, so that the writer works while the rest is packed.
+// A submission of this size is handed over before the tick ends, so that the writer can work while the rest is packed.
 const PART_BYTES = 3 * 1024
 const NOTHING = new Uint8Array(0)
-// Number of paused appends from which on arrays up to LONG_EVENTS are packed at their calls, even if the time of the
-// turn is used up. A program that appends more than the event loop can pack has to be slowed down.
-const MAX_PAUSED = 64
-const LONG_EVENTS = 2048
-// The most submissions that wait for the vault, which take 64 KiB each.
-const MAX_WAITING = 4096
-// Memory that submissions may take together while they are kept for the next appends that pause.
-const SPARE_BYTES = 9 * 1024 * 1024
 const DEFAULT_MAX_PAYLOAD_BYTES = 16 * 1024 * 1024
-// Size of an outcome for one entity. A longer one gets memory of its own, from which its receipt reads versions later.
+// The size of an outcome for one entity. A longer outcome gets its own buffer, because its receipt reads versions
+// lazily.
 const OUTCOME_BYTES = 64
-
-/** An append that is packed over several turns, or waits for data keys. The appends after it wait. */
-interface PausedAppend {
-  readonly large: LargeAppend
-  readonly pending: PendingAppend
-  hasBegun: boolean
-  isWithdrawn?: true
-}
 
 /** Where packed appends go: to the addon, or over RPC. */
 export interface AppendTarget
@@ -54,48 +39,56 @@ export interface AppendTarget
     NativeStore,
     'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
   > {
-  /** Prepares a submission for RPC. */
+  /** Adds the retry headers that a submission needs for RPC. */
   addRetryHeaders?(submission: Uint8Array): Uint8Array
-  /** Keeps an append from being stored if it has not been sent, and returns whether it has not. */
+  /** Cancels an append unless it was already sent. Returns whether it was cancelled. */
   withdraw?(sequence: number): boolean
 }
 
-// Queues with appends that have not settled. They are kept here, because a program may hold only the promise of an
-// append.
+// Keeps queues with unsettled appends from being collected, because a program may hold nothing but an append's promise.
 const pendingQueues = new Set<AppendQueue>()
 
 export class AppendQueue {
   readonly #maxPayloadBytes: number
   readonly #path: string | undefined
   readonly schemas: PayloadSchemas | undefined
-  /** By the sequence number of their appends. The caller of `append()` removes its own. */
+  /** Keyed by the append's sequence number. The caller of `append()` removes its own entry. */
   readonly readBacks = new Map<number, ReadBack>()
   #encryption: Encryption | undefined
   #submission: Submission
-  /** The last append of #submission and its offset, while that lacks data keys. */
-  #last: { readonly pending: PendingAppend; readonly before: number } | undefined
-  // Submissions to use again, which saves a tenth of the time of large appends.
-  readonly #spares: Submission[] = []
   #native: HeldAppends | undefined
   #wakeUps: WakeUps | undefined
   #sequence = 0
-  /** The sequence number after the last `appendSync()`. */
+  /** The sequence number after the last `appendSync()`, which is the only append that can pass a barrier. */
   passedSequence = 0
   // Sequence number of the first append that the engine does not have yet.
   #unsent = 0
-  // Appends that have paused. The first one is being packed. The others wait for it, and so do those in #submission.
-  #paused: PausedAppend[] = []
+  // While any append is paused, those in #submission wait.
+  readonly #paused = new PausedAppends({
+    target: () => this.#native,
+    replaceSubmission: (spare) => {
+      this.#submission = spare ?? this.#newSubmission()
+    },
+    handedOverTo: (sequence) => this.#handedOverTo(sequence),
+    setEngineWaiting: (isWaiting) => {
+      this.#isEngineWaiting = isWaiting
+    },
+    endSeries: () => this.#endSeries(),
+    refuse: (pending, error) => this.#appends.refuse(pending, error),
+    rejectUnsent: (error) => this.#rejectUnsent(error),
+    resume: () => this.#resumeAfterPause(),
+  })
   #scheduled = false
-  // Whether the engine waits for a submission that ends a series, because it was notified that more follows, or has delivered
-  // outcomes.
-  #isAwaited = false
+  // Whether the engine is delaying its commit for more appends. It does so after a submission that announced more, and
+  // after it has delivered outcomes. A submission with `more` set to false ends that series.
+  #isEngineWaiting = false
   // Callers that wait until the engine has every append before a sequence number.
   #handingOver: { readonly sequence: number; readonly resolve: () => void }[] = []
   readonly #appends = new PendingAppends(() => {
     this.#native?.unref()
     pendingQueues.delete(this)
   })
-  // Memory for the outcome of an append that blocks. Fresh memory for each would take a fifth of its processor time.
+  // A reused buffer for the outcome of `appendSync()`. Allocating one per call would take a fifth of its CPU time.
   readonly #outcomeBytes = new Uint8Array(OUTCOME_BYTES)
   readonly #outcome = new Outcomes(this.#outcomeBytes)
 
@@ -110,26 +103,17 @@ export class AppendQueue {
     nextTick(this.#flushTick)
   }
 
-  /** Returns the time budget for an append of a number of events. */
-  readonly #budgetOf = (count: number): TurnBudget | undefined =>
-    count > LONG_EVENTS || this.#paused.length < MAX_PAUSED ? packing : undefined
-
-  readonly #nextTurn = (): void => {
-    do this.#proceed(packing)
-    while (this.#paused.length > 0 && this.#sealing === undefined && !packing.isSpent())
-    if (this.#paused.length === 0) return
-    this.#endSeries()
-    if (this.#sealing === undefined) setImmediate(this.#nextTurn)
-    else this.#sealing.then(this.#nextTurn)
-  }
-
-  /** The followers that `onOutcomes` notifies. They may live longer than the queue: a program may keep only a subscription. */
+  /**
+   * The followers that `onOutcomes` notifies. They may outlive the queue, because a program may keep only a
+   * subscription.
+   */
   readonly #followers: { wakeUps?: WeakRef<WakeUps> } = {}
 
   /**
-   * Receives outcomes from the native store, or nothing when another process has published events. The native store keeps this
-   * function in memory, and the queue and the followers keep the native store. So this function must not keep them. Otherwise
-   * an abandoned store could not be collected.
+   * The native store's callback. It receives packed outcomes, or no bytes when another process has published events.
+   *
+   * The native store holds this function, and the queue and the followers hold the native store. The function must
+   * therefore refer to them only weakly, or an abandoned store could never be collected.
    */
   readonly onOutcomes: (bytes: Uint8Array) => void = AppendQueue.#weakly(
     new WeakRef(this),
@@ -146,7 +130,7 @@ export class AppendQueue {
     }
   }
 
-  /** Takes packed outcomes. */
+  /** Settles appends with their packed outcomes, and wakes followers. */
   receive(bytes: Uint8Array): void {
     const outcomes = new Outcomes(bytes)
     checkRecordedTime(outcomes.secondsAhead, this.#path)
@@ -156,12 +140,12 @@ export class AppendQueue {
     }
     this.#appends.receive(outcomes)
     this.#wakeUps?.notify(false)
-    this.#isAwaited = true
-    // Runs after the callers whose appends settle now, because they may append again.
+    this.#isEngineWaiting = true
+    // Flush after the callers of the settled appends have run, because they may append again.
     queueMicrotask(this.#schedule)
   }
 
-  /** `path` is the store's, if it is on disk. */
+  /** `path` is the store's directory, if it is on disk. */
   constructor(maxPayloadBytes: number, path?: string, schemas?: PayloadSchemas) {
     this.#path = path
     this.schemas = schemas
@@ -175,21 +159,16 @@ export class AppendQueue {
     return new Submission(this.#maxPayloadBytes, this.schemas, this.#encryption)
   }
 
-  /** Lets events be encrypted. Called before the first append. */
+  /** Enables encryption. It must be called before the first append. */
   encryptWith(encryption: Encryption): void {
     this.#encryption = encryption
     if (this.schemas !== undefined) this.schemas.personal = encryption.personal
     this.#submission = this.#newSubmission()
   }
 
-  /** Set while the first append that has paused waits for data keys. */
-  get #sealing(): Promise<void> | undefined {
-    return this.#paused[0]?.large.sealing
-  }
-
-  /** Whether appends may still have to read the store, or to record its vault there. */
+  /** Whether pending appends may still need the session, to read the store or to record its vault there. */
   get needsSession(): boolean {
-    return this.#encryption !== undefined && (this.#last !== undefined || this.#paused.length > 0)
+    return this.#encryption !== undefined && !this.#paused.isIdle
   }
 
   /** `wakeUps` is notified whenever events may have been published. */
@@ -199,18 +178,18 @@ export class AppendQueue {
     if (wakeUps !== undefined) this.#followers.wakeUps = new WeakRef(wakeUps)
   }
 
-  /**
-   * Lets go of the native store after it has closed. The native store may keep `onOutcomes` in memory, so a queue that
-   * kept it in turn would keep both for ever.
-   */
+  /** Drops the reference to the closed native store. That may still hold `onOutcomes`, so keeping it would leak both. */
   detach(): void {
     this.#native = undefined
     this.#wakeUps = undefined
     this.#submission.packer.release()
-    this.#spares.length = 0
+    this.#paused.releaseSpares()
   }
 
-  /** Appends. With a `idempotencyKey`, the append is made once for it: use `appendOnce`. */
+  /**
+   * Queues an append. To append with an `idempotencyKey`, call `appendOnce()`, which also returns the right receipt for
+   * a duplicate.
+   */
   append(
     events: unknown,
     options: unknown,
@@ -246,11 +225,10 @@ export class AppendQueue {
     idempotencyKey: Uint8Array | undefined,
     readBack: ReadBack | undefined,
   ): Promise<Receipt> {
-    // The store may have closed while its caller decided what to append, or a schema answered.
+    // The store may have closed while the caller was deciding what to append, or while an asynchronous schema was
+    // running.
     if (this.#native === undefined) return Promise.reject(closed())
-    if (this.#paused.length >= MAX_WAITING && this.#sealing !== undefined) {
-      throw overloaded('Too many appends wait for the vault: try again when they have settled.')
-    }
+    this.#paused.refuseIfFull()
     const submission = this.#submission
     const before = submission.packer.at
     const pending = new PendingAppend(this.#sequence)
@@ -259,7 +237,7 @@ export class AppendQueue {
       this.#sequence,
       events,
       options,
-      this.#budgetOf,
+      this.#paused.budgetOf,
       idempotencyKey,
     )
     if (readBack !== undefined) {
@@ -273,8 +251,8 @@ export class AppendQueue {
       pendingQueues.add(this)
     }
     this.#appends.push(pending)
-    if (!isPacked) this.#pause(pending, before, false)
-    else if (submission.lacksKeys) this.#last = { pending, before }
+    if (!isPacked) this.#paused.pause(submission, pending, before, false)
+    else if (submission.lacksKeys) this.#paused.needKeys(pending, before)
     else if (submission.packer.at >= PART_BYTES) this.#submit(true)
     this.#schedule()
     return pending.signal === undefined
@@ -298,14 +276,11 @@ export class AppendQueue {
     })
   }
 
-  /** Keeps an append from being stored if it has not left this store, and returns whether it has not. */
+  /** Cancels an append unless it has already left this store. Returns whether it was cancelled. */
   #withdraw(pending: PendingAppend): boolean {
-    const paused = this.#paused.find((one) => one.pending === pending)
-    if (paused !== undefined) paused.isWithdrawn = true
     const { packer, busy } = this.#submission
     return (
-      paused !== undefined ||
-      this.#paused.some(({ large }) => large.withdrawEarlier(pending.sequence)) ||
+      this.#paused.withdraw(pending) ||
       (!busy && withdrawFrom(packer.written(), pending.sequence)) ||
       this.#native?.withdraw(pending.sequence) === true
     )
@@ -326,7 +301,10 @@ export class AppendQueue {
     this.#native?.release()
   }
 
-  /** Rejects the appends behind the oldest barrier, unless some have passed it, or one before it is still being packed. */
+  /**
+   * Rejects the appends behind the oldest barrier. Does nothing if some have passed it, or an earlier one is still
+   * being packed.
+   */
   rejectHeld({ sequence, isPassed }: Barrier, error: () => unknown): void {
     this.flush()
     if (isPassed || !isAtOrAfter(this.#unsent, sequence)) return
@@ -340,7 +318,10 @@ export class AppendQueue {
     return this.#appends.settledBefore(sequence)
   }
 
-  /** Packs one append for a call that hands it over itself. Returns a promise only if it has to wait for data keys. */
+  /**
+   * Packs one append without queueing it, for a call that submits it itself. Returns a promise only if data keys are
+   * missing.
+   */
   pack(events: unknown, options: unknown): Uint8Array | Promise<Uint8Array> {
     const submission = this.#newSubmission()
     const append: AppendedEntities = { entities: '' }
@@ -354,7 +335,7 @@ export class AppendQueue {
     return envelopes?.hasUnsealed ? envelopes.sealAll().then(finish) : finish()
   }
 
-  /** Rejects if events would be refused before they reach the engine. Returns the subjects for which they would be encrypted. */
+  /** Validates events without appending them. Returns the subjects for which they would be encrypted. */
   async validate(events: unknown): Promise<string[]> {
     const subjects: string[] = []
     const keys = {
@@ -375,20 +356,20 @@ export class AppendQueue {
     return this.#appends.size
   }
 
-  /** Appends, and blocks until the append is durable. Earlier appends go before it. */
+  /** Appends, and blocks the thread until the append is durable. Earlier appends are handed over first. */
   appendSync(events: unknown, options: unknown): Receipt {
     if (!channels.append.hasSubscribers) return this.#appendSync(events, options)
     return tracedSync(channels.append, this.#trace(events), () => this.#appendSync(events, options))
   }
 
   #appendSync(events: unknown, options: unknown): Receipt {
-    if (this.#submission.busy || this.#paused[0]?.large.submission.busy === true) {
+    if (this.#submission.busy || this.#paused.isPacking) {
       throw invalidArgument('events', 'cannot be appended by a getter of an event of an append')
     }
-    while (this.#paused.length > 0 && this.#sealing === undefined) this.#proceed(undefined)
+    this.#paused.finishSync()
     this.flush()
-    if (this.#paused.length > 0) {
-      const problem = 'cannot pass an earlier append that waits for the vault: await that first'
+    if (this.#paused.size > 0) {
+      const problem = 'cannot overtake an earlier append that waits for the vault: await that first'
       throw invalidArgument('appendSync()', problem)
     }
     const pending = new PendingAppend(this.#sequence)
@@ -420,9 +401,9 @@ export class AppendQueue {
     return outcomes.receipt(pending.entities)
   }
 
-  /** Hands over the appends that are packed. */
+  /** Hands the packed appends to the engine now, instead of at the end of the tick. */
   flush(): void {
-    if (this.#submission.packer.at > 0 || this.#isAwaited) this.#submit(false)
+    if (this.#submission.packer.at > 0 || this.#isEngineWaiting) this.#submit(false)
   }
 
   /** Resolves when the engine has every append so far. */
@@ -434,7 +415,7 @@ export class AppendQueue {
     })
   }
 
-  /** Notes that every append before a sequence number was handed over or rejected. */
+  /** Records that every append before a sequence number was handed over or rejected. */
   #handedOverTo(sequence: number): void {
     this.#unsent = sequence
     const isDone = (each: { readonly sequence: number }) => isAtOrAfter(sequence, each.sequence)
@@ -448,15 +429,18 @@ export class AppendQueue {
     return this.#appends.drained()
   }
 
+  /**
+   * Hands the submission to the engine, unless it has to wait. `more` announces that further appends follow in this
+   * tick.
+   */
   #submit(more: boolean): void {
     const { packer, busy } = this.#submission
     if (busy) return
-    if (this.#last !== undefined) this.#pause(this.#last.pending, this.#last.before, true)
-    if (this.#paused.length > 0) {
+    if (this.#paused.holdBack(this.#submission)) {
       this.#endSeries()
       return
     }
-    this.#isAwaited = more
+    this.#isEngineWaiting = more
     try {
       this.#native?.submit(packer.written(), more)
     } catch (error) {
@@ -467,81 +451,27 @@ export class AppendQueue {
     this.#handedOverTo(this.#sequence)
   }
 
-  /** Notifies the engine that it need not wait for further appends. */
+  /** Tells the engine to stop waiting for more appends. */
   #endSeries(): void {
-    if (!this.#isAwaited) return
-    this.#isAwaited = false
+    if (!this.#isEngineWaiting) return
+    this.#isEngineWaiting = false
     this.#native?.submit(NOTHING, false)
   }
 
-  /** Sets the submission aside with its last append, which follows `before` bytes of others. */
-  #pause(pending: PendingAppend, before: number, isPacked: boolean): void {
-    const large = new LargeAppend(this.#submission, before, isPacked)
-    this.#last = undefined
-    this.#submission = this.#spares.pop() ?? this.#newSubmission()
-    this.#paused.push({ large, pending, hasBegun: false })
-    if (this.#paused.length > 1) return
-    this.#begin()
-    setImmediate(this.#nextTurn)
-  }
-
-  /** Begins to hand over the first append that has paused, after the appends that precede it. */
-  #begin(): void {
-    const [first] = this.#paused
-    if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return
-    first.hasBegun = true
-    try {
-      first.large.precede(this.#native)
-      this.#handedOverTo(first.pending.sequence)
-      first.large.begin(this.#native)
-    } catch (error) {
-      this.#rejectUnsent(() => fromNative(error))
-    }
-  }
-
-  /** Continues the first append that has paused. When it is complete, the next one begins. */
-  #proceed(budget: TurnBudget | undefined): void {
-    if (this.#paused[0]?.hasBegun === false) this.#begin()
-    const [first] = this.#paused
-    if (first === undefined || this.#native === undefined || this.#sealing !== undefined) return
-    const more = this.#paused.length > 1
-    try {
-      if (first.isWithdrawn) throw appendAborted(undefined, false)
-      if (!first.large.proceed(this.#native, more, budget)) return
-      this.#isAwaited = more
-    } catch (error) {
-      this.#native.unstage()
-      this.#appends.refuse(first.pending, fromNative(error))
-    }
-    this.#handedOverTo((first.pending.sequence + 1) >>> 0)
-    this.#paused.shift()
-    // One that was withdrawn is left in the middle of its events.
-    if (!first.isWithdrawn) this.#spare(first.large.submission)
-    if (this.#paused.length > 0) this.#begin()
-    else this.#resumeOthers()
-  }
-
-  #spare(submission: Submission): void {
-    const spares = [...this.#spares, submission]
-    const bytes = spares.reduce((sum, { packer }) => sum + packer.bytes.length, 0)
-    if (bytes <= SPARE_BYTES) this.#spares.push(submission)
-  }
-
-  #resumeOthers(): void {
+  #resumeAfterPause(): void {
     this.flush()
     // Nothing is left to hand over if the remaining appends were refused.
-    if (this.#paused.length === 0 && this.#submission.packer.at === 0)
+    if (this.#paused.size === 0 && this.#submission.packer.at === 0)
       this.#handedOverTo(this.#sequence)
   }
 
   #rejectUnsent(error: () => unknown): void {
-    if (this.#paused.length > 0) {
+    if (this.#paused.size > 0) {
       this.#native?.unstage()
       this.#submission.packer.reset()
       this.#submission.envelopes?.discardFrom(0)
-      this.#last = undefined
+      this.#paused.clear()
     }
-    this.#paused.length = 0
     this.#appends.rejectFrom(this.#unsent, error)
     this.#handedOverTo(this.#sequence)
   }

@@ -7,7 +7,10 @@ import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../r
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
 
-/** Returns the filters to pack for a condition whose `after` is at an offset. A store with encrypted fields has one. */
+/**
+ * Rewrites the filters of a condition before they are packed, in a store with encrypted fields. `afterAt` is the offset
+ * of the condition's `after` in the buffer.
+ */
 export type ConditionHook = (
   filters: readonly CheckedFilter[],
   afterAt: number,
@@ -35,7 +38,7 @@ function writeCondition(
   if (!isRecord(condition)) {
     throw invalidArgument(argument, `must be { match, after }, not ${describe(condition)}`)
   }
-  refuseNoCondition(condition, argument)
+  refuseMistakenCondition(condition, argument)
   refuseUnknownKeys(condition, argument, ['match', 'after'])
   const { match, after } = condition as { match?: unknown; after?: unknown }
   if (match === undefined) {
@@ -49,22 +52,22 @@ function writeCondition(
   writeFilters(packer, hook?.(filters, afterAt, `${argument}.match`) ?? filters)
 }
 
-/** Rejects a part of a condition that was passed instead of one: a query, the result of its boundary(), or a filter. */
-function refuseNoCondition(value: object, argument: string): void {
+/** Explains the common mistakes of passing a query, the result of its boundary(), or a filter in place of a condition. */
+function refuseMistakenCondition(value: object, argument: string): void {
   if ('match' in value) return
   if ('boundary' in value) {
-    throw invalidArgument(argument, 'is a query: give (await query.boundary()).unless')
+    throw invalidArgument(argument, 'is a query: pass (await query.boundary()).unless')
   }
   if ('unless' in value) {
-    throw invalidArgument(argument, 'is the result of boundary(): give its member `unless`')
+    throw invalidArgument(argument, 'is the result of boundary(): pass its member `unless`')
   }
   const key = FILTER_KEYS.find((key) => key in value)
   if (key !== undefined) {
-    throw invalidArgument(argument, `is a filter: give { match: { ${key}: … } }`)
+    throw invalidArgument(argument, `is a filter: pass { match: { ${key}: … } }`)
   }
 }
 
-/** Returns the filters of `match`, which may be filters, objects that have filters, or a list of both. */
+/** Returns the filters of `match`, which is a filter, an object with `filters` such as a query, or a list of either. */
 export function matchFilters(match: unknown, argument: string): readonly CheckedFilter[] {
   if (!Array.isArray(match)) return filtersOf(match, argument)
   return Array.from(match, (one: unknown, i) => filtersOf(one, `${argument}[${i}]`)).flat()
@@ -78,7 +81,7 @@ function filtersOf(value: unknown, argument: string): readonly CheckedFilter[] {
   if (window !== undefined) {
     throw invalidArgument(
       argument,
-      `is a query with a window (${window}), but a condition is about all events: leave the window out`,
+      `is a query with a window (${window}), but a condition applies to all events: leave the window out`,
     )
   }
   const { filters } = value as { readonly filters: unknown }

@@ -4,7 +4,7 @@ import type { Durability } from '../../types/index.js'
 
 const DURABILITIES: readonly Durability[] = ['sync', 'interval', 'none']
 
-/** The engine's number of a durability; 0 if none is given, which means the store's own or the default. */
+/** Returns the engine's code for a durability. Undefined becomes 0, which selects the store's setting. */
 export function durabilityNumber(value: unknown, argument: string): number {
   if (value === undefined) return DURABILITY.notGiven
   return DURABILITY[oneOf(value, argument, DURABILITIES)]

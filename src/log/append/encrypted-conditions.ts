@@ -1,10 +1,11 @@
-// Conditions of appends in a store that encrypts. The engine sees only what is clear, so a condition on an encrypted field would
-// always pass. One on a searchable field becomes a search of the blind index, and others are refused.
+// Handles append conditions in a store that encrypts. The engine sees only unencrypted data, so a condition on an
+// encrypted field would always pass. A condition on a searchable field is therefore rewritten as a search of the blind
+// index, and conditions on other encrypted fields are rejected.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
-import type { Bound } from '../codec/envelope.js'
+import type { EventNames } from '../codec/envelope.js'
 import { memberPath } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import type { CheckedFilter } from '../read/filter.js'
@@ -13,8 +14,8 @@ import type { PersonalData } from '../read/personal.js'
 import { type PayloadField, parsedValue } from './payload-fields.js'
 
 /** The append that a condition or an envelope belongs to. */
-export interface Owner {
-  /** Set if it could not be prepared. The append is then refused with this error, unless it is a duplicate. */
+export interface OwningAppend {
+  /** Set if a key lookup or search failed. The append is then rejected with this error, unless it is a duplicate. */
   refusal?: unknown
 }
 
@@ -22,7 +23,7 @@ interface Search {
   readonly filters: readonly CheckedFilter[]
   /** The offset of the condition's `after`. */
   readonly afterAt: number
-  readonly owner: Owner
+  readonly owner: OwningAppend
 }
 
 let hasWarned = false
@@ -31,7 +32,7 @@ export class EncryptedConditions {
   readonly #packer: Packer
   readonly #personal: PersonalData | undefined
   #searches: Search[] = []
-  #owner: Owner = {}
+  #owner: OwningAppend = {}
   /** The filters in the conditions of the append that is being packed. */
   #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
   #asksForFields = false
@@ -41,7 +42,7 @@ export class EncryptedConditions {
     this.#personal = personal
   }
 
-  /** Whether the packed bytes have searches. They must not be handed over before `skipErased()` has resolved. */
+  /** Whether the buffer contains searches. If so, it must not be handed over until `skipErased()` has resolved. */
   get hasSearches(): boolean {
     return this.#searches.length > 0
   }
@@ -51,7 +52,7 @@ export class EncryptedConditions {
     return this.#asksForFields
   }
 
-  beginAppend(owner: Owner): void {
+  beginAppend(owner: OwningAppend): void {
     if (owner === this.#owner) return
     this.#owner = owner
     this.#asksForFields = false
@@ -79,10 +80,11 @@ export class EncryptedConditions {
   }
 
   /**
-   * Refuses an append whose conditions ask for a value that it encrypts itself, because they would let every duplicate in. A filter
-   * with another value, or beside one that can match, may be meant for unencrypted events, and only gets a warning.
+   * Rejects an append whose conditions look for a value that the append itself encrypts, because they could never
+   * detect a duplicate. If the filter has another value, or another filter can match, it may be meant for unencrypted
+   * events, and only causes a warning.
    */
-  refuseBlind({ entity, fact }: Bound, encrypted: readonly PayloadField[]): void {
+  refuseUnmatchable({ entity, fact }: EventNames, encrypted: readonly PayloadField[]): void {
     const hiddenOf = ({ payload = {} }: CheckedFilter) =>
       encrypted.find(({ name }) => Object.hasOwn(payload, name))
     if (this.#filters.every(({ filter }) => hiddenOf(filter) === undefined)) return
@@ -110,7 +112,8 @@ export class EncryptedConditions {
   async skipErased(): Promise<void> {
     const skip = async ({ filters, afterAt, owner }: Search): Promise<void> => {
       const { view } = this.#packer
-      // No log is that long, so the engine stores nothing. It still knows a duplicate by its ids.
+      // If the search fails, this impossible position makes the engine store nothing, while it still detects a
+      // duplicate by its ids.
       let after = Number.MAX_SAFE_INTEGER
       try {
         const { index } = this.#personal as PersonalData
@@ -125,7 +128,7 @@ export class EncryptedConditions {
       await Promise.all(searches.map(skip))
   }
 
-  /** Most values are new, which one query can show for all searches. After an error each search finds out for itself. */
+  /** Checks all searches with one query, which usually finds nothing. If that query fails, each search runs separately. */
   #mayMatch(searches: readonly Search[]): Promise<boolean> {
     const { index } = this.#personal as PersonalData
     const { view } = this.#packer
@@ -138,7 +141,7 @@ export class EncryptedConditions {
   }
 }
 
-/** Whether a filter asks for a value that a field has. Objects are not compared, and count as equal. */
+/** Whether a filter looks for the value that a field has. Objects are not compared, and count as equal. */
 function asksForValueOf({ payload }: CheckedFilter, field: PayloadField): boolean {
   const values: unknown[] = [parsedValue(field)].flat()
   return [payload?.[field.name]].flat().some((one) => isRecord(one) || values.includes(one))

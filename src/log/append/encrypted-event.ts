@@ -1,5 +1,5 @@
-// Decides how one event is encrypted: for which subject, with which clear fields, and with which entries in the blind index. That
-// follows from the declaration of its fact, or else from its option `encrypt`.
+// Decides how an event is encrypted: its subject, the fields that stay clear, and its entries in the blind index. These
+// come from the declaration of its fact if there is one, and otherwise from the event's `encrypt` option.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -8,7 +8,7 @@ import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate
 import { isRawJson, memberPath } from '../codec/json.js'
 import { type BlindIndex, checkFieldNames, type DeclaredFact } from '../read/personal.js'
 import {
-  type Named,
+  type NamedEvent,
   type PayloadField,
   parsedValue,
   refuseMistypedName,
@@ -21,12 +21,12 @@ const KEYS = ['subject', 'except'] as const
 export const NOTHING_PERSONAL: unique symbol = Symbol('nothing personal')
 
 export interface EncryptOption {
-  /** Is not validated yet, because a subject with a cached key needs no validation. */
+  /** Not validated yet, because a subject whose key is cached needs no validation. */
   readonly subject: unknown
   readonly except: readonly string[] | undefined
 }
 
-export function readEncryptOption(encrypt: unknown, event: Named): EncryptOption {
+export function readEncryptOption(encrypt: unknown, event: NamedEvent): EncryptOption {
   if (!isRecord(encrypt)) {
     const problem = `must be an object like { subject }, not ${describe(encrypt)}`
     throw invalidArgument(`${event.argument}.encrypt`, problem)
@@ -43,7 +43,7 @@ export function readEncryptOption(encrypt: unknown, event: Named): EncryptOption
 export const namesFields = ({ subject, except, searchable }: DeclaredFact): boolean =>
   subject[0] === 'payload' || except.length > 0 || searchable.length > 0
 
-/** Returns what a path in a declaration leads to, as the name of a subject if it is a whole number. */
+/** Returns the value at a declared subject path. An integer is converted to a string. */
 export function subjectAtPath(root: unknown, names: readonly string[]): unknown {
   let value = isRawJson(root) ? parseJson(root.rawJSON) : root
   for (const name of names)
@@ -56,7 +56,7 @@ export function declaredSubject(
   { subject: path }: DeclaredFact,
   { entity, fact, metadata }: { entity: string; fact: string; metadata: unknown },
   fields: readonly PayloadField[] | undefined,
-  event: Named,
+  event: NamedEvent,
 ): string {
   const [part, name] = path
   if (part === 'entity') return entity
@@ -73,11 +73,11 @@ export function declaredSubject(
   )
 }
 
-/** A program that has just declared a fact may still pass `encrypt`, as long as both say the same. */
+/** Throws if `encrypt` contradicts the fact's declaration. A program may pass both, for example while it migrates. */
 export function refuseContradiction(
   { subject, except }: EncryptOption,
   declared: { readonly subject: string; readonly except: readonly string[] },
-  event: Named,
+  event: NamedEvent,
 ): void {
   const hasSameFields =
     except === undefined ||
@@ -90,7 +90,7 @@ export function refuseContradiction(
   )
 }
 
-/** Checks the names in one list against the fields of a payload. `listed` has the names of all lists. */
+/** Checks one list of field names against a payload. `listed` has the names from both `except` and `searchable`. */
 export function refuseMistypedNames(
   names: readonly string[],
   listed: readonly string[],
@@ -105,12 +105,12 @@ export function refuseMistypedNames(
   }
 }
 
-/** Returns the tags by which an event is found. */
+/** Returns the event's tags for the blind index. */
 export function indexTagsOf(
   { searchable }: DeclaredFact,
   fields: readonly PayloadField[],
   index: BlindIndex,
-  event: Named,
+  event: NamedEvent,
 ): string[] {
   const tags = searchable.map((name) => index.markerOf(name))
   for (const field of fields) {

@@ -1,5 +1,6 @@
-// Packs encrypted payloads. One whose data key is not cached is packed as plaintext of the same length, and sealed in place
-// when the key has come. So its event is copied at the call, and keeps its place among the appends.
+// Packs encrypted payloads. If a payload's data key is not cached, the plaintext is packed with room for the envelope,
+// and is encrypted in place when the key arrives. This way the event is still copied during the call, and keeps its
+// place in the order of appends.
 
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import { isUint8 } from '../../base/validate/bytes.js'
@@ -7,12 +8,12 @@ import { wellFormed } from '../../base/validate/text.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
 import {
-  type Bound,
   checkSubject,
   type DataKey,
   type DataKeys,
   ENVELOPE_MEMBER,
   ENVELOPE_TYPE,
+  type EventNames,
   JSON_ENVELOPE_TYPE,
   writeHeader,
 } from '../codec/envelope.js'
@@ -21,7 +22,7 @@ import type { Packer } from '../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../codec/payload.js'
 import type { CheckedFilter } from '../read/filter.js'
 import type { BlindIndex, DeclaredFact, PersonalData } from '../read/personal.js'
-import { EncryptedConditions, type Owner } from './encrypted-conditions.js'
+import { EncryptedConditions, type OwningAppend } from './encrypted-conditions.js'
 import {
   declaredSubject,
   type EncryptOption,
@@ -32,14 +33,14 @@ import {
   refuseMistypedNames,
 } from './encrypted-event.js'
 import { makeUnsatisfiable } from './packed.js'
-import { fieldsOf, type Named, type PayloadField } from './payload-fields.js'
+import { fieldsOf, type NamedEvent, type PayloadField } from './payload-fields.js'
 
 const CONTENT_TYPE_MAX_BYTES = 256
 const ENCRYPT_SUBJECT = ['encrypt', 'subject']
 const TYPE_BYTES = Buffer.from(ENVELOPE_TYPE)
 const JSON_TYPE_BYTES = Buffer.from(JSON_ENVELOPE_TYPE)
 
-/** How a store encrypts. */
+/** A store's encryption settings, as appends need them. */
 export interface Encryption {
   readonly keys: Pick<DataKeys, 'provided' | 'provide'>
   readonly personal: PersonalData | undefined
@@ -48,35 +49,35 @@ export interface Encryption {
 }
 
 /** An event that is to be encrypted. */
-export interface PlainEvent extends Bound {
+export interface PlainEvent extends EventNames {
   readonly encrypt: unknown
   readonly contentType: unknown
   readonly payload: unknown
-  /** The payload before its schema. */
+  /** The payload as the caller passed it, before its schema ran. */
   readonly given: unknown
   readonly metadata: unknown
 }
 
-/** The packer of events, as far as envelopes need it. */
-export interface PayloadWriter extends Named {
-  /** Returns the JSON of a payload; undefined if it is no object. */
+/** The part of `EventPacker` that envelopes need. */
+export interface PayloadWriter extends NamedEvent {
+  /** Returns a payload as JSON text, or undefined if it is not an object. */
   objectText(payload: unknown, kind: number): string | undefined
 }
 
-/** An envelope that has its plaintext, from one offset to another. */
-interface Unsealed extends Bound {
+/** An envelope in the buffer, between `from` and `to`, that still holds plaintext. */
+interface UnsealedEnvelope extends EventNames {
   readonly subject: string
   readonly from: number
   readonly to: number
-  /** Where its base64 ends, if it is a member of JSON. That begins at `from` too. */
+  /** Where its base64 will end, if it is a member of a JSON object. The base64 also begins at `from`. */
   readonly textEnd: number | undefined
   readonly eventAt: number
-  readonly owner: Owner
-  /** The offset of its append; undefined if that has paused, and its header was handed over. */
+  readonly owner: OwningAppend
+  /** The offset of its append, or undefined if the append has paused and its header was already handed over. */
   readonly appendAt: number | undefined
 }
 
-/** Says what a payload is, without its content. */
+/** Describes a payload without revealing its content. */
 const typeOf = (payload: unknown): string => `a value of the type ${typeof payload}`
 
 export class EnvelopePacker {
@@ -85,10 +86,10 @@ export class EnvelopePacker {
   readonly conditions: EncryptedConditions
   readonly #packer: Packer
   readonly #encryption: Encryption
-  #unsealed: Unsealed[] = []
-  #owner: Owner = {}
+  #unsealed: UnsealedEnvelope[] = []
+  #owner: OwningAppend = {}
   #appendAt: number | undefined
-  // The rest is about the event that is being packed.
+  // The remaining fields describe the event that is being packed.
   #subject = ''
   #key: DataKey | undefined
   #except: readonly string[] | undefined
@@ -104,7 +105,10 @@ export class EnvelopePacker {
     this.conditions = new EncryptedConditions(packer, encryption.personal)
   }
 
-  /** Whether the packed bytes have plaintext or searches. They must not be handed over before `sealAll()` has resolved. */
+  /**
+   * Whether the buffer contains plaintext or searches. If so, it must not be handed over until `sealAll()` has
+   * resolved.
+   */
   get hasUnsealed(): boolean {
     return this.#unsealed.length > 0 || this.conditions.hasSearches
   }
@@ -124,13 +128,13 @@ export class EnvelopePacker {
   }
 
   /** Begins an append, or continues one that has paused. */
-  beginAppend(owner: Owner, at: number | undefined): void {
+  beginAppend(owner: OwningAppend, at: number | undefined): void {
     this.#owner = owner
     this.#appendAt = at
     this.conditions.beginAppend(owner)
   }
 
-  /** Forgets the envelopes from an offset on, whose bytes are discarded. */
+  /** Forgets the envelopes at and after an offset, because their bytes are being discarded. */
   discardFrom(at: number): void {
     while ((this.#unsealed.at(-1)?.from ?? -1) >= at) this.#unsealed.pop()
     this.conditions.discardFrom(at)
@@ -170,13 +174,13 @@ export class EnvelopePacker {
     return kind
   }
 
-  #useSubject(subject: unknown, event: Named, path: readonly string[]): void {
+  #useSubject(subject: unknown, event: NamedEvent, path: readonly string[]): void {
     this.#key = this.#encryption.keys.provided(subject as string)
     if (this.#key === undefined) checkSubject(subject, memberPath(event.argument, path))
     this.#subject = subject as string
   }
 
-  #follow({ except }: EncryptOption, plain: PlainEvent, event: Named): void {
+  #follow({ except }: EncryptOption, plain: PlainEvent, event: NamedEvent): void {
     this.#except = except
     this.#indexTags = undefined
     const fields = this.#fields
@@ -185,14 +189,14 @@ export class EnvelopePacker {
       refuseMistypedNames(except, except, fields, () => `${event.argument}.encrypt.except`, false)
     if (!this.conditions.asksForFields) return
     const encrypted = fields.filter(({ name }) => !except?.includes(name))
-    this.conditions.refuseBlind(plain, encrypted)
+    this.conditions.refuseUnmatchable(plain, encrypted)
   }
 
   #followDeclaration(
     declared: DeclaredFact,
     option: EncryptOption | undefined,
     plain: PlainEvent,
-    event: Named,
+    event: NamedEvent,
   ): void {
     const { except, searchable } = declared
     const fields = this.#fields ?? []
@@ -214,8 +218,11 @@ export class EnvelopePacker {
     }
   }
 
-  /** A schema may normalise a value. A condition on what it was before would then let a duplicate in. */
-  #refuseStaleSearch(name: string, plain: PlainEvent, index: BlindIndex, event: Named): void {
+  /**
+   * Throws if the schema normalised a value but the condition searches for the original, which would let a duplicate
+   * in.
+   */
+  #refuseStaleSearch(name: string, plain: PlainEvent, index: BlindIndex, event: NamedEvent): void {
     const [before, after] = [plain.given, plain.payload].map((payload) => Object(payload)[name])
     if (typeof before !== 'string' || typeof after !== 'string' || before === after) return
     const isSearched = (value: string) => this.conditions.searchesFor(index.entryOf(name, value))
@@ -226,7 +233,7 @@ export class EnvelopePacker {
     )
   }
 
-  #readType(given: unknown, payload: unknown, event: Named): number {
+  #readType(given: unknown, payload: unknown, event: NamedEvent): number {
     const isBytes = isUint8(payload)
     if (given !== undefined)
       this.#contentType = checkContentType(given, `${event.argument}.contentType`)
@@ -258,7 +265,7 @@ export class EnvelopePacker {
     this.#packer.at += count
   }
 
-  /** Makes an envelope of the payload that was written since `begin()`. Returns its length. */
+  /** Turns the payload that was written since `begin()` into an envelope, and returns the envelope's length. */
   end(entity: string, fact: string, eventAt: number): number {
     const packer = this.#packer
     const start = this.#from
@@ -281,7 +288,7 @@ export class EnvelopePacker {
     return packer.at - start
   }
 
-  /** Writes the clear fields, if there may be any, and the start of an envelope with the others. Returns the offset of that. */
+  /** Writes any clear fields, then the start of an envelope with the other fields. Returns the envelope's offset. */
   #writeFields(fields: readonly PayloadField[]): number {
     const packer = this.#packer
     const except = this.#except
@@ -298,7 +305,7 @@ export class EnvelopePacker {
     return from
   }
 
-  #seal(envelope: Unsealed, key: DataKey): void {
+  #seal(envelope: UnsealedEnvelope, key: DataKey): void {
     const { from, to, textEnd } = envelope
     const { bytes } = this.#packer
     key.seal(bytes, from, to, envelope)
@@ -306,15 +313,15 @@ export class EnvelopePacker {
   }
 
   /**
-   * Gets the keys that are missing, seals, and completes the searches in conditions. An append whose key is not usable loses its plaintext, and cannot be stored. Nothing
-   * may be packed meanwhile.
+   * Fetches the missing keys, encrypts the waiting envelopes, and completes the searches in conditions. If a key is
+   * unusable, the plaintext is wiped and its append is made to fail. Nothing may be packed until this resolves.
    */
   async sealAll(): Promise<void> {
     await Promise.all([this.#sealWaiting(), this.conditions.skipErased()])
   }
 
   async #sealWaiting(): Promise<void> {
-    // The later parts of a large append that is refused must not wait for the vault again.
+    // Once a large append has been refused, its later parts must not wait for the vault again.
     const wanted = this.#unsealed.filter(({ owner }) => owner.refusal === undefined)
     const subjects = [...new Set(wanted.map(({ subject }) => subject))]
     let keys: ReadonlyMap<string, DataKey> | undefined
@@ -332,7 +339,10 @@ export class EnvelopePacker {
     }
   }
 
-  #refuse({ from, to, textEnd = to, eventAt, owner, appendAt }: Unsealed, error: unknown): void {
+  #refuse(
+    { from, to, textEnd = to, eventAt, owner, appendAt }: UnsealedEnvelope,
+    error: unknown,
+  ): void {
     const { bytes } = this.#packer
     bytes.fill(0, from, textEnd)
     owner.refusal ??= error
@@ -343,10 +353,10 @@ export class EnvelopePacker {
 const mayWait = (argument: string): Error =>
   invalidArgument(
     argument,
-    'may have to wait for the vault, which appendSync() cannot: use await append()',
+    'may have to wait for the vault, which appendSync() cannot do: use await append()',
   )
 
-/** The engine checks the content types that it sees, but this one is encrypted. */
+/** Validates a content type here, because the engine cannot check one that is inside an envelope. */
 function checkContentType(value: unknown, argument: string): string {
   const type = wellFormed(value, argument)
   if (type.includes('\0')) throw invalidArgument(argument, 'contains a NUL character')

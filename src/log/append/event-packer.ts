@@ -22,7 +22,7 @@ import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expecta
 import { checkEnvelope } from './given-envelopes.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
-// A payload of more bytes is not copied at the call, if the append may go on later.
+// Larger payloads are not copied during the call, provided that the append may pause.
 const UNCOPIED_BYTES = 1024 * 1024
 
 const KEYS = [
@@ -39,7 +39,7 @@ const KEYS = [
   'encrypt',
 ] as const
 
-/** Copies a new event with some other fields. A spread alone would lose the getters of its class. */
+/** Copies a new event and overrides some fields. A spread alone would lose getters that its class defines. */
 export function withFields(event: object, fields: Fields<(typeof KEYS)[number]>): object {
   const copy: Record<string, unknown> = { ...event, ...fields }
   if (Object.getPrototypeOf(event) === Object.prototype) return copy
@@ -47,7 +47,7 @@ export function withFields(event: object, fields: Fields<(typeof KEYS)[number]>)
   return copy
 }
 
-/** A large payload that belongs right after the packed bytes, but is still where the caller has it. */
+/** A large payload that belongs directly after the packed bytes, but is still in the caller's buffer. */
 export interface UncopiedPayload {
   readonly bytes: Uint8Array
   readonly length: number
@@ -58,7 +58,7 @@ export class EventPacker {
   /** The payload of the last event, if it is still to be copied. */
   uncopied: UncopiedPayload | undefined
   /** Whether large payloads may be copied after the call. */
-  canLeavePayloads = false
+  canDeferPayloads = false
   readonly #packer: Packer
   readonly #json: JsonWriter
   readonly #maxPayloadBytes: number
@@ -83,8 +83,8 @@ export class EventPacker {
   }
 
   /**
-   * Begins another append. `hasCommonExpect` says that its options have an expected version, so its events have none.
-   * `derivedIds` are the ids of its events, 16 bytes each, if it is made once.
+   * Starts a new append. `hasCommonExpect` means that its options have an expected version, so its events must not.
+   * `derivedIds` holds 16 bytes per event if the ids are derived from an idempotency key.
    */
   begin(hasCommonExpect: boolean, derivedIds: Uint8Array | undefined): void {
     this.#index = -1
@@ -92,7 +92,7 @@ export class EventPacker {
     this.#hasCommonExpect = hasCommonExpect
   }
 
-  /** The argument that is being read, as messages call it. */
+  /** The name of the event that is being packed, for error messages. */
   get argument(): string {
     return this.#index < 0 ? 'events' : `events[${this.#index}]`
   }
@@ -128,7 +128,7 @@ export class EventPacker {
       (metadata === undefined ? 0 : 1) +
       (encrypt === undefined ? 0 : 1)
     if (entity === undefined || fact === undefined || hasMoreKeys(event, read)) {
-      // Refuses a list that is no array, and a promise.
+      // Catches promises, and collections that are not arrays.
       if (entity === undefined && !isRecord(event)) throw this.#refusedEvent(event)
       refuseUnknownKeys(event, this.argument, KEYS)
     }
@@ -197,7 +197,7 @@ export class EventPacker {
     return `events[${this.#index}].${field}`
   }
 
-  /** Writes text here, and its length at `lengthAt`. */
+  /** Writes text at the current offset, and its length at `lengthAt`. */
   #text(value: unknown, lengthAt: number, field: string): void {
     if (typeof value !== 'string') {
       throw invalidArgument(
@@ -211,7 +211,7 @@ export class EventPacker {
     packer.view.setUint32(lengthAt, packer.at - start, true)
   }
 
-  /** Writes bytes here, and their length at `lengthAt`. */
+  /** Writes bytes at the current offset, and their length at `lengthAt`. */
   #bytes(value: Uint8Array, lengthAt: number, field: string): void {
     const packer = this.#packer
     const { length } = value
@@ -257,7 +257,7 @@ export class EventPacker {
     return kind
   }
 
-  /** Does the same for a payload that is encrypted. */
+  /** Like `#contentType()`, for a payload that will be encrypted. */
   #envelopeType(plain: PlainEvent, declared: DeclaredFact | undefined, header: number): number {
     if (this.#envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
     const packer = this.#packer
@@ -267,7 +267,7 @@ export class EventPacker {
     return kind
   }
 
-  /** Adds the entries of the blind index. They replace those that were copied from another event. */
+  /** Writes the tags, with the event's entries in the blind index. These replace any entries copied from another event. */
   #tagsOfEnvelope(given: unknown, countAt: number): void {
     const { indexTags } = this.#envelopes as EnvelopePacker
     const tags =
@@ -279,7 +279,7 @@ export class EventPacker {
     if (tags !== undefined) this.#tags(tags, countAt)
   }
 
-  /** Returns the JSON of a payload, and leaves nothing of it in the buffer. Returns undefined if it is no object. */
+  /** Returns a payload as JSON text, or undefined if it is not an object. The plaintext is wiped from the buffer. */
   objectText(payload: unknown, kind: number): string | undefined {
     if (kind === PAYLOAD_KIND.bytes) return objectTextOf(payload as Uint8Array)
     if (payload === undefined) return undefined
@@ -297,7 +297,7 @@ export class EventPacker {
     const lengthAt = header + EVENT.payloadLength
     envelopes.begin()
     if (payload !== undefined && !envelopes.hasPayload) {
-      // Bytes are never left where they are, because they are encrypted in place.
+      // Bytes are always copied now, however large, because they are encrypted in place.
       if (kind === PAYLOAD_KIND.bytes) this.#bytes(payload as Uint8Array, lengthAt, 'payload')
       else this.#payload(payload, kind, lengthAt)
     }
@@ -308,7 +308,7 @@ export class EventPacker {
   #payload(payload: unknown, kind: number, lengthAt: number): void {
     if (kind === PAYLOAD_KIND.bytes) {
       const bytes = payload as Uint8Array
-      if (bytes.length > UNCOPIED_BYTES && this.#canLeave(bytes)) this.#leave(bytes, lengthAt)
+      if (bytes.length > UNCOPIED_BYTES && this.#canDefer(bytes)) this.#defer(bytes, lengthAt)
       else this.#bytes(bytes, lengthAt, 'payload')
     } else if (kind === PAYLOAD_KIND.text) {
       const text = payload as string
@@ -320,12 +320,12 @@ export class EventPacker {
   }
 
   /** Whether bytes may be copied later. Shared memory is always copied at the call. */
-  #canLeave(bytes: Uint8Array): boolean {
-    return this.canLeavePayloads && bytes.buffer instanceof ArrayBuffer
+  #canDefer(bytes: Uint8Array): boolean {
+    return this.canDeferPayloads && bytes.buffer instanceof ArrayBuffer
   }
 
-  /** Leaves a payload where it is. It comes last in an event, so the rest can be packed without it. */
-  #leave(bytes: Uint8Array, lengthAt: number): void {
+  /** Defers copying a payload. It is the last field of an event, so the rest can be packed without it. */
+  #defer(bytes: Uint8Array, lengthAt: number): void {
     const { length } = bytes
     if (length > PAYLOAD_MAX_BYTES) throw this.#tooLarge('payload', length)
     this.#packer.view.setUint32(lengthAt, length, true)
@@ -375,7 +375,7 @@ export class EventPacker {
     if (this.#hasCommonExpect) {
       throw invalidArgument(
         this.#path('expect'),
-        'cannot be given together with options.expect: use one of them',
+        'cannot be set together with options.expect: use one of them',
       )
     }
     const packer = this.#packer
@@ -388,14 +388,14 @@ export class EventPacker {
   }
 
   /**
-   * Writes the id, and returns whether there is one. All events of an append have an id or none has, because an append that is
-   * tried again is recognised by the ids of all its events.
+   * Writes the id, and returns whether there is one. Either all events of an append have ids or none does, because a
+   * retried append is recognised by the ids of all its events.
    */
   #id(id: unknown, at: number): boolean {
     const given = id !== undefined
     if (this.#derivedIds !== undefined) {
       if (given)
-        throw invalidArgument(this.#path('id'), 'cannot be given: this append makes the ids')
+        throw invalidArgument(this.#path('id'), 'cannot be set: this append generates the ids')
       const start = this.#index * 16
       this.#packer.bytes.set(this.#derivedIds.subarray(start, start + 16), at)
       return true
@@ -405,8 +405,8 @@ export class EventPacker {
       throw invalidArgument(
         this.#path('id'),
         given
-          ? 'is given, but not on the events before it: give all events of an append an id, or none'
-          : 'is missing, but the events before it have one: give all events of an append an id, or none',
+          ? 'is set, but not on the events before it: set an id on all events of an append, or on none'
+          : 'is missing, but the events before it have one: set an id on all events of an append, or on none',
       )
     }
     if (given && !parseUuid(this.#packer.bytes, at, id)) throw notUuid(this.#path('id'), id)
@@ -414,7 +414,7 @@ export class EventPacker {
   }
 }
 
-/** Returns the text of a JSON object that was given as bytes, which nothing has checked. */
+/** Decodes unvalidated bytes. Returns their text if it is a JSON object, and otherwise undefined. */
 function objectTextOf(bytes: Uint8Array): string | undefined {
   try {
     const json = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()

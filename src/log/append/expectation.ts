@@ -1,4 +1,4 @@
-// Expected versions, as the engine takes them: a kind, and a version for one of the kinds.
+// Converts expected versions to the engine's form: a kind and, for an exact expectation, a version.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -6,7 +6,7 @@ import { numberAdvice } from '../../base/validate/options.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { EXPECT } from '../../native/layouts.js'
 
-/** The answer for a value that is no expected version. */
+/** Returned for a value that is not a valid expected version. */
 export const NO_EXPECTATION = -1
 
 const WORDS = ['any', 'none', 'exists'] as const
@@ -29,7 +29,7 @@ export function kindOfExpectation(value: unknown): number {
   return isVersion ? EXPECT.version : NO_EXPECTATION
 }
 
-/** Makes the error for a value that is no expected version. */
+/** Creates the error for a value that is not a valid expected version. */
 export function refusedExpectation(value: unknown, argument: string): Error {
   const isObject = typeof value === 'object' && value !== null
   const advice = isObject ? versionAdvice(value) : numberAdvice(value)
@@ -40,18 +40,15 @@ export function refusedExpectation(value: unknown, argument: string): Error {
   )
 }
 
-/**
- * Returns the kind of a value, or throws. Makes no garbage if the argument's name is already
- * available.
- */
+/** Like `kindOfExpectation()`, but throws. Use it where the argument's name is available without building a string. */
 export function expectationKind(value: unknown, argument: string): number {
   const kind = kindOfExpectation(value)
   if (kind === NO_EXPECTATION) throw refusedExpectation(value, argument)
   return kind
 }
 
-/** Refuses an object that does not hold expected versions by entity. */
-export function refuseNoMap(value: object, argument: string): void {
+/** Throws unless an object is a map from entities to expected versions. */
+export function requireVersionMap(value: object, argument: string): void {
   const advice = versionAdvice(value)
   if (advice === '' && isRecord(value)) return
   throw invalidArgument(
@@ -60,13 +57,13 @@ export function refuseNoMap(value: object, argument: string): void {
   )
 }
 
-/** Says where the version is in a receipt or an event that was given instead of it. */
+/** If a receipt or an event was passed instead of a version, returns advice on which field to use. */
 function versionAdvice(value: object): string {
   const { lastVersion, versions, position, link } = value as Readonly<Record<string, unknown>>
   if (typeof lastVersion === 'number' && typeof versions === 'object') {
-    return ': of a receipt, give receipt.lastVersion (with one event, receipt.version is the same)'
+    return ': for a receipt, pass receipt.lastVersion (with one event, receipt.version is the same)'
   }
   return typeof position === 'number' && typeof link === 'object'
-    ? ': of an event, give event.version'
+    ? ': for an event, pass event.version'
     : ''
 }

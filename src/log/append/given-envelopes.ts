@@ -1,5 +1,5 @@
-// Checks a payload that is appended under the content type of an envelope, as by an import. It is stored as it
-// is, so it must not be plaintext, which no erasure would reach.
+// Checks a payload that is appended with the content type of an envelope, for example by an import. Such a payload is
+// stored unchanged, so it must really be encrypted: erasing a subject would not affect plaintext.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -22,21 +22,22 @@ function partsOf(payload: unknown, contentType: unknown): ReturnType<typeof spli
   return typeof text === 'string' ? { clear, envelope: Buffer.from(text, 'base64') } : undefined
 }
 
-export interface GivenEnvelope {
+export interface RawEnvelope {
   readonly fact: string
   readonly contentType?: unknown
   readonly payload?: unknown
   readonly tags?: unknown
 }
 
-/** `event` is what messages call the event. */
+/** `event` is the event's name in error messages. */
 export function checkEnvelope(
-  { fact, contentType, payload, tags }: GivenEnvelope,
+  { fact, contentType, payload, tags }: RawEnvelope,
   declared: DeclaredFact | undefined,
   schemas: PayloadSchemas | undefined,
   event: string,
 ): void {
-  // Programs of earlier releases append arbitrary bytes under this type, so only a declaration makes that an error.
+  // Programs written for earlier releases may append arbitrary bytes with this type, so that is an error only for
+  // declared facts.
   if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}
   if (envelope === undefined || subjectOf(envelope, 0, envelope.length) === undefined) {

@@ -1,11 +1,12 @@
-// Holds packed appends back while a call that was made before them, such as a deletion, has not taken effect.
+// Holds back packed appends until an earlier call, such as a deletion, has taken effect. `CallOrder` adds a barrier for
+// each such call, and releases it when the call has settled.
 import { type CodedError, isUnreachable, overloaded } from '../../base/errors.js'
 import { APPEND } from '../../native/layouts.js'
 import type { AppendTarget } from './append-queue.js'
 import { endsOf, isAtOrAfter, joinStaged, viewOf, withdrawFrom } from './packed.js'
 import type { Outcomes } from './receipt.js'
 
-/** The most bytes that are held. */
+/** Beyond this many held bytes, further appends fail with ERR_OVERLOADED. */
 const HELD_BYTES = 256 << 20
 const NOTHING = new Uint8Array(0)
 
@@ -17,7 +18,7 @@ export interface Barrier {
   readonly held: Uint8Array[]
   /** Whether `appendSync()`, which cannot wait, has taken appends past it. */
   isPassed: boolean
-  /** The first position of these appends. */
+  /** The lowest position of the appends that passed it. */
   passedAt: number
   /** The error of the last append before it, if that could not reach the writer. */
   outage?: CodedError | undefined
@@ -27,7 +28,7 @@ export class HeldAppends implements AppendTarget {
   readonly #next: AppendTarget
   readonly #barriers: Barrier[] = []
   #bytes = 0
-  /** Set from the first part of a large append to its end: its parts if they are held, and null if they are passed on. */
+  /** Defined while a large append is staged: its parts if they are held, or null if they are passed straight on. */
   #staged: Uint8Array[] | null | undefined
 
   constructor(next: AppendTarget) {
@@ -44,7 +45,7 @@ export class HeldAppends implements AppendTarget {
     return barrier
   }
 
-  /** Removes the oldest barrier. */
+  /** Removes the oldest barrier, and submits the appends that it held. */
   release(): void {
     this.#passOn(this.#barriers.shift() as Barrier)
   }
@@ -116,7 +117,10 @@ export class HeldAppends implements AppendTarget {
     return this.#next.appendSync(submission, outcome)
   }
 
-  /** Notes in the barriers what the current outcome says: an outage, or the position of an append that has passed them. */
+  /**
+   * Updates the barriers from the current outcome, which may show an outage or the position of an append that passed
+   * them.
+   */
   noteOutcome(outcomes: Outcomes): void {
     const error = outcomes.failed ? outcomes.error() : undefined
     const first = this.#barriers[0] as Barrier

@@ -11,8 +11,8 @@ import type { ReadBack } from './read-back.js'
 import { type EarlierAppend, earlierReceipt } from './receipt.js'
 
 /**
- * Returns the receipt of the append that was made for an idempotency key, or `undefined` if there is none. `entity` is that of
- * all its events, if they are of one: a compaction may have removed the name.
+ * Returns the receipt of the append with this idempotency key, or undefined if there is none. Pass `entity` if all its
+ * events belong to one, because a compaction may have removed the name.
  */
 export async function receiptFor(
   session: Session,
@@ -43,7 +43,7 @@ export async function appendOnce(
   readBack?: ReadBack,
 ): Promise<Receipt> {
   session.refuseIfClosed()
-  // Without events there are no ids by which the engine could find the first append.
+  // An empty append has no ids by which the engine could find the original, so look it up here.
   const isEmpty = Array.isArray(events) && events.length === 0
   const first = isEmpty ? await receiptFor(session, idempotencyKey) : undefined
   if (first !== undefined) return first

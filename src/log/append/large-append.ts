@@ -1,6 +1,6 @@
-// An append that takes longer to pack than the event loop may be held. It is handed over in parts, one in each turn of
-// the loop. The engine sees it when it has the last part. Appends that wait for data keys pause in the same way, behind the last
-// of them.
+// One paused append, which is packed and staged in parts over several turns of the event loop. The engine processes it
+// only once it has the last part, so the append stays atomic. A submission that waits for data keys pauses in the same
+// way, at its last append.
 import { AsyncResource } from 'node:async_hooks'
 import { invalidArgument } from '../../base/errors.js'
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
@@ -9,16 +9,15 @@ import type { UncopiedPayload } from './event-packer.js'
 import { withdrawFrom } from './packed.js'
 import type { Submission } from './submission.js'
 
-// Bytes that are copied at once. Into fresh memory that takes up to half a millisecond.
+// The number of bytes that are copied in one step. That takes up to half a millisecond if the memory is fresh.
 const COPIED_BYTES = 256 * 1024
-// Factor for the expected size, which leaves room for events that are longer than the first ones. Moving the parts to a larger
-// buffer takes long.
+// A margin on the estimated size, in case later events are longer. Moving the parts to a larger buffer would be slow.
 const RESERVE = 1.125
 
 export type StagingTarget = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
 
 export class LargeAppend {
-  /** Holds this append alone from its first pause on, until it is handed over. */
+  /** Reserved for this append from its first pause until it is handed over. */
   readonly submission: Submission
   /** Set while its submission waits for data keys. Nothing is handed over or packed until it resolves. */
   sealing: Promise<void> | undefined
@@ -30,7 +29,7 @@ export class LargeAppend {
   // The async context of the caller. Getters and toJSON methods of its events may ask an AsyncLocalStorage.
   readonly #context = new AsyncResource('tetralog.append')
 
-  /** Takes over the submission in which the append has paused, after `before` bytes of others. */
+  /** Takes over the submission in which the append paused. The first `before` bytes belong to earlier appends. */
   constructor(submission: Submission, before: number, isPacked: boolean) {
     this.submission = submission
     this.#before = before
@@ -45,7 +44,7 @@ export class LargeAppend {
     })
   }
 
-  /** Keeps one of the appends that precede it from being stored, and returns whether it is among them. */
+  /** Cancels one of the earlier appends in the submission. Returns whether it was found. */
   withdrawEarlier(sequence: number): boolean {
     return withdrawFrom(this.submission.packer.bytes.subarray(0, this.#before), sequence)
   }
@@ -66,8 +65,8 @@ export class LargeAppend {
   }
 
   /**
-   * Packs and stages until its time in this turn is used up. Returns whether the append is complete and handed over. `more`
-   * says that other appends follow.
+   * Packs and stages until the budget is spent. Returns whether the append is complete and handed over. `more`
+   * announces that further appends follow.
    */
   proceed(native: StagingTarget, more: boolean, budget: TurnBudget | undefined): boolean {
     do {

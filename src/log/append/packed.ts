@@ -1,33 +1,33 @@
-// Submissions and outcomes as they travel over RPC. They are not unpacked there: only their lengths and retry headers are read.
+// Inspects and patches packed submissions without unpacking their events, mainly for RPC.
 //
-// Each append that is sent over RPC ends with a retry header. crates/core/src/submission.rs reads it.
+// Every append that is sent over RPC ends with a retry header, which crates/core/src/submission.rs reads.
 import { invalidArgument } from '../../base/errors.js'
 import { APPEND, APPEND_FLAG, EVENT, EXPECT, RETRY_HEADER } from '../../native/layouts.js'
 
-/** The options of an open store that apply to its appends. 0 leaves one to the writer. */
+/** The options of an open store that apply to its appends. 0 means that the writer's setting applies. */
 export interface AppendSettings {
   readonly maxPayloadBytes: number
   readonly durability: number
 }
 
-const MARKS = 2 ** 48
+const TOKEN_RANGE = 2 ** 48
 /**
- * Distance between deduplication tokens. The ids of an append's further events count up from its token, and must not reach the
- * next one.
+ * The distance between deduplication tokens. The ids of an append's events count up from its token, and must not reach
+ * the next token.
  */
-const MARK_STEP = 2 ** 20
-let lastMark: number | undefined
+const TOKEN_STEP = 2 ** 20
+let lastToken: number | undefined
 
 function nextToken(): number {
-  lastMark ??= Buffer.from(crypto.getRandomValues(new Uint8Array(6))).readUIntLE(0, 6)
-  lastMark = (lastMark + MARK_STEP) % MARKS
-  return lastMark
+  lastToken ??= Buffer.from(crypto.getRandomValues(new Uint8Array(6))).readUIntLE(0, 6)
+  lastToken = (lastToken + TOKEN_STEP) % TOKEN_RANGE
+  return lastToken
 }
 
 export const viewOf = (bytes: Uint8Array): DataView =>
   new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-/** Returns the offsets at which the appends of a submission end. Throws if the lengths do not fit. */
+/** Returns the offsets at which the appends of a submission end. Throws if their lengths are inconsistent. */
 export function endsOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)
   const ends: number[] = []
@@ -52,7 +52,10 @@ export function hasConditions(submission: Uint8Array): boolean {
   return false
 }
 
-/** Copies a submission, with a retry header on each append. None of them is stored before the position `from`. */
+/**
+ * Copies a submission, and adds a retry header to each append. `from` is the lowest position at which one can be
+ * stored.
+ */
 export function withRetryHeaders(
   submission: Uint8Array,
   from: number,
@@ -110,7 +113,7 @@ export function sequencesOf(submission: Uint8Array): number[] {
   return starts.map((start) => view.getUint32(start + APPEND.sequence, true))
 }
 
-/** Compares sequence numbers by distance, because they start over after 2^32. */
+/** Compares sequence numbers, allowing for their wrap-around at 2^32. */
 export const isAtOrAfter = (sequence: number, other: number): boolean =>
   ((sequence - other) | 0) >= 0
 
@@ -121,12 +124,12 @@ export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
   return append
 }
 
-/** No durability has this number, so the engine of every version refuses an append with it. */
+/** Marks a cancelled append. It is not a valid durability, so every version of the engine rejects the append. */
 const WITHDRAWN = 0xff
 
 /**
- * Keeps an append from being stored, if a submission has it, and returns whether it does. The append stays where it is, so that
- * outcomes keep their order.
+ * Cancels an append in a submission, and returns whether it was found. The append is marked rather than removed, so
+ * that outcomes keep their order.
  */
 export function withdrawFrom(submission: Uint8Array, sequence: number): boolean {
   const view = viewOf(submission)
@@ -139,8 +142,8 @@ export function withdrawFrom(submission: Uint8Array, sequence: number): boolean 
 }
 
 /**
- * Lets an append expect a version that no entity has. The engine then stores nothing, but still knows a duplicate by its ids.
- * `appendAt` is undefined if the header of the append is gone.
+ * Makes an append fail by giving it an impossible expected version. The engine then stores nothing, but still detects a
+ * duplicate by its ids. `appendAt` is undefined if the append's header was already handed over.
  */
 export function makeUnsatisfiable(
   bytes: Uint8Array,

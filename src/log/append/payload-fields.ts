@@ -1,5 +1,5 @@
-// Divides a JSON payload into the fields that stay clear and those that are encrypted, and checks the names that say which.
-// A wrong name does no visible harm until an erasure destroys the field, so it has to be noticed at the append.
+// Splits a JSON payload into clear and encrypted fields, and checks the field names that select them. A misspelled name
+// does no visible harm until an erasure destroys the field, so it must be caught when the event is appended.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -14,19 +14,19 @@ import { TOO_MANY_DIGITS } from '../read/personal.js'
 
 export interface PayloadField {
   readonly name: string
-  /** Its JSON, with the name. */
+  /** The member's JSON text, including its name. */
   readonly text: string
   /** The offset of the value in `text`. */
   readonly valueAt: number
 }
 
-/** Names an event in errors. The name is made only then. */
-export interface Named {
+/** Provides an event's name for error messages. It is an object so that the string is built only when needed. */
+export interface NamedEvent {
   readonly argument: string
 }
 
 /** Returns the top-level fields of a valid JSON object. */
-export function fieldsOf(json: string, event: Named): PayloadField[] {
+export function fieldsOf(json: string, event: NamedEvent): PayloadField[] {
   const fields: PayloadField[] = []
   const tooDeep = () =>
     invalidArgument(`${event.argument}.payload`, `is nested more than ${MAX_DEPTH} levels deep`)
@@ -39,8 +39,8 @@ export function fieldsOf(json: string, event: Named): PayloadField[] {
 export const parsedValue = ({ text, valueAt }: PayloadField): unknown =>
   parseJson(text.slice(valueAt))
 
-/** Returns the values by which a field is found: its own, or the items of its list. */
-export function searchableValuesOf(field: PayloadField, event: Named): Scalar[] {
+/** Returns the values under which a field is indexed: its value, or the items if it is a list. */
+export function searchableValuesOf(field: PayloadField, event: NamedEvent): Scalar[] {
   const refusal = (problem: string) =>
     invalidArgument(memberPath(`${event.argument}.payload`, [field.name]), problem)
   const value = parsedValue(field)
@@ -57,7 +57,7 @@ export function searchableValuesOf(field: PayloadField, event: Named): Scalar[] 
 const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
 const withoutDigits = (name: string): string => name.replace(/\d/g, '')
 
-/** Whether two names differ by one slip of the hand. Short and numbered names often differ that little on purpose. */
+/** Whether two names differ by one typo. Short or numbered names often differ that little on purpose, and are excluded. */
 const isOneEditApart = (one: string, other: string): boolean =>
   Math.max(one.length, other.length) >= 4 &&
   Math.abs(one.length - other.length) <= 1 &&
@@ -68,8 +68,9 @@ const warned = new Set<string>()
 const MAX_WARNED = 100
 
 /**
- * Refuses a name that the payload lacks, if it is a path into a field that is encrypted, or a misspelling of one. Any other absent
- * name is that of an optional field. Unless `isStrict`, a name that is only one letter off may be too, and gets a warning.
+ * Checks a listed name that the payload lacks. Throws if it is a path into an encrypted field, or a misspelling of such
+ * a field. Any other missing name is assumed to be an optional field. A name that is one letter off may be optional
+ * too, so it only causes a warning unless `isStrict` is set.
  */
 export function refuseMistypedName(
   name: string,

@@ -1,5 +1,6 @@
-// The schemas of a store. Every payload on its way to the log comes through here, from whichever call, while its event is
-// packed. What is read was validated then, or is older than the schemas, and is never validated.
+// Validates payloads against a store's schemas. Every payload passes through here while its event is packed, whichever
+// call appends it. Payloads are never validated when they are read: they either passed on the way in, or predate the
+// schemas.
 
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
@@ -21,8 +22,8 @@ import { kindOf } from '../codec/payload.js'
 import type { PersonalData } from '../read/personal.js'
 import { withOriginalDigits } from './schema-digits.js'
 
-/** What a schema has given for a payload, after a time. */
-class Answer {
+/** The output of an asynchronous schema. The wrapper keeps it from being validated a second time. */
+class ValidatedPayload {
   readonly payload: unknown
 
   constructor(payload: unknown) {
@@ -30,10 +31,10 @@ class Answer {
   }
 }
 
-/** The payload of an exported event. It is what a schema has returned once, so it is stored unchanged. */
+/** The payload of an exported event. It is already the output of a schema, so it is validated but stored unchanged. */
 export class Exported {
   readonly payload: unknown
-  /** What a redaction has left fits no schema, and is not checked. */
+  /** Set for the remains of a redacted payload, which would match no schema and are not validated. */
   readonly isOpaque: boolean
 
   constructor(payload: unknown, isOpaque: boolean) {
@@ -42,33 +43,36 @@ export class Exported {
   }
 }
 
-/** Appends that were called between two calls of `settled()`. */
-interface Unsettled {
+/** Counts the unsettled appends that were made between two calls of `settled()`. */
+interface UnsettledAppends {
   count: number
   onNone?: () => void
 }
 
-/** Errors of payloads whose schema answers with a promise. */
-const late = new WeakSet<object>()
+/**
+ * The errors that `check()` threw because a schema returned a promise. `append()` recognises them, and awaits the
+ * schema.
+ */
+const asyncSchemaErrors = new WeakSet<object>()
 
 /** What a server does with payloads that it cannot read. */
 export interface EnvelopeRules {
   /** The facts whose payloads may be envelopes. */
   readonly encrypted: ReadonlySet<string>
-  /** The facts whose payloads must be. */
+  /** The declared facts, whose payloads must be envelopes. */
   readonly personal: PersonalData | undefined
 }
 
 export class PayloadSchemas {
   /** The declared facts. Errors must not quote their payloads. */
   personal: PersonalData | undefined
-  /** Is undefined in a server that has only declared facts, and takes any other payload. */
+  /** Undefined in a server that has declared facts but no schemas, and so accepts any other payload. */
   readonly #byFact: ReadonlyMap<string, StandardSchemaV1> | undefined
   readonly #rules: EnvelopeRules | undefined
-  #hasAnsweredLate = false
-  #unsettled: Unsettled = { count: 0 }
+  #hasAsyncSchema = false
+  #unsettled: UnsettledAppends = { count: 0 }
 
-  /** A server has `rules`, because it cannot open envelopes. A store of the program takes all envelopes. */
+  /** Only a server passes `rules`, because it cannot decrypt envelopes. A program's own store accepts all envelopes. */
   constructor(schemas: unknown, rules?: EnvelopeRules) {
     this.#rules = rules
     this.personal = rules?.personal
@@ -105,7 +109,7 @@ export class PayloadSchemas {
     }
   }
 
-  /** Returns the payload to store in place of the one that was given. `event` is what messages call the event. */
+  /** Validates a payload, and returns the value to store. `event` is the event's name in error messages. */
   check(
     entity: string,
     fact: string,
@@ -114,7 +118,7 @@ export class PayloadSchemas {
     event: string,
     isEncrypted: boolean,
   ): unknown {
-    if (given instanceof Answer) return given.payload
+    if (given instanceof ValidatedPayload) return given.payload
     if (this.#isPersonalEnvelope(fact, contentType, event)) return plain(given)
     const schema = this.#byFact?.get(fact)
     if (schema === undefined) {
@@ -130,18 +134,21 @@ export class PayloadSchemas {
     const value = readable(plain(given), contentType, argument)
     const result = validate(schema, value, argument, isEncrypted)
     if (!isThenable(result)) return outcome(result, value, given, fact, argument, isEncrypted)
-    // Nobody waits for it: append() asks again.
+    // This promise is discarded. append() runs the schema again, and awaits it.
     result.then(undefined, () => {})
-    this.#hasAnsweredLate = true
+    this.#hasAsyncSchema = true
     const error = invalidArgument(
       memberPath('options.schemas', [fact]),
       'returns a promise, which only append() waits for: use a schema without asynchronous checks here',
     )
-    late.add(error)
+    asyncSchemaErrors.add(error)
     throw error
   }
 
-  /** Whether this is a server, and the fact is declared. Throws unless the payload is an envelope then. */
+  /**
+   * Whether this is a server and the fact is declared as personal. In that case, throws unless the payload is an
+   * envelope.
+   */
   #isPersonalEnvelope(fact: string, contentType: unknown, event: string): boolean {
     if (!this.#rules?.personal?.facts.has(fact)) return false
     if (isEnvelopeType(contentType)) return true
@@ -149,7 +156,10 @@ export class PayloadSchemas {
     throw invalidArgument(`${event}.payload`, problem)
   }
 
-  /** Throws if a server knows that an envelope lacks entries in the blind index. It would stop every search of its fact. */
+  /**
+   * In a server, throws if an envelope lacks its blind index entries. Such an event would make every search of its fact
+   * fail.
+   */
   refuseWithoutEntries(fact: string, tags: unknown, event: string): void {
     for (const field of this.#rules?.personal?.facts.get(fact)?.searchable ?? []) {
       const isMarker = (tag: unknown) => String(tag).startsWith(`${MARKER_PREFIX}${field}:`)
@@ -170,15 +180,16 @@ export class PayloadSchemas {
   }
 
   /**
-   * Appends events. If a schema answers with a promise, they are appended when all answers are there. Until then they have no
-   * position in the log, so a slow check holds up nobody else, and may use the store itself.
+   * Calls `append`. If a schema turns out to be asynchronous, awaits the results for all events and calls `append`
+   * again. The events have no place in the queue until then, so a slow schema delays no other append, and may itself
+   * use the store.
    */
   append<T>(events: unknown, append: (events: unknown) => Promise<T>): Promise<T> {
     let receipt: Promise<T>
     try {
       receipt = append(events)
     } catch (error) {
-      if (!late.has(error as object)) throw error
+      if (!asyncSchemaErrors.has(error as object)) throw error
       receipt = Promise.reject(error)
     }
     return this.#appendLater(receipt, events, append)
@@ -194,14 +205,14 @@ export class PayloadSchemas {
     try {
       return await receipt
     } catch (error) {
-      if (!late.has(error as object)) throw error
-      if (!Array.isArray(events)) return await append(await this.#answered(events, 0))
-      const answered: unknown[] = []
+      if (!asyncSchemaErrors.has(error as object)) throw error
+      if (!Array.isArray(events)) return await append(await this.#validateAsync(events, 0))
+      const validated: unknown[] = []
       for (const [index, event] of events.entries()) {
-        answered.push(await this.#answered(event, index))
+        validated.push(await this.#validateAsync(event, index))
         if (packing.isSpentSampled()) await packing.nextTurn()
       }
-      return await append(answered)
+      return await append(validated)
     } finally {
       if (--unsettled.count === 0) unsettled.onNone?.()
     }
@@ -210,15 +221,18 @@ export class PayloadSchemas {
   /** Resolves when the appends so far have settled. Returns undefined if none of them can be waiting for a schema. */
   settled(): Promise<void> | undefined {
     const unsettled = this.#unsettled
-    if (!this.#hasAnsweredLate || unsettled.count === 0) return undefined
+    if (!this.#hasAsyncSchema || unsettled.count === 0) return undefined
     this.#unsettled = { count: 0 }
     return new Promise((resolve) => {
       unsettled.onNone = resolve
     })
   }
 
-  /** Returns an event with the answer in place of its payload. An event that is wrong is refused when it is packed. */
-  async #answered(event: unknown, index: number): Promise<unknown> {
+  /**
+   * Awaits an event's schema, and returns the event with the validated payload. A malformed event is left for the
+   * packer to reject.
+   */
+  async #validateAsync(event: unknown, index: number): Promise<unknown> {
     if (!isRecord(event)) return event
     const { fact, payload, contentType, encrypt } = event as { [member: string]: unknown }
     if (this.#isPersonalEnvelope(fact as string, contentType, `events[${index}]`)) return event
@@ -231,7 +245,7 @@ export class PayloadSchemas {
     try {
       const result = await validate(schema, value, argument, isEncrypted)
       const answer = outcome(result, value, payload, fact as string, argument, isEncrypted)
-      return { ...event, payload: new Answer(answer) }
+      return { ...event, payload: new ValidatedPayload(answer) }
     } catch (error) {
       throw schemaFailed(argument, error, isEncrypted)
     }
@@ -271,7 +285,7 @@ function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): E
 const DECLARE = 'append them from a program that declares the fact in encryption.personal'
 const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
 
-/** Returns the payload to store, or throws what the schema has found. */
+/** Returns the payload to store, or throws the issues that the schema found. */
 function outcome(
   result: Result,
   value: unknown,
@@ -303,7 +317,7 @@ function outcome(
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8')
 
-/** Returns what readers will get of a payload: JSON and text may be given as bytes. */
+/** Returns a payload as readers will see it. JSON and text that were passed as bytes are decoded. */
 function readable(payload: unknown, contentType: unknown, argument: string): unknown {
   if (isRawJson(payload)) return parseJson(payload.rawJSON)
   const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined
@@ -313,7 +327,7 @@ function readable(payload: unknown, contentType: unknown, argument: string): unk
   try {
     if (isUtf8(payload)) return kind === PAYLOAD_KIND.json ? parseJson(text) : text
   } catch {
-    // It is no JSON.
+    // Invalid JSON is reported below.
   }
   throw invalidArgument(argument, `is not what its content type says, '${contentType}'`)
 }

@@ -1,4 +1,4 @@
-// Appends that have not settled, in the order of their calls, and the outcomes that settle them.
+// Keeps the promises of unsettled appends in the order of their calls, and settles them with the engine's outcomes.
 
 import { answering } from '../../base/loop/turn-budget.js'
 import { queueMicrotask, setImmediate } from '../../base/platform.js'
@@ -8,8 +8,8 @@ import { isAtOrAfter } from './packed.js'
 import type { Outcomes } from './receipt.js'
 import type { AppendedEntities } from './submission.js'
 
-// Events whose appends settle one right after the other. Then the callers of these appends run, and their next appends
-// are on the way to the writer while the others settle.
+// Appends are settled in runs of about this many events. Their callers run in between, so that their next appends are
+// already on the way to the writer while the rest are settled.
 const SETTLED_AT_ONCE = 8
 
 type Resolve = (receipt: Receipt | PromiseLike<never>) => void
@@ -25,7 +25,7 @@ export class PendingAppend implements AppendedEntities {
   readonly sequence: number
   entities: string | string[] = ''
   resolve!: Resolve
-  /** Whether it was refused before the engine has seen it, so that there will be no outcome. */
+  /** Whether it was rejected before it reached the engine, in which case no outcome will arrive. */
   isRefused = false
   signal: AbortSignal | undefined
   declare refusal?: unknown
@@ -34,11 +34,11 @@ export class PendingAppend implements AppendedEntities {
     this.sequence = sequence
   }
 
-  /** Makes the promise that `resolve` settles. Called once. */
+  /** Creates the promise that `resolve` settles. Call it only once. */
   promise(): Promise<Receipt> {
     const promise = new Promise<Receipt>(capture)
     this.resolve = capturedResolve as Resolve
-    // It would keep the promise, and through the stack of an error the caller's events.
+    // Otherwise this would retain the promise and, through an error's stack, the caller's events.
     capturedResolve = undefined
     return promise
   }
@@ -52,7 +52,7 @@ export class PendingAppends {
   // Settled from the front. Entries before #first are done, and removed together when there are many.
   readonly #pending: PendingAppend[] = []
   #first = 0
-  // Batches of outcomes that are still to be used. The first one may be used in part.
+  // Batches of outcomes that are still to be processed. The first may be partly processed.
   readonly #outcomes: Outcomes[] = []
   readonly #onEmpty: () => void
   #onDrained: (() => void) | undefined
@@ -103,8 +103,8 @@ export class PendingAppends {
   }
 
   /**
-   * Settles a few appends, and continues after their callers have run, in the next turn if the time of this one is used
-   * up. A few settle in any case, because reads that never pause use up every turn.
+   * Settles a few appends, and continues once their callers have run, or in the next turn if the budget is spent. It
+   * always settles some, because continuous reads could otherwise use up every turn's budget.
    */
   readonly #settleSome = (): void => {
     let left = SETTLED_AT_ONCE
@@ -113,10 +113,10 @@ export class PendingAppends {
       if (outcomes === undefined) return
       const append = this.#appendOf(outcomes)
       if (outcomes.failed) {
-        // The next ones settle after this one.
+        // Rejecting takes a few microtasks. Continue only afterwards, to keep the order.
         rejectTraced(append.resolve, append.refusal ?? outcomes.error(), () => {
           this.#settled(outcomes)
-          this.#goOn()
+          this.#scheduleRest()
         })
         return
       }
@@ -124,10 +124,10 @@ export class PendingAppends {
       append.resolve(outcomes.receipt(append.entities))
       this.#settled(outcomes)
     }
-    this.#goOn()
+    this.#scheduleRest()
   }
 
-  #goOn(): void {
+  #scheduleRest(): void {
     if (this.#outcomes.length === 0) return
     if (answering.isSpent()) setImmediate(this.#settleSome)
     else queueMicrotask(this.#settleSome)

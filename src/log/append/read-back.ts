@@ -6,6 +6,6 @@ export interface ReadBack {
   readonly filters: Uint8Array | undefined
   /** The append's number in its queue, once it has one. */
   sequence: number
-  /** Set if the server has sent them. It may have the events of neighbouring appends too. */
+  /** The events, if the server sent them. They may include events of neighbouring appends. */
   events: readonly RecordedEvent[] | undefined
 }

@@ -1,13 +1,13 @@
-// Outcomes of appends, as the engine packs them, and the receipts made of them.
+// Decodes the engine's packed outcomes of appends, and turns them into receipts.
 import { type ErrorCode, fromNativeText, hasCode } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
 import type { Receipt } from '../../types/index.js'
 
-/** What a receipt says of events that were deleted; nothing of others. */
+/** Added to a receipt whose events were deleted. Other receipts do not have this field. */
 const DELETED = { deleted: true } as const
 
-/** Walks over packed outcomes. The getters are about the current one. */
+/** A cursor over packed outcomes. Its getters describe the current outcome. */
 export class Outcomes {
   readonly #bytes: Uint8Array
   readonly #view: DataView
@@ -48,7 +48,7 @@ export class Outcomes {
     return this.#status() === OUTCOME_STATUS.error
   }
 
-  /** Whether the append has stored events, and is no duplicate. */
+  /** Whether the append stored events, and was not a duplicate. */
   get isNew(): boolean {
     return this.#status() === OUTCOME_STATUS.new && this.count > 0
   }
@@ -69,7 +69,7 @@ export class Outcomes {
     return fromNativeText(Buffer.from(this.#bytes.subarray(start, end)).toString('utf8'))
   }
 
-  /** Makes the receipt. `entities` is the entity of all events, or that of each. */
+  /** Creates the receipt. `entities` is either the one entity of all events, or a list with the entity of each. */
   receipt(entities: string | readonly string[]): Receipt {
     const receipt =
       typeof entities === 'string' ? this.#receiptOfOne(entities) : this.#receiptOfMany(entities)
@@ -110,7 +110,7 @@ export class Outcomes {
   }
 }
 
-/** Whether any of some packed outcomes is an error with a code. */
+/** Whether any of the packed outcomes is an error with this code. */
 export function hasError(bytes: Uint8Array, code: ErrorCode): boolean {
   for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; outcomes.next()) {
     if (outcomes.failed && hasCode(outcomes.error(), code)) return true
@@ -118,7 +118,7 @@ export function hasError(bytes: Uint8Array, code: ErrorCode): boolean {
   return false
 }
 
-/** Packs the same error as the outcome of each of some appends. */
+/** Packs one outcome with this error for each sequence number. */
 export function failedOutcomes(sequences: readonly number[], error: object): Uint8Array {
   const text = Buffer.from(stringifyJson(error))
   const length = OUTCOME.error + text.length
@@ -135,8 +135,8 @@ export function failedOutcomes(sequences: readonly number[], error: object): Uin
 }
 
 /**
- * The receipt of an append that was stored earlier. An entity is empty if its name was removed; then it is the one that is
- * `known`, or is left out.
+ * Creates the receipt of an append that was stored earlier. If an entity's name was purged, `known` is used in its
+ * place, or else the entity is omitted from `versions`.
  */
 export function earlierReceipt({ position, events, deleted }: EarlierAppend, known = ''): Receipt {
   const versions = newVersions()
@@ -158,11 +158,11 @@ export function earlierReceipt({ position, events, deleted }: EarlierAppend, kno
 export interface EarlierAppend {
   readonly position: number
   readonly events: readonly (readonly [entity: string, version: number])[]
-  /** Whether readers do not see all of its events any more. */
+  /** Whether any of its events is now hidden. */
   readonly deleted: boolean
 }
 
-/** Makes a Map that becomes an object in JSON, where a Map has no entries. */
+/** Creates a Map that JSON.stringify() turns into an object with its entries, instead of `{}`. */
 function newVersions(): Map<string, number> {
   return Object.defineProperty(new Map<string, number>(), 'toJSON', versionsToJson)
 }
@@ -176,7 +176,8 @@ const versionsToJson: PropertyDescriptor & ThisType<ReadonlyMap<string, number>>
 }
 
 /**
- * Makes the map of versions when it is asked for. Few callers ask, and a map of many entities costs more than the rest.
+ * Builds the map of versions on first use. Few callers need it, and for many entities it costs more than the rest of
+ * the receipt.
  */
 class LazyVersions {
   readonly #view: DataView
@@ -204,8 +205,8 @@ class LazyVersions {
 
 const LAZY_VERSIONS = Symbol('versions')
 
-// One getter serves all receipts. V8 keeps an object with a getter of its own until the next full collection, and
-// copies it twice until then, with its list of entities.
+// All receipts share one getter. V8 would retain an object with its own getter until the next full collection, and copy
+// it twice before that, together with its list of entities.
 const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: LazyVersions }> = {
   configurable: true,
   enumerable: true,

@@ -1,9 +1,10 @@
-// Entities that the store writes itself. Their events change how it works, so a caller of a server needs `admin` for them.
+// Detects appends to the entities that the store reserves for itself. Their events change how the store behaves, so a
+// server requires the `admin` permission for them.
 import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { APPEND, EVENT, RETRY_HEADER } from '../../native/layouts.js'
 import { endsOf, viewOf } from './packed.js'
 
-/** The subject of the error message. */
+/** The start of the error message. */
 export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
 
 const PREFIX_BYTES = Buffer.from(RESERVED_PREFIX)
@@ -20,15 +21,17 @@ export const isReserved = (entity: unknown): boolean =>
   typeof entity === 'string' && entity.startsWith(RESERVED_PREFIX)
 
 /**
- * Whether a submission with retry headers has an event of a reserved entity. Most have the prefix nowhere. Where it occurs, it
- * is an entity if it follows the header of an event, from which complete events lead to the retry header.
+ * Whether a submission with retry headers has an event for a reserved entity. Usually the prefix occurs nowhere in the
+ * bytes. An occurrence counts as an entity if the bytes before it parse as an event header, and whole events lead from
+ * there exactly to the retry header.
  */
 export function hasReserved(submission: Uint8Array): boolean {
   const bytes = Buffer.from(submission.buffer, submission.byteOffset, submission.length)
   let found = bytes.indexOf(PREFIX_BYTES)
   if (found < 0) return false
   const view = viewOf(submission)
-  // A submission that takes more steps than it has bytes was made to be costly.
+  // Bounds the work. A submission that needs more steps than it has bytes was crafted to be slow, and counts as
+  // reserved.
   let steps = submission.length
   const leadsTo = (end: number, first: number): boolean => {
     let at = first

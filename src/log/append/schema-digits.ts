@@ -1,5 +1,6 @@
-// A schema sees a payload as JSON.parse() returns it, with long numbers rounded. If the schema changes the payload, its output is
-// stored instead of the text that came, so the digits have to be put back.
+// Preserves long numbers in payloads that a schema transforms. A schema sees a payload as JSON.parse() returns it, with
+// long numbers rounded. If it changes the payload, its output is stored instead of the original text, so the digits
+// must be restored.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { hasLongNumber, isAmbiguous, parseExact } from '../codec/exact-numbers.js'
@@ -9,8 +10,8 @@ const isContainer = (value: unknown): value is object =>
   Array.isArray(value) || (isRecord(value) && !('toJSON' in value))
 
 /**
- * Returns the spellings of the long numbers that may turn up at another path of the output, by the double that each is rounded
- * to. A fraction that has stayed in its place is left out, because a default such as 1 may be equal to its double by chance.
+ * Collects the long numbers that the schema may have moved to another path, keyed by the double that each rounds to. A
+ * fraction that stayed in place is omitted, because a default such as 1 could equal its double by chance.
  */
 function movableNumbers(value: unknown, output: unknown, found = new Map<number, Set<string>>()) {
   if (value instanceof JsonText) {
@@ -31,7 +32,7 @@ function leavesOf(value: unknown, path = ''): string[] {
   return Object.entries(value).flatMap(([key, member]) => leavesOf(member, `${path}.${key}`))
 }
 
-/** Whether a schema has filtered or sorted a list, so that an index does not tell which item of the payload it has. */
+/** Whether the schema filtered or sorted a list, so that items can no longer be matched to the original by index. */
 function isRearranged(list: readonly unknown[], before: unknown): boolean {
   if (!Array.isArray(before) || list.length !== before.length) return true
   const earlier = before.map((item) => new Set(leavesOf(item)))
@@ -42,8 +43,8 @@ function isRearranged(list: readonly unknown[], before: unknown): boolean {
 }
 
 /**
- * Returns a schema's output with the digits that the numbers had in `json`. It refuses an output that was computed from a rounded
- * whole number, because that would store another id.
+ * Returns a schema's output with the digits that its numbers had in `json`. Throws if a value was computed from a
+ * rounded integer, because that could store the wrong id.
  */
 export function withOriginalDigits(output: unknown, json: string, argument: string): unknown {
   if (!hasLongNumber(json)) return output
@@ -54,10 +55,10 @@ export function withOriginalDigits(output: unknown, json: string, argument: stri
   const refused = (): Error =>
     invalidArgument(
       memberPath(argument, path),
-      'comes from a number with more digits than JavaScript can hold, so the schema has seen it rounded: let the schema leave that number as it is, or send it as a string',
+      'comes from a number with more digits than JavaScript can hold, so the schema saw it rounded: let the schema leave that number as it is, or send it as a string',
     )
 
-  /** `before` is what the payload had at the same path. With `mayHaveMoved`, that may be a part of another item of a list. */
+  /** `before` is the original value at the same path. If `mayHaveMoved` is set, it may belong to a different list item. */
   function restored(value: unknown, before: unknown, mayHaveMoved: boolean): unknown {
     if (value === before) return value
     const digits = before instanceof JsonText ? before.rawJSON : undefined

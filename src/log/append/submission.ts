@@ -1,5 +1,5 @@
-// Appends, packed one after another into one growing buffer, each of them completely or not at all. A large one can
-// pause, so that other work of the event loop gets its turn, and continues where it was.
+// A submission is a growing buffer of packed appends, which the engine receives in one call. Each append is packed
+// either completely or not at all. A large one can pause to let the event loop run, and later resumes where it stopped.
 import { describe } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../base/errors.js'
 import type { TurnBudget } from '../../base/loop/turn-budget.js'
@@ -8,24 +8,27 @@ import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
 import { Packer } from '../codec/packer.js'
 import { writeOptions } from './append-options.js'
 import type { ConditionHook } from './conditions.js'
-import type { Owner } from './encrypted-conditions.js'
+import type { OwningAppend } from './encrypted-conditions.js'
 import { type Encryption, EnvelopePacker } from './envelope-packer.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 const MAX_EVENTS = 65_536
 
-// An append of more bytes is handed over in parts, so that each is packed into memory that is in the cache.
+// A larger append is handed over in parts, so that each part is packed into memory that is in the CPU cache.
 const PART_BYTES = 512 * 1024
-// Events between two readings of the clock. The first ones, up to this number, are always packed at the call.
+// The number of events between checks of the time budget. The first this many are always packed during the call.
 const STEP_EVENTS = 32
 
 const NO_EVENTS: readonly unknown[] = []
 
-/** The entity of all events of an append, or that of each. Its receipt needs them. */
-export interface AppendedEntities extends Owner {
+/**
+ * What packing records about an append. `entities` is the one entity of all its events, or the entity of each, for the
+ * receipt.
+ */
+export interface AppendedEntities extends OwningAppend {
   entities: string | string[]
-  /** The option `signal`, which is read with the others. */
+  /** The option `signal`, which is validated together with the other options. */
   signal?: AbortSignal | undefined
 }
 
@@ -37,16 +40,16 @@ export class Submission {
   readonly #onCondition: ConditionHook | undefined
   #busy = false
   #readsOptions = false
-  // The rest is about the append that is being packed. Its header is at #start.
+  // The remaining fields describe the append that is being packed. Its header is at #start.
   #start = 0
   #appended: AppendedEntities = { entities: '' }
   #entities: string[] | undefined
-  /** Events that are still to be packed, after the first #done of them. */
+  /** The events to pack. The first #done of them are finished. */
   #events: readonly unknown[] = NO_EVENTS
   #done = 0
-  /** Events that were packed before the first pause, and have left #events. */
+  /** The number of events that were packed before the first pause, and are no longer in #events. */
   #before = 0
-  /** Events of the whole append. */
+  /** The number of events in the whole append. */
   #count = 0
   #hasPaused = false
 
@@ -61,22 +64,22 @@ export class Submission {
     this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, schemas, this.envelopes)
   }
 
-  /** Whether it has plaintext or searches that wait for the vault, so that it must not be handed over. */
+  /** Whether it contains plaintext or searches that wait for the vault. If so, it must not be handed over. */
   get lacksKeys(): boolean {
     return this.envelopes?.hasUnsealed === true
   }
 
-  /** Whether an append is being packed, so that the caller is a getter or a toJSON() of its events. */
+  /** Whether an append is being packed. A caller that sees this is a getter or toJSON() of one of its events. */
   get busy(): boolean {
     return this.#busy
   }
 
   /**
-   * Packs one append, and returns whether it is complete. After an error the buffer is as it was.
+   * Packs one append, and returns whether it is complete. If it throws, the buffer is unchanged.
    *
-   * Appends with the same `idempotencyKey` are stored once. `budgetOf` returns the time budget for a number of events. With
-   * one, packing may pause and return false. The caller can take the buffer then, the uncopied payload
-   * belongs after it, and `resume` continues.
+   * `budgetOf` returns the time budget for a number of events. If there is a budget, packing may pause and return
+   * false. The caller then sends the buffer, followed by any uncopied payload, and calls `resume()`. Appends with the
+   * same `idempotencyKey` are stored only once.
    */
   append(
     appended: AppendedEntities,
@@ -122,7 +125,7 @@ export class Submission {
     }
   }
 
-  /** Estimates the bytes of an append that has paused for the first time, by those of its first events. */
+  /** Estimates the total size of an append from its first events. Valid only at its first pause. */
   get estimatedBytes(): number {
     const share = this.#before / (this.#before + this.#events.length) || 1
     return (this.packer.at - this.#start) / share + (this.#eventPacker.uncopied?.length ?? 0)
@@ -135,7 +138,7 @@ export class Submission {
     return uncopied
   }
 
-  /** Takes the buffer back to where the append began, and returns the error for the caller. */
+  /** Rolls the buffer back to the start of the append, and returns the error to throw. */
   #undo(error: unknown): Error {
     this.packer.at = this.#start
     this.envelopes?.discardFrom(this.#start)
@@ -178,7 +181,7 @@ export class Submission {
     if (isOnce) this.packer.bytes[this.#start + APPEND.flags] = APPEND_FLAG.once
     this.#eventPacker.begin(hasCommonExpect, isOnce ? deriveIds(idempotencyKey, count) : undefined)
     const budget = budgetOf?.(count)
-    this.#eventPacker.canLeavePayloads = budget !== undefined
+    this.#eventPacker.canDeferPayloads = budget !== undefined
     if (!isList) {
       this.#events = NO_EVENTS
       appended.entities = this.#eventPacker.write(events, 0)
@@ -186,7 +189,8 @@ export class Submission {
     }
     this.#events = events
     if (this.#packEvents(budget)) return true
-    // Copied at its first length, because the caller may change the list, and getters of events may have done so.
+    // Copy the remaining events, because the caller may change the array. Use its original length, which a getter may
+    // have changed.
     const left: unknown[] = events.slice(this.#done, count)
     left.length = count - this.#done
     this.#events = left
@@ -241,10 +245,10 @@ export class Submission {
   }
 }
 
-/** Makes the error for a first argument that is neither an event nor a list, like the name of a stream. */
+/** Creates the error for a first argument that is neither an event nor an array, such as a stream name. */
 function refusedEvents(value: unknown): Error {
   const advice =
-    typeof value === 'string' ? ': the entity is a member of each, { entity, fact }' : ''
+    typeof value === 'string' ? ': name the entity in each event, as in { entity, fact }' : ''
   return invalidArgument(
     'events[0]',
     `is ${describe(value)}, but events must be an event or an array of events${advice}`,

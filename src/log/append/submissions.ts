@@ -1,4 +1,5 @@
-// Submissions of others, handed to the engine as they are. Each gets its own outcomes back.
+// Passes already packed submissions, usually from other processes, to the engine, and returns each one's outcomes to
+// its sender.
 
 import { closed } from '../../base/errors.js'
 import { nextTick } from '../../base/platform.js'
@@ -6,8 +7,8 @@ import { attach, type NativeStore } from '../../native/binding.js'
 import { endsOf } from './packed.js'
 import { hasError, Outcomes } from './receipt.js'
 
-/** A submission whose outcomes have not all come. */
-interface Open {
+/** A submission that is still waiting for outcomes. */
+interface PendingSubmission {
   left: number
   readonly parts: Uint8Array[]
   resolve(outcomes: Uint8Array): void
@@ -18,23 +19,23 @@ const NOTHING = new Uint8Array(0)
 
 export class Submissions {
   readonly #key: () => string
-  /** An object of its own for the store, so that the outcomes of the program's appends do not come here. */
+  /** A separate handle on the store, so that the outcomes of the program's own appends do not arrive here. */
   #native: NativeStore | null | undefined
-  readonly #open: Open[] = []
+  readonly #pending: PendingSubmission[] = []
 
-  /** `key` returns that of the store, at the first call. */
+  /** `key` returns the key under which the store is attached. It is called on first use. */
   constructor(key: () => string) {
     this.#key = key
   }
 
-  /** The store; null if this process does not have it. */
+  /** The native store, or null if it is not open in this process. */
   get native(): NativeStore | null {
     if (this.#native === undefined)
       this.#native = attach(this.#key(), Submissions.#weakly(new WeakRef(this)))
     return this.#native
   }
 
-  /** The engine keeps this function, which must not keep the engine in turn. */
+  /** The engine holds this callback, so it must not hold the engine in turn. */
   static #weakly(own: WeakRef<Submissions>): (bytes: Uint8Array) => void {
     return (bytes) => {
       const kept = own.deref()
@@ -50,18 +51,22 @@ export class Submissions {
       const left = endsOf(submission).length
       if (left === 0) return resolve(NOTHING)
       native.submit(submission, false)
-      this.#open.push({ left, parts: [], resolve, reject })
+      this.#pending.push({ left, parts: [], resolve, reject })
     })
   }
 
   #receive(bytes: Uint8Array): void {
     const outcomes = new Outcomes(bytes)
-    for (let first = this.#open[0]; first !== undefined && !outcomes.atEnd; first = this.#open[0]) {
+    for (
+      let first = this.#pending[0];
+      first !== undefined && !outcomes.atEnd;
+      first = this.#pending[0]
+    ) {
       const start = outcomes.offset
       for (; first.left > 0 && !outcomes.atEnd; first.left--) outcomes.next()
       first.parts.push(bytes.subarray(start, outcomes.offset))
       if (first.left > 0) break
-      this.#open.shift()
+      this.#pending.shift()
       const own =
         first.parts.length === 1 ? (first.parts[0] as Uint8Array) : Buffer.concat(first.parts)
       if (hasError(own, 'ERR_CLOSED')) first.reject(closed())
@@ -70,7 +75,7 @@ export class Submissions {
     nextTick(this.#endSeries)
   }
 
-  /** Notifies the engine that it need not wait for the next appends of those who got outcomes. */
+  /** Tells the engine to stop waiting for further appends from the senders that just received outcomes. */
   readonly #endSeries = (): void => {
     try {
       this.#native?.submit(NOTHING, false)
@@ -79,10 +84,10 @@ export class Submissions {
     }
   }
 
-  /** Lets go of the store. Outcomes that are missing never come. */
+  /** Detaches from the store, and rejects the submissions that are still waiting. */
   close(): void {
     this.#native?.detach()
     this.#native = null
-    for (const { reject } of this.#open.splice(0)) reject(closed())
+    for (const { reject } of this.#pending.splice(0)) reject(closed())
   }
 }

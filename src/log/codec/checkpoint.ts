@@ -1,4 +1,4 @@
-// Checkpoints as text: 16 digits of an event's position, a colon, and 16 hexadecimal digits of its link.
+// The text form of a checkpoint: an event's position in 16 digits, a colon, and the first 16 hex digits of its link.
 import type { Checkpoint } from '../../types/index.js'
 
 const POSITION_DIGITS = 16

@@ -1,10 +1,10 @@
-// AES-256-GCM. A sealed text is a random nonce, the ciphertext and a tag.
+// AES-256-GCM. A sealed text consists of a random nonce, the ciphertext and the authentication tag.
 import { decrypt, encrypt } from '../../native/binding.js'
 
 export const NONCE_BYTES = 12
 export const TAG_BYTES = 16
 
-/** Number of nonces that are drawn at once, because each draw takes microseconds. */
+/** Random nonces are generated in bulk, because each call of the generator takes microseconds. */
 const NONCES = 1024
 let random: Uint8Array | undefined
 let drawn = 0
@@ -16,7 +16,7 @@ export function putNonce(bytes: Uint8Array, at: number): void {
   drawn = (drawn + NONCE_BYTES) % random.length
 }
 
-/** Joins bytes in memory of their own, with room after them. Buffer's pool would share it with unrelated buffers. */
+/** Concatenates bytes, and leaves `room` after them. It avoids Buffer's pool, whose memory unrelated buffers share. */
 export function joined(parts: readonly Uint8Array[], room = 0): Buffer<ArrayBuffer> {
   const bytes = Buffer.alloc(parts.reduce((sum, part) => sum + part.length, room))
   let at = 0
@@ -40,6 +40,6 @@ export function opened(key: Uint8Array, associated: string, bytes: Uint8Array): 
   const length = Math.max(0, bytes.length - NONCE_BYTES - TAG_BYTES)
   const work = joined([key, Buffer.from(associated)], length)
   const end = work.length - length
-  // A copy, so that the key is not in the memory of the result.
+  // Copy the result, so that its buffer does not also contain the key.
   return decrypt(bytes, 0, bytes.length, work, end) ? joined([work.subarray(end)]) : undefined
 }

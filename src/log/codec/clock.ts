@@ -15,7 +15,7 @@ import {
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 
-/** Reads a clock that a caller supplied. */
+/** Validates an 8-byte clock, and returns its nanoseconds. */
 function nsOf(value: unknown): bigint {
   if (!isBytes(value, 'clock')) {
     throw invalidArgument('clock', `must be a Uint8Array, not ${describe(value)}`)
@@ -30,16 +30,18 @@ function nsOf(value: unknown): bigint {
 }
 
 /**
- * Makes and reads clocks of 8 bytes, which are big-endian u64 nanoseconds since 1970, the scale of the store's own
- * clock. They reach to the year 2554.
+ * Converts between times and clocks. An event's `clock` is a byte string that says when it happened. These functions use
+ * the store's own encoding: 8 bytes that hold the nanoseconds since 1970 as a big-endian u64, which lasts until the year
+ * 2554.
  *
  * @example
  * ```ts
  * import { clock } from 'tetralog'
  *
  * const morning = clock.fromDate(new Date('2026-11-21T08:00:00Z'))
- * console.log(clock.toDate(morning).toISOString()) // 2026-11-21T08:00:00.000Z
- * console.log(clock.compare(morning, clock.fromMs(Date.now()))) // -1, 0 or 1
+ * const justAfter = clock.fromNs(clock.toNs(morning) + 1n)
+ * console.log(clock.compare(morning, justAfter)) // -1
+ * console.log(clock.toDate(justAfter).toISOString()) // 2026-11-21T08:00:00.000Z
  * ```
  */
 export const clock = Object.freeze(
@@ -84,19 +86,39 @@ export const clock = Object.freeze(
   }),
 ) as {
   /**
-   * Makes the clock of a date.
+   * Creates the clock for a date.
    *
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the date is invalid or lies outside 1970 to 2554.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the date is invalid, or outside the years 1970 to 2554.
    */
   fromDate(date: Date): Bytes
-  /** Takes milliseconds since 1970, as `Date.now()` returns them. Fractions are kept to the nanosecond. */
+  /**
+   * Creates a clock from milliseconds since 1970, as `Date.now()` returns them. Fractions are kept to the nanosecond.
+   *
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the time is outside the years 1970 to 2554.
+   */
   fromMs(ms: number): Bytes
-  /** Takes nanoseconds since 1970, from 0 to 2^64 - 1. */
+  /**
+   * Creates a clock from nanoseconds since 1970.
+   *
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT unless the value is from 0 to 2^64 - 1.
+   */
   fromNs(ns: bigint): Bytes
-  /** Returns the time, rounded down to the millisecond. The clock must have 8 bytes. */
+  /**
+   * Returns a clock's time, rounded down to the millisecond.
+   *
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT unless the clock has 8 bytes.
+   */
   toDate(clock: Uint8Array): Date
-  /** Returns the nanoseconds since 1970. The clock must have 8 bytes. */
+  /**
+   * Returns a clock's time in nanoseconds since 1970.
+   *
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT unless the clock has 8 bytes.
+   */
   toNs(clock: Uint8Array): bigint
-  /** Compares as the store does: bytewise, a shorter prefix first. Returns -1, 0 or 1. */
+  /**
+   * Compares two clocks of any length as the store does: byte by byte, with a prefix sorting before the longer clock.
+   *
+   * @returns -1 if `a` sorts before `b`, 0 if they are equal, and 1 if it sorts after.
+   */
   compare(a: Uint8Array, b: Uint8Array): number
 }

@@ -1,4 +1,5 @@
-// Envelopes: encrypted payloads, and the data keys that seal and open them. docs/format.md specifies the bytes.
+// An envelope is an encrypted payload. This file parses envelopes, and defines the data keys that seal (encrypt) and
+// open (decrypt) them. docs/format.md specifies the bytes.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument, keyError, limitExceeded, type TetralogError } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
@@ -9,11 +10,11 @@ import { NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
 import { Packer } from './packer.js'
 
 export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
-/** The type of a JSON object with clear members, and the envelope in base64 as one more. */
+/** The content type of a JSON object that has clear members, and the envelope in base64 as a further member. */
 export const JSON_ENVELOPE_TYPE = `${ENVELOPE_TYPE}+json`
 export const ENVELOPE_MEMBER = '$encrypted'
 
-/** Entities of the vault that are no subjects. */
+/** The vault's own entities, whose names cannot be used as subjects. */
 export const INDEX_KEY = '$index-key'
 export const MASTER_KEYS = '$master-keys'
 
@@ -30,7 +31,7 @@ export function checkSubject(value: unknown, argument: string): string {
   if (value === undefined) throw invalidArgument(argument, 'is missing')
   const subject = wellFormed(value, argument)
   if (!isName(subject)) {
-    throw invalidArgument(argument, "must have a character, no NUL, and no '*' at its end")
+    throw invalidArgument(argument, "must not be empty, contain NUL or end in '*'")
   }
   if (subject === INDEX_KEY || subject === MASTER_KEYS)
     throw invalidArgument(argument, `is '${subject}', which the vault uses for itself`)
@@ -50,7 +51,7 @@ export function writeHeader(packer: Packer, subject: string): void {
 
 const headerEnd = (bytes: Uint8Array, from: number): number => from + 2 + (bytes[from + 1] ?? 0)
 
-/** Returns the subject of an envelope; undefined if the bytes are none. */
+/** Returns the subject of an envelope, or undefined if the bytes are not an envelope. */
 export function subjectOf(bytes: Buffer, from: number, to: number): string | undefined {
   const end = headerEnd(bytes, from)
   if (bytes[from] !== VERSION || end + NONCE_BYTES + TAG_BYTES >= to) return undefined
@@ -58,7 +59,10 @@ export function subjectOf(bytes: Buffer, from: number, to: number): string | und
   return isName(subject) && !subject.includes('\ufffd') ? subject : exactly(subject, end - from - 2)
 }
 
-/** Bytes that are not UTF-8 become U+FFFD, which is longer than most of them. The others fail when the envelope is opened. */
+/**
+ * Detects invalid UTF-8 by its length, because U+FFFD is longer than most sequences that it replaces. The remaining
+ * cases fail when the envelope is opened.
+ */
 const exactly = (subject: string, length: number): string | undefined =>
   isName(subject) && Buffer.byteLength(subject) === length ? subject : undefined
 
@@ -66,8 +70,8 @@ const LAST_MEMBER = `"${ENVELOPE_MEMBER}":"`
 const OBJECT_END = '"}'
 
 /**
- * Returns where the base64 of an envelope begins, if it is the last member of a JSON object and has no escapes. Tetralog writes it
- * so, and it can then be cut out without parsing. Returns -1 for JSON that another program has formatted.
+ * Returns the offset of the envelope's base64, if it is the last member of the object and has no escapes. Tetralog
+ * writes it that way, so it can be extracted without parsing. Returns -1 for JSON that another program has reformatted.
  */
 function base64At(json: string): number {
   const member = json.indexOf(LAST_MEMBER)
@@ -89,7 +93,7 @@ function parsedObject(json: string): Record<string, unknown> | undefined {
   }
 }
 
-/** Splits a payload of `JSON_ENVELOPE_TYPE`. It has no envelope if a redaction has removed that. */
+/** Splits a payload of `JSON_ENVELOPE_TYPE` into clear members and envelope. A redaction may have removed the envelope. */
 export function splitJson(
   json: string,
 ): { readonly clear: object; readonly envelope: Buffer | undefined } | undefined {
@@ -107,7 +111,7 @@ export function splitJson(
   return { clear, envelope: Buffer.from(typeof text === 'string' ? text : '', 'base64') }
 }
 
-/** Has room for the longest header, and for enough more to show that an envelope follows. */
+/** Scratch space for the longest header, plus enough bytes to confirm that an envelope follows. */
 const envelopeStart = Buffer.alloc(2 + SUBJECT_MAX_BYTES + NONCE_BYTES + TAG_BYTES + 3)
 
 /** Returns the subject of a payload of `JSON_ENVELOPE_TYPE`. It decodes only the start of the envelope. */
@@ -124,11 +128,11 @@ export function subjectOfJson(json: string): string | undefined {
   return envelope && subjectOf(envelope, 0, envelope.length)
 }
 
-/** Has the key, the associated data and the plaintext of one call of the cipher. */
+/** Scratch space for the key, the associated data and the plaintext of one call of the cipher. */
 let work: Packer | undefined
 
-/** The names of an event, to which its envelope is bound. */
-export interface Bound {
+/** The entity and fact of an event. An envelope is bound to them, so it cannot be moved to another event's names. */
+export interface EventNames {
   readonly entity: string
   readonly fact: string
 }
@@ -140,14 +144,14 @@ export interface Span {
   readonly to: number
 }
 
-/** The data key of a subject. All who use it share this object, so an erasure reaches them at once. */
+/** The data key of a subject. All users share one object, so that an erasure takes effect everywhere at once. */
 export class DataKey {
   readonly subject: string
-  /** Why it can be used for nothing, unless it is erased. */
+  /** The reason to report if the key is neither usable nor erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
-  /** Where the vault has it. */
+  /** The key's position in the vault. */
   position = -1
-  /** As 32-bit words, because a typed array takes three times the memory, and so more cache misses. */
+  /** The key as 32-bit words. A typed array would take three times the memory, and cause more cache misses. */
   readonly #secret = new Array<number>(KEY_BYTES / 4).fill(0)
   #isUsable = false
   #isErased = false
@@ -176,7 +180,7 @@ export class DataKey {
     for (let i = 0; i < KEY_BYTES / 4; i++) view.setInt32(4 * i, this.#secret[i] as number, true)
   }
 
-  /** Takes what the vault has, unless an erasure has come first. */
+  /** Sets the key that was read from the vault, unless the subject was erased in the meantime. */
   set(key: Uint8Array): void {
     if (this.#isErased) return
     const view = new DataView(key.buffer, key.byteOffset, KEY_BYTES)
@@ -186,27 +190,27 @@ export class DataKey {
 
   erase(): void {
     this.#secret.fill(0)
-    // It may have this key, and a plaintext of its subject.
+    // The scratch space may still hold this key, and plaintext of its subject.
     work?.bytes.fill(0)
     work = undefined
     this.#isUsable = false
     this.#isErased = true
   }
 
-  /** Makes the error for a key that is not usable. */
+  /** Creates the error that explains why the key is not usable. */
   error(): TetralogError {
     const { subject } = this
     return this.#isErased
       ? keyError(
           'erased',
-          `The subject '${subject}' was erased, and takes no more encrypted events: use a new subject.`,
+          `The subject '${subject}' was erased, and accepts no more encrypted events: use a new subject.`,
           subject,
         )
       : keyError('unknown', `The subject '${subject}' cannot be used: ${this.problem}.`, subject)
   }
 
-  /** Seals an envelope in place. It has its header, its plaintext, and room for nonce and tag. */
-  seal(bytes: Uint8Array, from: number, to: number, event: Bound): void {
+  /** Encrypts an envelope in place. It must already have its header, its plaintext, and room for the nonce and the tag. */
+  seal(bytes: Uint8Array, from: number, to: number, event: EventNames): void {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
     putNonce(bytes, nonceAt)
@@ -214,7 +218,7 @@ export class DataKey {
   }
 
   /** Opens an envelope of this subject. Returns undefined if it is not authentic. The plaintext is valid until the next call. */
-  open(bytes: Uint8Array, from: number, to: number, event: Bound): Span | undefined {
+  open(bytes: Uint8Array, from: number, to: number, event: EventNames): Span | undefined {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
     const length = to - nonceAt - NONCE_BYTES - TAG_BYTES
@@ -223,7 +227,7 @@ export class DataKey {
     return { bytes: given.bytes, from: given.at, to: given.at + length }
   }
 
-  #begin(bytes: Uint8Array, from: number, nonceAt: number, { entity, fact }: Bound): Packer {
+  #begin(bytes: Uint8Array, from: number, nonceAt: number, { entity, fact }: EventNames): Packer {
     work ??= new Packer()
     work.reset()
     this.#copyTo(work.view)
@@ -238,7 +242,7 @@ export class DataKey {
 
 /** The data keys of a store with the option `encryption`. */
 export interface DataKeys {
-  /** Whether every erasure reaches the keys that are in use. */
+  /** Whether the vault is being followed, so that every erasure reaches the keys in use. */
   readonly isFollowing: boolean
   /** Returns a key that is usable or erased, if that is known without the vault. */
   cached(subject: string): DataKey | undefined
@@ -246,21 +250,21 @@ export interface DataKeys {
   provided(subject: string): DataKey | undefined
   /** Returns the keys of subjects, in their order, usable or not. Rejects if the vault fails. */
   fetch(subjects: readonly string[]): Promise<DataKey[]>
-  /** Does the same, and creates the keys that the vault lacks. */
+  /** Like `fetch()`, but creates the keys that the vault lacks. */
   provide(subjects: readonly string[]): Promise<DataKey[]>
   /** Calls back after a key was erased, until the returned function is called. */
   onErased(listener: (key: DataKey) => void): () => void
   close(): void
 }
 
-/** Errors of a vault. They say nothing about the writer of the store that uses it. */
+/** Errors that came from a vault. They must not be mistaken for an outage of the store's own writer. */
 export const vaultErrors: WeakSet<object> = new WeakSet()
 
 export const isVaultError = (error: unknown): boolean => vaultErrors.has(error as object)
 
 export const ENCRYPTION_ADVICE = 'open the store with the option encryption: { keys, vault }'
 
-/** Makes the error for something that needs the option `encryption`. */
+/** Creates the error for an operation that needs the option `encryption`. */
 export function encryptionMissing(what: string, subject?: string): TetralogError {
   return keyError('missing', `${what} needs the vault and its keys: ${ENCRYPTION_ADVICE}.`, subject)
 }

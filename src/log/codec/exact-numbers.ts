@@ -1,10 +1,10 @@
-// Numbers in JSON that a double cannot hold, such as 64-bit ids and amounts with 18 decimals. JSON.parse() rounds them silently,
-// so JSON that arrives as text is parsed here wherever its numbers go on to a filter or into the log.
+// Handles JSON numbers that a double cannot hold, such as 64-bit ids and amounts with 18 decimals. JSON.parse() rounds
+// them silently, so JSON text is parsed here whenever its numbers end up in a filter or in the log.
 import { parseJson } from '../../base/platform.js'
 import { JsonText } from './json.js'
 import { endOfString } from './json-members.js'
 
-/** Finds every number with 16 digits or more, or with an exponent of three digits, and rarely anything else. */
+/** Matches every number with 16 or more digits or a three-digit exponent, with rare false positives. */
 const MAY_HAVE_LONG_NUMBER = /(?:^|[:,[])\s*-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/
 const NUMBER = /^-?(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
 
@@ -13,7 +13,7 @@ export const isJsonNumber = (text: string): boolean => NUMBER.test(text)
 /** Whether a double is so large that several whole numbers round to it. */
 export const isAmbiguous = (number: number): boolean => Math.abs(number) > Number.MAX_SAFE_INTEGER
 
-/** Returns the same text for all spellings of a number's magnitude. */
+/** Returns a canonical spelling of a number's magnitude. */
 function magnitudeOf(text: string): string {
   const [, whole = '', fraction = '', exponent = '0'] = NUMBER.exec(text) ?? []
   const digits = whole + fraction
@@ -24,7 +24,7 @@ function magnitudeOf(text: string): string {
   return `${digits.slice(start, end)}e${Number(exponent) + whole.length - end}`
 }
 
-/** Whether the text of a JSON number says more than the double that it becomes. */
+/** Whether a JSON number may lose precision as a double. */
 export function isLongNumber(text: string): boolean {
   if (!MAY_HAVE_LONG_NUMBER.test(text)) return false
   const number = Number(text)
@@ -36,7 +36,10 @@ export function parseExact(json: string): unknown {
   return MAY_HAVE_LONG_NUMBER.test(json) ? parseKeeping(json, isLongNumber) : parseJson(json)
 }
 
-/** Does the same for every number. In a filter, a plain 1 would also match a stored 1.000000000000000001, as in JavaScript. */
+/**
+ * Like `parseExact()`, but keeps the digits of every number. In a filter, a plain 1 would also match a stored
+ * 1.000000000000000001, as it does in JavaScript.
+ */
 export const parseFilter = (json: string): unknown => parseKeeping(json, () => true)
 
 /** Whether valid JSON has a number that JSON.parse() would round. */
@@ -63,7 +66,7 @@ function withNumbersQuoted(json: string, isKept: (digits: string) => boolean): s
   return copied === 0 ? undefined : quoted + json.slice(copied)
 }
 
-/** The two values differ only where `quoted` has the digits of a number. */
+/** Merges two parses of the same JSON. They differ only where `quoted` has a number's digits as a string. */
 function merged(rounded: unknown, quoted: unknown): unknown {
   if (typeof rounded === 'number' && typeof quoted === 'string') return new JsonText(quoted)
   if (typeof rounded !== 'object' || rounded === null) return rounded

@@ -5,7 +5,7 @@ export const QUOTE = 0x22
 export const BACKSLASH = 0x5c
 export const MAX_DEPTH = 1000
 
-/** Calls back with the name of each member, its offset, and the start and end of the value. */
+/** Calls `visit` with each member's name, the member's offset, and the start and end of its value. */
 export function eachMember(
   json: string,
   tooDeep: (offset: number) => Error,

@@ -1,5 +1,5 @@
-// JSON, written into the packed buffer in one pass. The text is the one that JSON.stringify returns. A value that
-// JSON.stringify would silently turn into something else is refused, with its path.
+// Writes JSON directly into the packed buffer, in one pass. The text equals that of JSON.stringify(). However, a value
+// that JSON.stringify() would silently change, such as NaN or a Map, is rejected with an error that names its path.
 import {
   isAnyArrayBuffer,
   isBigIntObject,
@@ -42,7 +42,7 @@ interface RawJson {
   readonly rawJSON: string
 }
 
-/** JSON that is stored as it is written. Whoever makes one has checked the text. */
+/** JSON text that is stored verbatim. The code that creates one must have validated the text. */
 export class JsonText implements RawJson {
   readonly rawJSON: string
 
@@ -72,7 +72,10 @@ export class JsonWriter {
     this.#packer = packer
   }
 
-  /** Writes a value that is not undefined. Messages call it `events[index].field`, or `field` without an index. */
+  /**
+   * Writes a value, which must not be undefined. Errors name it `events[index].field`, or just `field` without an
+   * index.
+   */
   write(value: unknown, field: string, index?: number): void {
     this.#field = field
     this.#index = index
@@ -125,7 +128,7 @@ export class JsonWriter {
         const toJSON = converted ? undefined : toJsonOf(value as object)
         if (toJSON !== undefined) return this.#converted(toJSON, value, key, prefix)
         const advice =
-          typeof value === 'bigint' ? ': make a string of it, or give it a toJSON()' : ''
+          typeof value === 'bigint' ? ': convert it to a string, or define a toJSON()' : ''
         throw this.#refuseAt(key, prefix, `is a ${typeof value}, which JSON cannot hold${advice}`)
       }
     }
@@ -242,7 +245,7 @@ export class JsonWriter {
     packer.at += count
   }
 
-  /** Writes a few characters that need no escape. */
+  /** Writes a short ASCII string that needs no escaping. */
   #ascii(value: string): void {
     const packer = this.#packer
     packer.reserve(value.length)
@@ -330,7 +333,7 @@ function unboxed(value: object): unknown {
 
 const BUFFER_TO_JSON: unknown = Buffer.prototype.toJSON
 
-/** Names an object that is probably there by mistake, although its toJSON() may return a value. */
+/** Describes an object that was probably passed by mistake, even if it has a toJSON(). Returns undefined for others. */
 function mistakenKind(value: object): string | undefined {
   if (isPromise(value) || typeof (value as { then?: unknown }).then === 'function') {
     return 'a promise (await it first)'
@@ -343,7 +346,7 @@ function mistakenKind(value: object): string | undefined {
   return undefined
 }
 
-/** Names an object without a toJSON() whose properties do not hold its value. */
+/** Describes an object whose content is not in its properties, so JSON would lose it. Returns undefined for others. */
 function opaqueKind(value: object): string | undefined {
   if (ArrayBuffer.isView(value)) {
     return isDataView(value) ? 'a DataView' : 'a typed array (Array.from() makes an array of it)'

@@ -1,12 +1,11 @@
-// A growing buffer of packed values, little-endian. A writer notes where it begins and goes back there when it fails,
-// so nothing half-written is handed over.
+// A growing buffer for packing little-endian values. Code that writes to it remembers its starting offset and rolls
+// back on failure, so that nothing half-written reaches the engine.
 
 import { limitExceeded } from '../../base/errors.js'
 import { notUnicode } from '../../base/validate/text.js'
 
 const INITIAL_BYTES = 64 * 1024
-// A buffer up to this size is kept, which has room for an append of 8 MiB. Fresh memory costs more than the copy into
-// it.
+// Buffers up to this size are reused, which covers an append of 8 MiB. Fresh memory costs more than copying into it.
 const KEPT_BYTES = 9 * 1024 * 1024
 // Keeps a mistake from taking all memory. The engine's own limit for an append is far lower.
 const MAX_BYTES = 1024 * 1024 * 1024
@@ -41,7 +40,7 @@ export class Packer {
     return this.bytes.subarray(0, this.at)
   }
 
-  /** Starts over. A buffer above 9 MiB is given back. */
+  /** Empties the buffer, and frees it if it has grown beyond KEPT_BYTES. */
   reset(): void {
     this.at = 0
     if (this.bytes.length > KEPT_BYTES) {
@@ -50,14 +49,14 @@ export class Packer {
     }
   }
 
-  /** Releases the buffer. The next write makes another one. */
+  /** Frees the buffer. The next write allocates a new one. */
   release(): void {
     this.at = 0
     this.bytes = Buffer.allocUnsafeSlow(0)
     this.view = new DataView(this.bytes.buffer)
   }
 
-  /** Clears a header of a multiple of 4 bytes, for which there is room. Faster than fill() at this size. */
+  /** Zeroes a header, faster than fill() at this size. `count` must be a multiple of 4, and the space must be reserved. */
   zeros(at: number, count: number): void {
     const { view } = this
     for (const end = at + count; at < end; at += 4) view.setUint32(at, 0)
@@ -94,7 +93,7 @@ export class Packer {
     this.at += length
   }
 
-  /** Does the same for some dozen bytes, which a loop copies faster than a call into the runtime. */
+  /** Like `raw()`, for a few dozen bytes, which a loop copies faster than a call into the runtime. */
   shortRaw(source: Uint8Array, from: number, to: number): void {
     this.reserve(to - from)
     const { bytes } = this
@@ -141,7 +140,7 @@ export class Packer {
   }
 }
 
-/** Puts a short string where there is room for it. Returns false if it is not ASCII. */
+/** Writes a short string into reserved space. Returns false if it is not ASCII. */
 export function putAscii(bytes: Uint8Array, at: number, value: string): boolean {
   const { length } = value
   for (let i = 0; i < length; i++) {
@@ -152,7 +151,7 @@ export function putAscii(bytes: Uint8Array, at: number, value: string): boolean 
   return true
 }
 
-/** Puts a string of valid Unicode where there is room for it, and returns its length in bytes. */
+/** Writes a well-formed string into reserved space, and returns its length in bytes. */
 export function putText(bytes: Buffer, at: number, value: string): number {
   const { length } = value
   if (length <= SHORT_STRING && putAscii(bytes, at, value)) return length

@@ -1,4 +1,4 @@
-// Payloads and metadata: the kind that a content type denotes, and the value that stored bytes become.
+// Maps content types to kinds of payload, and decodes stored payloads and metadata.
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
 import { invalidArgument, payloadDecode } from '../../base/errors.js'
@@ -20,7 +20,7 @@ export function kindOf(contentType: string): number {
   return type.startsWith('text/') ? PAYLOAD_KIND.text : PAYLOAD_KIND.bytes
 }
 
-/** Refuses a payload that does not go with the content type given for it. */
+/** Throws if a payload does not suit its explicit content type. */
 export function checkPayloadKind(
   payload: unknown,
   bytes: boolean,
@@ -39,7 +39,7 @@ export function checkPayloadKind(
   if (kind === PAYLOAD_KIND.none) {
     throw invalidArgument(
       `${event.argument}.contentType`,
-      "is '', which only goes without a payload",
+      "is '', which is allowed only without a payload",
     )
   }
   if (bytes || kind === PAYLOAD_KIND.json) return
@@ -51,29 +51,39 @@ export function checkPayloadKind(
   )
 }
 
-/** The fields of an event that errors of decoding name. */
-export interface Stored {
+/** The fields of an event that a decoding error reports. */
+export interface PayloadOrigin {
   readonly position: number
   readonly contentType: string
 }
 
-export function decodeText(bytes: Buffer, start: number, end: number, stored: Stored): string {
+export function decodeText(
+  bytes: Buffer,
+  start: number,
+  end: number,
+  origin: PayloadOrigin,
+): string {
   const text = bytes.toString('utf8', start, end)
   // Bytes that are not UTF-8 become U+FFFD, so only text that has one is checked.
   if (text.includes('\ufffd') && !isUtf8(bytes.subarray(start, end))) {
-    throw payloadDecode(stored.position, stored.contentType, 'is not valid UTF-8')
+    throw payloadDecode(origin.position, origin.contentType, 'is not valid UTF-8')
   }
   return text
 }
 
-export function decodeJson(bytes: Buffer, start: number, end: number, stored: Stored): unknown {
-  return parseStored(decodeText(bytes, start, end, stored), stored)
+export function decodeJson(
+  bytes: Buffer,
+  start: number,
+  end: number,
+  origin: PayloadOrigin,
+): unknown {
+  return parseStored(decodeText(bytes, start, end, origin), origin)
 }
 
-export function parseStored(text: string, stored: Stored): unknown {
+export function parseStored(text: string, origin: PayloadOrigin): unknown {
   try {
     return parseJson(text)
   } catch (error) {
-    throw payloadDecode(stored.position, stored.contentType, 'is not valid JSON', error)
+    throw payloadDecode(origin.position, origin.contentType, 'is not valid JSON', error)
   }
 }

@@ -1,5 +1,4 @@
-// Ids of events: a UUID of upper or lower case becomes 16 bytes, and 16 bytes become a UUID of lower case. Any other text
-// becomes a UUID by its hash.
+// Parses, formats and generates UUIDs. Parsing accepts either case, and formatting uses lower case.
 
 import { hash } from 'node:crypto'
 import { describe } from '../../base/describe.js'
@@ -13,11 +12,11 @@ export const NIL_UUID = '00000000-0000-0000-0000-000000000000'
 const DIGITS = Buffer.from('0123456789abcdef')
 const DASH = 45
 
-/** A table, because the processor cannot predict whether a random digit is a letter. */
+/** A lookup table avoids branches, which the processor cannot predict for random digits. */
 const VALUES = new Int8Array(128).fill(-1)
 for (const char of '0123456789abcdefABCDEF') VALUES[char.charCodeAt(0)] = Number.parseInt(char, 16)
 
-/** The value of a hexadecimal digit; -1 if it is none. */
+/** Returns the value of a hexadecimal digit, or -1 for any other character. */
 const digit = (unit: number): number => VALUES[unit] ?? -1
 
 export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argument: string): void {
@@ -26,7 +25,7 @@ export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argumen
 
 export function notUuid(argument: string, value: unknown): Error {
   const advice =
-    typeof value === 'string' && value !== '' ? ': uuidFrom() makes one of any text' : ''
+    typeof value === 'string' && value !== '' ? ': uuidFrom() derives one from any text' : ''
   return invalidArgument(
     argument,
     `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}${advice}`,
@@ -42,7 +41,7 @@ export function uuidBytes(id: string): Uint8Array {
   return bytes
 }
 
-/** Writes the 16 bytes of a UUID. Returns false if the value is none. */
+/** Writes the 16 bytes of a UUID. Returns false if the value is not a UUID. */
 export function parseUuid(bytes: Uint8Array, at: number, value: unknown): boolean {
   if (typeof value !== 'string' || value.length !== 36) return false
   let i = 0
@@ -90,11 +89,14 @@ export function readUuid(bytes: Uint8Array, at: number): string {
 const NAMESPACE = Buffer.from('6f0b8f2c5a3d4e0c9b1f7d2a4c6e8135', 'hex')
 
 /**
- * Makes a UUID from any text, always the same one from the same text. It is for ids of appends and commands that come as
- * text, like the `Idempotency-Key` of a request or the number of an order.
+ * Derives a UUID from text. The same text always produces the same UUID, so you can turn an order number or a client's
+ * `Idempotency-Key` into the `id` of an event or a command.
  *
- * The UUID is of version 5 (RFC 9562), in the namespace `6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135`. So programs in other
- * languages can make it too.
+ * The result is a UUIDv5 (RFC 9562) in the namespace `6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135`. Programs in other languages
+ * can therefore compute it too, for example with Python's `uuid.uuid5(namespace, text)`.
+ *
+ * @param text Any string that is not empty.
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if `text` is empty, or is not a string of valid Unicode.
  *
  * @example
  * ```ts
@@ -102,15 +104,16 @@ const NAMESPACE = Buffer.from('6f0b8f2c5a3d4e0c9b1f7d2a4c6e8135', 'hex')
  *
  * console.log(uuidFrom('req-17')) // a282ca78-47fd-5e93-a4db-db9024ad5312
  * ```
- *
- * @throws {TetralogError} ERR_INVALID_ARGUMENT if it is no text, or an empty one.
  */
 export function uuidFrom(text: string): string
 export function uuidFrom(...args: [string]): string {
   refuseExtraArguments('uuidFrom', args, 1)
   const [text] = args
   if (wellFormed(text, 'text') === '') {
-    throw invalidArgument('text', 'is empty: it would give everybody without one the same UUID')
+    throw invalidArgument(
+      'text',
+      'is empty: every caller with a missing value would get the same UUID',
+    )
   }
   const bytes = hash('sha1', Buffer.concat([NAMESPACE, Buffer.from(text)]), 'buffer')
   bytes[6] = ((bytes[6] as number) & 0x0f) | 0x50
@@ -118,13 +121,13 @@ export function uuidFrom(...args: [string]): string {
   return readUuid(bytes, 0)
 }
 
-/** The millisecond of the last UUID of version 7, and its number within that millisecond. */
+/** The millisecond of the last version 7 UUID, and its counter within that millisecond. */
 const last = { ms: 0, count: 0 }
 const MAX_COUNT = 0xfff
 
 /**
- * Makes a random UUID of version 7 (RFC 9562), for entity names that sort by time. Those of one thread sort in the order in
- * which they were made, even if the clock is set back.
+ * Generates a random UUIDv7 (RFC 9562), for entity names that sort by time. UUIDs from one thread sort in the order in
+ * which they were generated, even if the system clock is set back.
  *
  * @example
  * ```ts
@@ -145,7 +148,7 @@ export function uuidV7(): string {
 const ANY_FORM =
   /^(?:urn:uuid:)?\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})\}?$/i
 
-/** Returns the UUID that a text is, in any of the usual forms; `undefined` if it is another text. */
+/** Normalises a UUID that is written in any of the usual forms. Returns undefined for other text. */
 export function uuidOf(text: string): string | undefined {
   return ANY_FORM.exec(text)?.slice(1).join('-').toLowerCase()
 }

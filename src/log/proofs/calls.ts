@@ -1,4 +1,4 @@
-// Declares the calls for the Merkle tree. They go to the writer, which can keep its roots in a file.
+// Declares the calls for the Merkle tree. They go to the writer, because only it can save the tree's roots in a file.
 import type { NativeEventProof, NativeTreeHead } from '../../native/binding.js'
 import type { CallDeclaration } from '../writer.js'
 
@@ -11,7 +11,10 @@ export const TREE_HEAD: CallDeclaration<number | undefined, NativeTreeHead> = {
   action: 'signHead()',
 }
 
-/** Only threads and processes of the store need it. Clients use `proveEvent`, whose large answers a server limits. */
+/**
+ * Only the store's own threads and processes use this. Clients call `proveEvent`, whose large responses a server
+ * limits.
+ */
 export const INCLUSION: CallDeclaration<
   readonly [position: number, size: number | undefined],
   NativeEventProof

@@ -1,11 +1,11 @@
-// Signs heads, and writes proofs as text. The signer stays in the process that was given it.
+// Signs heads, and formats proofs as text. The signing key never leaves the process that it was passed to.
 import { invalidArgument, keyError } from '../../base/errors.js'
 import { formatHead, PROOF_FORMAT } from '../../base/signed-formats.js'
 import { type Signer, signNote } from '../../base/signer.js'
 import { integer } from '../../base/validate/options.js'
 import type { NativeTreeHead } from '../../native/binding.js'
 import type { StoreContext } from '../context.js'
-import { mayComeYet, type Session } from '../read/session.js'
+import { isAheadOfNode, type Session } from '../read/session.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from './calls.js'
 
 const HASH_BYTES = 32
@@ -21,10 +21,10 @@ const hashesIn = (path: Uint8Array): string[] =>
 const count = (value: unknown, argument: string): number =>
   integer(value, argument, 0, Number.MAX_SAFE_INTEGER)
 
-/** Runs work that needs some positions. A node that lacks them catches up first. */
-export function whenReached<T>(session: Session, work: () => Promise<T>): Promise<T> {
+/** Runs work that refers to positions. If a node does not have them yet, it catches up and runs the work again. */
+export function withCatchUp<T>(session: Session, work: () => Promise<T>): Promise<T> {
   return work().catch(async (error: unknown) => {
-    if (!mayComeYet(session, error)) throw error
+    if (!isAheadOfNode(session, error)) throw error
     await session.catchUp?.()
     return work()
   })
@@ -41,22 +41,22 @@ function signerOf({ integrity }: StoreContext): Signer {
 const signed = ({ size, root }: NativeTreeHead, signer: Signer): string =>
   signNote(formatHead({ origin: signer.name, size, root: base64(root) }), signer)
 
-export async function signHead(open: StoreContext): Promise<string> {
-  const { server } = open.session.native
+export async function signHead(context: StoreContext): Promise<string> {
+  const { server } = context.session.native
   if (server !== undefined) return await server.signHead()
-  const signer = signerOf(open)
-  return signed(await open.writer.call(TREE_HEAD, undefined), signer)
+  const signer = signerOf(context)
+  return signed(await context.writer.call(TREE_HEAD, undefined), signer)
 }
 
-export async function proveEvent(open: StoreContext, at: unknown, of: unknown): Promise<string> {
+export async function proveEvent(context: StoreContext, at: unknown, of: unknown): Promise<string> {
   const [position, size] = [count(at, 'position'), of === undefined ? of : count(of, 'size')]
   if (size !== undefined && size <= position)
     throw invalidArgument('size', `must be above the position ${position}, not ${size}`)
-  const { session, writer } = open
+  const { session, writer } = context
   const { server } = session.native
   if (server !== undefined) return await server.proveEvent(position, size)
-  const signer = signerOf(open)
-  const { head, extra, path } = await whenReached(session, () =>
+  const signer = signerOf(context)
+  const { head, extra, path } = await withCatchUp(session, () =>
     writer.call(INCLUSION, [position, size]),
   )
   const lines = [PROOF_FORMAT, `extra ${base64(extra)}`, `index ${position}`, ...hashesIn(path)]
@@ -71,5 +71,5 @@ export async function proveConsistency(
   const [from, to] = [count(older, 'from'), count(newer, 'to')]
   if (from > to) throw invalidArgument('from', `must be at most the newer size ${to}, not ${from}`)
   session.refuseIfClosed()
-  return hashesIn(await whenReached(session, () => writer.call(CONSISTENCY, [from, to])))
+  return hashesIn(await withCatchUp(session, () => writer.call(CONSISTENCY, [from, to])))
 }

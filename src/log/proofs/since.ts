@@ -8,17 +8,17 @@ import type { CheckedVerifyOptions } from '../read/options.js'
 import type { Session } from '../read/session.js'
 import { verify } from '../read/verify.js'
 import { TREE_HEAD } from './calls.js'
-import { base64, whenReached } from './proving.js'
+import { base64, withCatchUp } from './proving.js'
 
 /** The most leaves that the engine hashes in one call, so that an abort need not wait long. */
 export const STEP_LEAVES = 1 << 16
 
-/** Compares with the roots that the store has kept. */
+/** Checks a trusted head against the roots that the store has saved. */
 export function compareSince({ session, writer }: StoreContext, since: HeadText): Promise<void> {
   return check(session, since, async () => (await writer.call(TREE_HEAD, since.size)).root)
 }
 
-/** Verifies a store. If nothing is damaged, it computes the root of `since` again from all links. */
+/** Verifies a store. If nothing is damaged, it also recomputes the root of `since` from all links. */
 export async function verifySince(
   session: Session,
   options: CheckedVerifyOptions,
@@ -48,7 +48,7 @@ async function check(
   { size, root }: HeadText,
   rootOf: () => Promise<Uint8Array>,
 ): Promise<void> {
-  const found = await whenReached(session, rootOf).catch((thrown: unknown) => {
+  const found = await withCatchUp(session, rootOf).catch((thrown: unknown) => {
     const error = fromNative(thrown)
     if (!hasCode(error, 'ERR_POSITION_AHEAD')) throw error
   })
@@ -56,7 +56,7 @@ async function check(
   const problem =
     found === undefined
       ? `has fewer than the ${size} events of the trusted head: it was truncated, or an older backup was restored`
-      : `does not begin with the ${size} events of the trusted head: they were changed or lost, or the head is of another store`
+      : `does not begin with the ${size} events of the trusted head: they were changed or lost, or the head belongs to another store`
   const message = `The log ${problem}. Restore a backup that has them.`
   throw new CodedError({ code: 'ERR_CHECKPOINT_DIVERGED', message }, { position: size - 1 })
 }

@@ -1,4 +1,4 @@
-// Access to the Merkle tree, where the store's engine is.
+// Guards access to the Merkle tree in the writer.
 import { CodedError } from '../../base/errors.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { WriterContext } from '../context.js'
@@ -9,7 +9,7 @@ export async function withTree<T>(
 ): Promise<T> {
   if (info.isNode && addon.hasLost) {
     const message =
-      'This node has lost events that other nodes may have, so its heads would contradict theirs: ask another node, and clone this one anew.'
+      'This node has lost events that other nodes may have, so its heads would contradict theirs: ask another node, and clone this one again.'
     throw new CodedError({ code: 'ERR_CORRUPT', message }, { damage: [] })
   }
   return await treeLock.run(() => work(addon))

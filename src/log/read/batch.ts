@@ -1,6 +1,8 @@
-// Packed batches of events, little-endian. A batch is a header, the records as they are stored in the log, a row for each
-// record that says where its fields are, and the previous links, if they were asked for. A self-contained batch has these, and
-// a string table with its strings.
+// Decodes the packed, little-endian batches in which the engine returns events. A batch has a header, the records as
+// they are stored in the log, one row per record with the offsets of its fields, and optionally the previous links.
+//
+// An ordinary batch refers to strings and links in the store's files, which its `BatchSource` looks up on demand. A
+// self-contained batch includes the previous links and a string table, so it works without the store.
 
 import {
   BATCH,
@@ -35,10 +37,7 @@ function isSelfContained(bytes: Uint8Array): boolean {
   return ((bytes[BATCH.flags] as number) & BATCH_FLAG.selfContained) !== 0
 }
 
-/**
- * Returns the events of packed bytes. Those of a self-contained batch cannot be read again, so programs get a copy of its
- * memory.
- */
+/** Wraps a packed batch. A self-contained one cannot be read again, so programs only get views of a copy of its memory. */
 export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
   return isSelfContained(bytes)
     ? new SelfContainedBatch(bytes, source)
@@ -74,27 +73,30 @@ class Range implements Iterable<number> {
   }
 }
 
-/** Strings and links that events need and their batch does not have. */
+/** Provides the strings and links that events need but their batch lacks. */
 export interface BatchSource {
   readonly texts: Texts
-  /** Self-contained copies of the events, by position. Once there are some, they answer in the place of the methods. */
+  /** Self-contained copies of the events, by position. If present, they are used instead of the methods below. */
   readonly copies?: ReadonlyMap<number, EventBatch> | undefined
   /** Looks up a string that `texts` does not have, for the event at a position. */
   text(position: number, serial: number, reference: number): string
-  /** Returns the previous links of the events at some positions, at least that of the first one. */
+  /** Returns the previous links of the events at these positions. It may return fewer, but always the first. */
   previousLinks(positions: Float64Array): Bytes
   /** Returns the event at a position again, as a packed batch. */
   event(position: number): Uint8Array
   /** Runs a step of a read whose events will use this source. */
   during?<T>(step: () => Promise<T>): Promise<T>
-  /** Changes payloads for the program. */
+  /** The store's `upcast` option. */
   readonly upcast?: Upcast | undefined
 }
 
-/** Number of previous links that are asked for at once, in a fraction of a millisecond. */
+/** The number of previous links that are fetched together, which takes a fraction of a millisecond. */
 const LINKS_AT_ONCE = 256
 
-/** The text of the batch that was decoded last. In the batch it would stay on the heap as long as any of its events. */
+/**
+ * The text of the most recently decoded batch. If the batch held it, it would live as long as any of the batch's
+ * events.
+ */
 const decoded = { serial: 0, text: '' }
 
 export class EventBatch {
@@ -104,7 +106,7 @@ export class EventBatch {
   readonly last: boolean
   readonly #isShortAscii: boolean
   readonly #bytes: Uint8Array
-  // Kept beside the bytes, whose getters cost a call each time.
+  // Cached, because the getters of a typed array cost a call each time.
   readonly #buffer: ArrayBuffer
   readonly #byteOffset: number
   readonly #source: BatchSource
@@ -112,16 +114,16 @@ export class EventBatch {
   readonly #hasPreviousLinks: boolean
   readonly #rowsAt: number
   #wrapped: Buffer | undefined
-  /** Equals `decoded.serial` while that has the text of this batch. */
+  /** Equals `decoded.serial` while `decoded` holds this batch's text. */
   #decodedSerial = -1
   #copying: EventBatch | undefined
-  // The content type that was met last, and the encoding of its payloads. Neighbours often share it.
+  // Caches the last content type and its encoding, because neighbouring events often share it.
   #typeSerial = -1
   #type = -1
   #encoding: number = PAYLOAD_KIND.none
   /** The data keys of its encrypted events. */
   #keys: (DataKey | undefined)[] | undefined
-  /** Previous links of some rows, and the offset of the first of these rows. */
+  /** Cached previous links, and the offset of the first row that they belong to. */
   #links: Bytes | undefined
   #linksFrom = 0
 
@@ -158,14 +160,14 @@ export class EventBatch {
   }
 
   /**
-   * Whether it still has its memory. A program may transfer it with the bytes of an event, as a byte stream does, and
-   * Node.js refuses it only in part.
+   * False if the batch's memory was detached. A program can do that by transferring an event's bytes, as a byte stream
+   * does, and Node.js prevents it only in some cases.
    */
   get hasMemory(): boolean {
     return this.#bytes.length > 0
   }
 
-  /** Returns an event's location in a batch that has its memory. */
+  /** Finds an event again after this batch's memory was detached, and returns its new batch and row. */
   again(position: number, row: number): readonly [batch: EventBatch, row: number] {
     const batch =
       this.#source.copies?.get(position) ??
@@ -174,7 +176,7 @@ export class EventBatch {
     return [batch, batch.row(0)]
   }
 
-  /** The same batch for programs that may change what they get: byte fields are copies. */
+  /** A view of this batch whose byte fields are copies, for code that may modify them. */
   get copying(): EventBatch {
     if (this instanceof CopyingBatch) return this
     this.#copying ??= new CopyingBatch(this.#bytes, this.#source)
@@ -226,7 +228,7 @@ export class EventBatch {
     return (this.encoding(row) & ENCRYPTED) !== 0
   }
 
-  /** Returns both at once: the kind, with the flag `ENCRYPTED`. It is short, so that V8 inlines it into scans. */
+  /** Returns the payload's kind combined with the flag `ENCRYPTED`. Keep it short, so that V8 inlines it into scans. */
   encoding(row: number): number {
     const type = this.#u32(row + ROW.contentType)
     if (type === 0) return PAYLOAD_KIND.none
@@ -252,7 +254,7 @@ export class EventBatch {
     this.#keys[this.#keyIndex(row)] = key
   }
 
-  /** Rows in a slab are not adjacent, but never closer than in a table. */
+  /** Rows in a slab are not adjacent, but they are at least a row apart, so the index is still unique. */
   #keyIndex(row: number): number {
     return Math.floor((row - this.#rowsAt) / ROW.bytes)
   }
@@ -275,8 +277,9 @@ export class EventBatch {
   }
 
   /**
-   * Returns a payload as text, if that is cheap. A short batch of ASCII is decoded as a whole with its first payload, which saves
-   * a call into Node.js for each of the others. The result keeps all that text in memory, so it is only for parsing.
+   * Returns a payload as text if that is cheap, or else undefined. A short ASCII batch is decoded whole when its first
+   * payload is read, which saves a native call for each of the others. The result retains all of that text, so use it
+   * only for parsing.
    */
   asciiPayload(row: number): string | undefined {
     if (this.#isShortAscii && row === this.#rowsAt) {
@@ -305,7 +308,7 @@ export class EventBatch {
     const index = (row - this.#rowsAt) / ROW.bytes
     if (this.#hasPreviousLinks) {
       const at = this.row(this.count) + index * LINK_BYTES
-      // A link that begins with zeros may be damaged. Asking the engine for it settles that.
+      // Leading zeros may mean that the link was unreadable. In that case, ask the engine below.
       if (this.#u32(at) !== 0) return this.slice(at, LINK_BYTES)
     }
     if (this.view.getFloat64(row + ROW.version, true) === 0) return new Uint8Array(LINK_BYTES)
@@ -315,14 +318,15 @@ export class EventBatch {
     let links = this.#links
     let at = asked * LINK_BYTES
     if (links === undefined || at < 0 || at >= links.length || !Number.isInteger(asked)) {
-      // Asks for those of the next events too, which are probably needed soon. In a slab there are no known neighbours.
+      // Also fetch the links of the following events, which will probably be needed. Events in a slab are fetched one
+      // at a time.
       links = this.#askForLinks(row, Math.max(1, Math.min(this.count - index, LINKS_AT_ONCE)))
       at = 0
     }
     return new Uint8Array(links.buffer, links.byteOffset + at, LINK_BYTES)
   }
 
-  /** Asks for the previous links of a number of rows, from one row on. */
+  /** Fetches and caches the previous links of `count` rows, starting at `row`. */
   #askForLinks(row: number, count: number): Bytes {
     const positions = new Float64Array(count)
     for (let i = 0; i < count; i++) {
@@ -408,12 +412,12 @@ export class EventBatch {
   }
 }
 
-/** Defined outside the class, because a function that is made in a method keeps the batch, and with it the store's files. */
+/** Defined outside the class, because a closure created in a method would retain the batch, and so the store's files. */
 function textsIn(texts: ReadonlyMap<number, string>): Texts {
   return { get: (_serial, reference) => texts.get(reference) }
 }
 
-/** A batch whose memory nobody else gets, because the byte fields of its events are copies. */
+/** A batch that never exposes its memory: the byte fields of its events are copies. */
 class CopyingBatch extends EventBatch {
   override slice(offset: number, length: number): Bytes {
     return super.slice(offset, length).slice()
@@ -421,12 +425,12 @@ class CopyingBatch extends EventBatch {
 }
 
 /**
- * A batch whose events cannot be read again. Their byte fields are views of one copy, because a copy for each would take
- * longer than all the rest. If a program transfers that copy, the events go on with the original.
+ * A batch whose events cannot be read again. Their byte fields are views of one shared copy, because copying each field
+ * would cost more than all the other work. If a program transfers that copy, the events fall back to the original.
  */
 class SelfContainedBatch extends EventBatch {
   #copy: Bytes | undefined
-  // Kept beside the bytes, whose getter costs a call each time.
+  // Cached, because the getter of a typed array costs a call each time.
   #copyBuffer!: ArrayBuffer
 
   override get hasMemory(): boolean {
@@ -451,7 +455,7 @@ const NO_TAGS: readonly string[] = Object.freeze([])
 
 const NO_SOURCE = { text: neverAsked, previousLinks: neverAsked, event: neverAsked }
 
-/** A stub for the engine, because a detached event has everything. */
+/** Replaces the source of a detached event, which never needs one. */
 function neverAsked(): never {
   throw new Error('a detached event has its previous link, and keeps its memory')
 }
@@ -463,9 +467,9 @@ export interface Decoded<T> {
   readonly last: boolean
   /** The head that bounds the read; -1 if the log is empty. */
   readonly head: number
-  /** The parts in which the items are given out. Without them, a part has a fixed number of items. */
+  /** The parts in which the items are delivered. If absent, each part has a fixed number of items. */
   readonly parts?: readonly BatchPart[]
-  /** Decodes the items from one index on, before another one. */
+  /** Decodes the items from index `from` up to, but not including, `to`. */
   items(from: number, to: number): T[]
 }
 
@@ -473,7 +477,7 @@ export interface Decoded<T> {
 export interface BatchPart {
   /** The number of the batch's events up to the end of the part. */
   readonly end: number
-  /** Everything that matches up to this position has been given with this part; -1 is the start. */
+  /** Once this part is delivered, so is every match up to this position. -1 is the start of the log. */
   readonly upTo: number
   /** The same position as a checkpoint, if the batch is self-contained. */
   readonly checkpoint: Checkpoint | undefined
@@ -506,7 +510,7 @@ export function decodeParts(bytes: Uint8Array): {
   return { parts, gaps }
 }
 
-/** Returns how far a batch that is not the last one has brought its read: by its last event, or by its follower's position. */
+/** Returns how far a read has come after a batch that is not its last: to the last event, or to a follower's position. */
 export function readUpTo(
   bytes: Uint8Array,
   order: 'position' | 'version' | 'checkpoint',
@@ -521,7 +525,7 @@ export function readUpTo(
   return { after, head: view.getFloat64(BATCH.head, true), count }
 }
 
-/** Reads the number of rows of a packed list that has no events, and whether it is the last one. */
+/** Reads the header of a packed list of something other than events. */
 export function listHeader(view: DataView): Pick<Decoded<never>, 'count' | 'last' | 'head'> {
   return {
     count: view.getUint32(LIST.count, true),
@@ -538,7 +542,7 @@ export interface NameInfo {
   readonly position: number
 }
 
-/** Decodes a packed batch of names. `infoOf` makes the items of them. */
+/** Decodes a packed batch of names. `infoOf` converts each row to an item. */
 export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T): Decoded<T> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -7,10 +7,13 @@ import type { Session } from './session.js'
 import { readEvent } from './single-events.js'
 import { allSpec, positionsSpec } from './spec.js'
 
-/** From an older server, a few unwanted events cost less than another call. */
+/**
+ * An older server reads only ranges. Gaps up to this size are included, because a few extra events cost less than a
+ * call.
+ */
 const MAX_STEP = 4
 
-/** Returns undefined for a hidden event. With `decrypt: false` it needs no vault. */
+/** Returns the event at each position, or undefined for a hidden one. With `decrypt: false`, no vault is needed. */
 export async function readEvents(
   session: Session,
   positions: readonly number[],

@@ -4,9 +4,9 @@ import { isRecord } from '../../base/describe.js'
 import { payloadDecode } from '../../base/errors.js'
 import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
 import {
-  type Bound,
   DataKey,
   ENVELOPE_MEMBER,
+  type EventNames,
   encryptionMissing,
   type Span,
   splitJson,
@@ -14,17 +14,17 @@ import {
   subjectOfJson,
 } from '../codec/envelope.js'
 import { eachMember } from '../codec/json-members.js'
-import { decodeJson, decodeText, JSON_TYPE, kindOf, type Stored } from '../codec/payload.js'
+import { decodeJson, decodeText, JSON_TYPE, kindOf, type PayloadOrigin } from '../codec/payload.js'
 import type { EventBatch } from './batch.js'
 
-/** Replaces every key in a read that does not decrypt. */
+/** Stands in for every key in a read that does not decrypt, so that its events appear erased. */
 export const WITHHELD: DataKey = new DataKey('')
 WITHHELD.erase()
 
-interface FoundEnvelope extends Span {
+interface LocatedEnvelope extends Span {
   /** The clear members, if the payload is JSON. */
   readonly clear: object | undefined
-  /** Whether a redaction has removed the envelope, and left these. */
+  /** Whether a redaction removed the envelope, and left only the clear members. */
   readonly isRemoved: boolean
 }
 
@@ -35,8 +35,8 @@ function payloadSpan({ view, buffer }: EventBatch, row: number): Span {
   return { bytes: buffer, from, to: from + view.getUint32(row + ROW.payloadLength, true) }
 }
 
-/** Finds the envelope in the payload of an event that has the content type of one. Its bytes may be anything. */
-function envelopeAt(batch: EventBatch, row: number): FoundEnvelope {
+/** Locates the envelope in a payload that has an envelope's content type. The bytes may be malformed. */
+function envelopeAt(batch: EventBatch, row: number): LocatedEnvelope {
   const { bytes: buffer, from, to } = payloadSpan(batch, row)
   if (batch.kind(row) === PAYLOAD_KIND.bytes) {
     return { bytes: buffer, from, to, clear: undefined, isRemoved: false }
@@ -56,7 +56,11 @@ export function subjectAt(batch: EventBatch, row: number): string | undefined {
     : subjectOfJson(bytes.toString('utf8', from, to))
 }
 
-export function decryptedPayload(batch: EventBatch, row: number, event: Bound & Stored): unknown {
+export function decryptedPayload(
+  batch: EventBatch,
+  row: number,
+  event: EventNames & PayloadOrigin,
+): unknown {
   const { bytes, from, to, clear, isRemoved } = envelopeAt(batch, row)
   const key = batch.keyOf(row)
   if (isRemoved || key?.isErased) return clear
@@ -72,25 +76,25 @@ export function decryptedPayload(batch: EventBatch, row: number, event: Bound & 
   }
   const payload = payloadOf(plaintext, event)
   if (clear === undefined) return payload
-  // Assigning is faster than spreading, but would take this member for the prototype.
+  // Object.assign() is faster than a spread, but would treat a member named __proto__ as the prototype.
   const mayAssign = isRecord(payload) && !Object.hasOwn(payload, '__proto__')
   return mayAssign ? Object.assign(clear, payload) : { ...clear, ...(payload as object) }
 }
 
 /** Whether a key opens the envelope of an event. */
-export function opensAt(batch: EventBatch, row: number, event: Bound, key: DataKey): boolean {
+export function opensAt(batch: EventBatch, row: number, event: EventNames, key: DataKey): boolean {
   const { bytes, from, to } = envelopeAt(batch, row)
   return key.open(bytes, from, to, event) !== undefined
 }
 
 /**
- * Returns the payload of an encrypted event as it was appended, with every digit of its numbers. Of an erased one it returns the
- * clear fields. Throws like `decryptedPayload`.
+ * Returns the bytes of an encrypted payload as it was appended, so that numbers keep all their digits. For an erased
+ * event it returns only the clear fields. Throws like `decryptedPayload`.
  */
 export function decryptedContent(
   batch: EventBatch,
   row: number,
-  event: Bound & Stored,
+  event: EventNames & PayloadOrigin,
 ): { readonly contentType: string; readonly payload: Buffer } {
   decryptedPayload(batch, row, event)
   const { bytes, from, to, clear } = envelopeAt(batch, row)
@@ -115,10 +119,10 @@ export function decryptedContent(
   return { contentType: contentType || JSON_TYPE, payload: Buffer.from(`{${members.join()}}`) }
 }
 
-/** The content type that was met last, with the zero after it. Neighbours often share it. */
+/** Caches the last content type, with its terminating zero, because neighbouring events often share it. */
 let lastType = { bytes: Uint8Array.of(0), kind: PAYLOAD_KIND.none as number }
 
-function typeOf({ bytes, from, to }: Span, event: Stored): typeof lastType {
+function typeOf({ bytes, from, to }: Span, event: PayloadOrigin): typeof lastType {
   const known = lastType.bytes
   let same = 0
   while (same < known.length && from + same < to && bytes[from + same] === known[same]) same++
@@ -130,12 +134,12 @@ function typeOf({ bytes, from, to }: Span, event: Stored): typeof lastType {
   return lastType
 }
 
-function payloadOf(plaintext: Span, event: Stored): unknown {
+function payloadOf(plaintext: Span, event: PayloadOrigin): unknown {
   const { bytes, from, to } = plaintext
   const { kind, bytes: type } = typeOf(plaintext, event)
   const start = from + type.length
   if (kind === PAYLOAD_KIND.none) return undefined
-  // In memory of its own, because a view that is cloned or sent takes its whole buffer along.
+  // Copied, because cloning or posting a view takes its whole buffer along, including the key.
   if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.subarray(start, to))
   try {
     return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
@@ -145,5 +149,5 @@ function payloadOf(plaintext: Span, event: Stored): unknown {
   }
 }
 
-const refused = ({ position, contentType }: Stored, problem: string): Error =>
+const refused = ({ position, contentType }: PayloadOrigin, problem: string): Error =>
   payloadDecode(position, contentType, problem)

@@ -5,7 +5,7 @@ import type { DataKey, DataKeys } from '../codec/envelope.js'
 import { WITHHELD } from './encrypted.js'
 import { setKeyOfEvent } from './event.js'
 
-/** Returns a promise if the vault has to be asked. */
+/** Attaches each event's data key. Returns a promise only if some keys must be fetched from the vault. */
 export function giveKeys(
   keys: DataKeys,
   events: readonly RecordedEvent[],
@@ -21,10 +21,13 @@ export function giveKeys(
       if (waiting.get(subject)?.push(event) === undefined) waiting.set(subject, [event])
     }
   }
-  return waiting && giveFetched(keys, waiting)
+  return waiting && fetchAndAttach(keys, waiting)
 }
 
-async function giveFetched(keys: DataKeys, waiting: Map<string, RecordedEvent[]>): Promise<void> {
+async function fetchAndAttach(
+  keys: DataKeys,
+  waiting: Map<string, RecordedEvent[]>,
+): Promise<void> {
   const fetched: DataKey[] = await keys.fetch([...waiting.keys()])
   for (const key of fetched) {
     for (const event of waiting.get(key.subject) ?? []) setKeyOfEvent(event, key)

@@ -1,4 +1,4 @@
-// Reads that return events.
+// Builds the requests of reads that return events.
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Decoded } from './batch.js'
@@ -9,7 +9,7 @@ import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
 import type { Window } from './window.js'
 
-/** Returns what a read has to do with its events, if its filters search the blind index. */
+/** If the filters search the blind index, returns the function that drops the matches of erased subjects. */
 export function selectionOf<E extends EventType>(
   { personal }: Session,
   filters: readonly CheckedFilter[] | undefined,

@@ -1,4 +1,4 @@
-// Events as light views over their batch. A field is decoded when it is read.
+// Implements events as lightweight views of their batch. Each field is decoded only when it is read.
 import { type InspectOptions, inspect } from 'node:util'
 import { upcastFailed } from '../../base/errors.js'
 import { strictMethods } from '../../base/validate/arity.js'
@@ -42,7 +42,10 @@ export let contentBytes: (event: RecordedEvent) => number
 /** Whether a value is an event that was read from a store. */
 export let isStoredEvent: (value: object) => value is RecordedEvent
 
-/** Returns an event anew, as it is stored, whatever was done to the objects and bytes that it has given. */
+/**
+ * Returns a fresh view of an event as it is stored, ignoring changes that the program made to its decoded payload or
+ * metadata.
+ */
 export let asStored: (event: RecordedEvent) => RecordedEvent
 
 /** Returns the data key that an encrypted event was read with. */
@@ -50,7 +53,7 @@ export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
 /** Whether a key opens the envelope of an encrypted event. */
 export let opensWith: (event: RecordedEvent, key: DataKey) => boolean
-/** Returns the content type and the bytes of an encrypted payload, by the key that its event was read with. */
+/** Decrypts a payload with the key that its event was read with, and returns its content type and bytes. */
 export let plaintextOf: (event: RecordedEvent) => ReturnType<typeof decryptedContent>
 
 class LogEvent implements EventView<string, unknown, unknown> {
@@ -68,8 +71,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   /**
-   * Returns the batch. The event is read again if the program has transferred the memory of the batch with other bytes. It is
-   * no getter, because V8 leaves compiled code for each call of a private one.
+   * Returns the batch, after reading the event again if the program has detached the batch's memory. This is a method
+   * because V8 leaves compiled code for every call of a private getter.
    */
   #intact(): EventBatch {
     if (!this.#batch.hasMemory) this.#readAgain()
@@ -170,7 +173,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       const payload = syncResult(upcastOf(this as RecordedEvent, upcast), 'options.upcast')
       this.#payload = payload === undefined ? stored : payload
     } catch (error) {
-      // The next one who reads the payload gets the error too.
+      // Reset the cache, so that the next access throws too.
       this.#payload = UNREAD
       throw error
     }
@@ -243,15 +246,15 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   /**
-   * Defines the event's fields as own properties when somebody is about to list them. Code that compares objects, or shows how
-   * they differ, reads this tag first. Own properties on every event would take ten times as long as reading it.
+   * Turns the event's fields into own properties just before they are enumerated. Code that compares or diffs objects
+   * reads this tag first. Giving every event own properties would make reading ten times slower.
    */
   get [Symbol.toStringTag](): string {
     // A frozen event cannot get properties, so its tag distinguishes it from other events.
     return LogEvent.#listFields(this) ? 'Object' : this.checkpoint
   }
 
-  /** Does the same for Jest and Vitest, which read this first, on both sides of a comparison. */
+  /** The same hook for Jest and Vitest, which read this property first on both sides of a comparison. */
   get asymmetricMatch(): undefined {
     LogEvent.#listFields(this)
     return undefined
@@ -271,7 +274,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   toJSON(): EventJson {
-    // Test runners copy an object before they show it. The copy has the fields, but is no event.
+    // Test runners copy an object before they print it. The copy has the fields, but not the private members.
     if (!(#batch in this)) return { ...(this as unknown as EventJson) }
     const batch = this.#intact()
     const isAsStored = batch.upcast === undefined && !batch.isEncrypted(this.#row)
@@ -349,7 +352,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
   /** Never fails, even if the payload cannot be decoded or the previous link cannot be read. */
   [inspect.custom](_depth: number, options: InspectOptions, inner: typeof inspect): string {
     if (!(#batch in this)) return inner({ ...(this as object) }, options)
-    // Plaintext must not get into logs with an event that is shown.
+    // Printing an event must not leak plaintext into logs.
     const payload = unlessItThrows(
       () => (this.#intact().isEncrypted(this.#row) ? this.#storedPayload() : this.payload),
       () => this.bytes(),
@@ -368,7 +371,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
 strictMethods(LogEvent.prototype, ['bytes', 'text', 'json', 'detach'])
 
-/** Calls `upcast`. Its error says at which event it has failed. */
+/** Calls `upcast`, and wraps its error in one that names the event. */
 function upcastOf(event: RecordedEvent, upcast: Upcast): unknown {
   try {
     return upcast(event)
@@ -378,8 +381,8 @@ function upcastOf(event: RecordedEvent, upcast: Upcast): unknown {
 }
 
 /**
- * The fields of an event as enumerable properties. Left out are the previous link, because the link covers it, and the time
- * that the clock says.
+ * The fields of an event as enumerable properties. `previousLink` is omitted because `link` covers it, and `occurredAt`
+ * because it is derived from `clock`.
  */
 const OWN_FIELDS: PropertyDescriptorMap = Object.fromEntries(
   [
@@ -413,9 +416,9 @@ function isoMicroseconds(us: number): string {
   return new Date(ms).toISOString().replace('Z', `${rest}Z`)
 }
 
-// Keeps one event in memory for good. When a garbage collection finds no event left, V8 discards the code that it has
-// optimised for their shape, in programs that read events too, and has to compile it again. The class holds it, because
-// a bundler drops a variable that nothing uses.
+// Keeps one event alive permanently. If a garbage collection finds no events, V8 discards all code that it optimised
+// for their shape, including the program's own, and must compile it again. The class holds the event because a bundler
+// would drop an unused variable.
 Object.defineProperty(LogEvent, 'lasting', {
   value: decodeEvent(new Uint8Array(BATCH.bytes), {
     texts: { get: () => undefined },

@@ -1,24 +1,30 @@
-// Events that were exported from a store, as they were read or as their toJSON() returned them.
+// Validates the input of `verifyLinks()`: events as they were read from a store, or as their toJSON() returned them.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { EventJson, RecordedEvent } from '../../types/index.js'
 
-export type Exported = RecordedEvent | EventJson
+export type ExportedEvent = RecordedEvent | EventJson
 
-/** Returns the events to go through, which may come one by one. */
-export function exportedEvents(events: unknown): Iterable<Exported> | AsyncIterable<Exported> {
-  const given = events as Partial<Iterable<Exported> & AsyncIterable<Exported>> | null | undefined
+/** Validates that a value is an iterable or an async iterable. */
+export function exportedEvents(
+  events: unknown,
+): Iterable<ExportedEvent> | AsyncIterable<ExportedEvent> {
+  const given = events as
+    | Partial<Iterable<ExportedEvent> & AsyncIterable<ExportedEvent>>
+    | null
+    | undefined
   if (typeof given === 'object' && given !== null) {
-    if (typeof given[Symbol.asyncIterator] === 'function') return given as AsyncIterable<Exported>
-    if (typeof given[Symbol.iterator] === 'function') return given as Iterable<Exported>
+    if (typeof given[Symbol.asyncIterator] === 'function')
+      return given as AsyncIterable<ExportedEvent>
+    if (typeof given[Symbol.iterator] === 'function') return given as Iterable<ExportedEvent>
   }
   throw invalidArgument('events', `must be a list of events, not ${describe(events)}`)
 }
 
-/** Returns an event that has every field that links cover, or throws. */
-export function exportedEvent(event: Exported, argument: string): Exported {
+/** Validates that an event has all the fields that its link covers. */
+export function exportedEvent(event: ExportedEvent, argument: string): ExportedEvent {
   if (!isRecordOrView(event)) {
     throw invalidArgument(argument, `must be an event, not ${describe(event)}`)
   }

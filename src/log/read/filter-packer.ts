@@ -12,9 +12,7 @@ import type { CheckedFilter } from './filter.js'
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })
 
-/**
- * Writes filters, one of which must match. An empty list matches nothing, but to the engine it would mean everything.
- */
+/** Writes a list of alternative filters. An empty list must match nothing, but the engine would read it as everything. */
 export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]): void {
   if (filters.length === 0) {
     packer.u32(1)
@@ -23,12 +21,12 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
   }
   packer.u32(filters.length)
   for (const filter of filters) {
-    // Every event has all of no tags, but an empty list matches nothing here too.
+    // An empty `all` would be true of every event, but like any empty list it must match nothing.
     writeFilter(packer, filter.tags?.all?.length === 0 ? NOTHING : filter)
   }
 }
 
-/** Writes what earlier releases do not know, in a form that they refuse. */
+/** Writes fact globs and ids. Earlier releases do not support them, and reject this form instead of misreading it. */
 function writeExtension(
   packer: Packer,
   facts: CheckedFilter['fact'],
@@ -49,7 +47,8 @@ function writeExtension(
 
 export function writeFilter(packer: Packer, filter: CheckedFilter): void {
   const { entity, scope, tags, payload, metadata, id } = filter
-  // A range without bounds matches every event, and must not get a deletion past the engine's check for that.
+  // A range without bounds matches every event. It is dropped, so that the engine's guard against deleting everything
+  // sees that.
   const clock = (filter.clock?.from ?? filter.clock?.to ?? filter.clock?.before) && filter.clock
   const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined
   const factPatterns = fact === undefined ? filter.fact : undefined
@@ -83,8 +82,9 @@ export function writeFilter(packer: Packer, filter: CheckedFilter): void {
 }
 
 /**
- * Earlier releases refuse an exact number in the form that filters have. That is right for a long one, which they would round. A
- * short one is marked by a capital E instead, which they read as any other number.
+ * Encodes exact numbers so that earlier releases handle them safely. Those reject the `{ rawJSON }` form, which is
+ * right for a long number, since they would round it. A short number is marked with a capital E instead, and they read
+ * it as an ordinary number.
  */
 function forEngine(match: JsonMatch): JsonMatch {
   const spelled = (item: unknown): unknown => {

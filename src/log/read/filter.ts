@@ -1,4 +1,4 @@
-// Validates and copies filters at the call.
+// Validates filters, and copies them during the call so that later changes by the caller have no effect.
 
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
@@ -26,7 +26,7 @@ const CLOCK_KEYS = ['from', 'to', 'before'] as const
 const PATTERN_KEYS = ['exact', 'prefix', 'glob'] as const
 const TAG_KEYS = ['any', 'all'] as const
 
-/** A filter that belongs to the store: checked, copied and frozen. */
+/** A filter that was validated, copied and frozen. */
 export interface CheckedFilter extends Filter {
   readonly entity?: readonly Pattern[]
   readonly fact?: readonly (string | Glob)[]
@@ -46,7 +46,7 @@ export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze
 
 type Check<T> = (value: unknown, argument: string) => T
 
-/** Refuses what is no object, or has an unknown key. */
+/** Throws unless the value is a plain object with only known keys. */
 function knownFields<K extends string>(
   value: unknown,
   argument: string,
@@ -59,7 +59,7 @@ function knownFields<K extends string>(
   return value
 }
 
-/** Checks the value of a key that is there. */
+/** Checks the value of a key that is present. An explicit undefined is rejected. */
 function field<T>(value: unknown, argument: string, check: Check<T>): T {
   if (value !== undefined) return check(value, argument)
   throw invalidArgument(
@@ -186,7 +186,7 @@ export function checkTagList(value: unknown, argument: string): readonly string[
   return literal('tag', checkStrings(value, argument))
 }
 
-/** Returns names of which there are no patterns, and warns of one that looks like a pattern. */
+/** Returns names that cannot be patterns, and warns if one looks like a pattern. */
 function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly string[] {
   for (const name of names) warnOfStar(name, kind, (quoted) => noPattern(kind, quoted))
   return names

@@ -1,4 +1,5 @@
-// The calls of `latest()` that a client makes in one tick. They travel as one list, because a call costs far more than an event.
+// Combines the `latest()` calls that a client makes in one tick into one request, because a request costs far more than
+// an event.
 import { hasCode } from '../../base/errors.js'
 import { TickGroups } from '../../base/loop/tick-groups.js'
 import type { RecordedEvent } from '../../types/index.js'
@@ -38,7 +39,7 @@ async function readGroup(
   const readAlone = async (entity: string): Promise<Latest> => alone(session, entity)
   const group = new Map<string, Settle[]>()
   for (const [entity, settle] of callers) {
-    // A NUL would split the name.
+    // The request separates names with NUL, so such a name is read alone.
     if (entity.includes('\0')) settle(readAlone(entity))
     else if (group.get(entity)?.push(settle) === undefined) group.set(entity, [settle])
   }
@@ -56,7 +57,8 @@ async function readGroup(
       }
     }
   } catch (error) {
-    // One name or one event may be at fault, or the connection was lost between two batches.
+    // One name or event may be at fault, or the connection was lost between batches. Unless the error applies to all,
+    // retry singly.
     const hasTimedOut = group.size === entities.length && hasCode(error, 'ERR_UNREACHABLE')
     const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
     rest = isOfAll ? () => Promise.reject(error) : readAlone

@@ -1,6 +1,9 @@
-/** Whether a store receives what others write. A node that has lost its journal does not, nor does a client without its server. */
+/**
+ * Tracks whether a store is receiving other writers' events. A node without its journal is not, nor is a client without
+ * its server.
+ */
 export class Health {
-  /** The id of the node whose copy is read, if it is one. */
+  /** The id of the node that serves the reads, if the store is replicated. */
   node: string | undefined
   #problem: string | undefined
   readonly #listeners = new Set<() => void>()

@@ -1,11 +1,12 @@
-// What console.log() shows of the objects of this package. Until then it costs nothing, and then nothing is read.
+// Formats the package's objects for console.log() and util.inspect(). This costs nothing until it is used, and never
+// reads the store.
 import type { InspectOptions, inspect } from 'node:util'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 import type { CheckedFilter } from './filter.js'
 
-/** Levels that are shown, so that most filters appear in full. */
+/** The minimum depth to print, so that most filters appear in full. */
 const FILTER_DEPTH = 6
 
 /** Written out, since versions of @types/node have different names for it. */
@@ -14,7 +15,7 @@ type StylizeOptions = InspectOptions & { stylize(text: string, style: 'special')
 /** What util.inspect() passes to a method `[inspect.custom]`. */
 export type InspectArguments = [depth: number, options: StylizeOptions, inner: typeof inspect]
 
-/** Shows an object as the name of its type and some fields. Those that are undefined are left out. */
+/** Formats an object as its type name followed by some fields. Undefined fields are omitted. */
 export function shown(
   name: string,
   fieldsOf: () => object,
@@ -48,7 +49,7 @@ function shownFilter(filter: CheckedFilter): object {
 
 function shownClocks(range: Readonly<Record<string, Bytes>>): object {
   const bounds = Object.entries(range).map(([name, clock]) => {
-    // The upper bound that a Date represents goes on with the highest bytes.
+    // A Date that was used as an upper bound is padded with 0xff bytes.
     const isTime = clock.length >= 8 && clock.subarray(8).every((byte) => byte === 0xff)
     return [name, isTime ? new Date(Number(nsOfClock(clock) / NS_PER_MS)) : clock]
   })

@@ -1,4 +1,4 @@
-// Validates and copies conditions on the fields of stored JSON at the call.
+// Validates and copies the `payload` and `metadata` members of a filter, which match fields of stored JSON.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -7,7 +7,7 @@ import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.j
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
 import { isRawJson } from '../codec/json.js'
 
-// The engine has the same limit. It also ends objects that contain themselves.
+// The engine has the same limit. It also stops the recursion for circular objects.
 const MAX_DEPTH = 100
 
 export function checkJsonMatch(value: unknown, argument: string, depth = 1): JsonMatch {
@@ -47,7 +47,7 @@ function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatc
   return isRecord(scalar) ? Object.freeze([scalar]) : scalar
 }
 
-/** The result is plain JSON, so that filters keep their digits in saved records and in messages. */
+/** Returns a plain object, so that a filter keeps its digits when it is saved or sent as JSON. */
 function checkDigits(digits: unknown, argument: string): ExactNumber {
   if (typeof digits !== 'string' || !isJsonNumber(digits))
     throw invalidArgument(argument, `must be raw JSON of a number, not of ${describe(digits)}`)
@@ -55,8 +55,8 @@ function checkDigits(digits: unknown, argument: string): ExactNumber {
 }
 
 /**
- * Refuses filters for a deletion that have a number which JavaScript has probably rounded. They would miss the events that were
- * meant, and could hit those of another id.
+ * Rejects a deletion's filters if they contain a number that JavaScript has probably rounded. Such a filter would miss
+ * the intended events, and could match those of another id.
  */
 export function refuseRoundedNumbers(filters: readonly Filter[], argument: string): void {
   const visit = (value: unknown, path: string): void => {
@@ -82,7 +82,7 @@ function checkScalar(value: unknown, argument: string): Scalar | ExactNumber {
     case 'bigint':
       return checkDigits(String(value), argument)
     case 'undefined':
-      throw invalidArgument(argument, 'is undefined: leave it out, or give null to match null')
+      throw invalidArgument(argument, 'is undefined: leave it out, or pass null to match null')
     default: {
       if (value === null) return value
       if (isRecord(value) && 'rawJSON' in value) return checkDigits(value.rawJSON, argument)

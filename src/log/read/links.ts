@@ -1,4 +1,4 @@
-// Verification of exported events without their store. Exported events have every field that their links cover.
+// Verifies hash chains without a store. This works because an exported event has every field that its link covers.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
@@ -11,13 +11,13 @@ import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { BrokenLink, LinkReport } from '../../types/index.js'
 import { kindOf } from '../codec/payload.js'
 import { writeUuid } from '../codec/uuid.js'
-import { type Exported, exportedEvent, exportedEvents } from './exported-event.js'
+import { type ExportedEvent, exportedEvent, exportedEvents } from './exported-event.js'
 
 const NO_BYTES = new Uint8Array(0)
 const LINK_DIGITS = 64
 /** The link that a repair assigns to the stub of a lost event. */
 const LOST_LINK = Buffer.from('TETRLOST').toString('hex').padEnd(LINK_DIGITS, '0')
-/** Number of broken links that are listed. Further ones only make the report say that it is not `ok`. */
+/** The maximum number of broken links that a report lists. */
 const LISTED_MAX = 1000
 
 /** The last event of an entity so far. */
@@ -27,30 +27,33 @@ interface LastEvent {
 }
 
 /**
- * Verifies the hash chains of exported events. Each event must have the content that its chain hash (`link`) covers, and follow
- * the event before it.
+ * Verifies the hash chains of events, without a store. Each event's content must match its chain hash (`link`), and
+ * its `previousLink` must match the entity's preceding event.
  *
- * No store is needed. The events may be of several entities, as they were read or as `toJSON()` returned them. Those of one
- * entity must be in version order.
+ * Some things cannot be verified:
  *
- * A chain that begins with a later version than 0 is checked from there on, and its first `previousLink` is trusted. So is the
- * first one after a gap, and the `link` of a redacted event. Chain hashes cannot show whether events were cut off a chain's
- * end. To find out, compare the last `link` with one that was kept.
+ * - A chain may start after version 0. Its first `previousLink` is then trusted, as is the first one after a gap, and the
+ *   `link` of a redacted event.
+ * - Hashes cannot show that events are missing from the end of a chain. To detect that, compare the last `link` with one
+ *   that you kept.
+ * - JSON that was appended as bytes may lose its white space in an export. Verify such events as they are read from the
+ *   store.
+ *
+ * @param events An array or an async iterable of events, either as they were read or in their `toJSON()` form. They may
+ * belong to several entities, but each entity's events must be in version order.
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if an item is not an event.
  *
  * @example
  * ```ts
- * import { Store, verifyLinks } from 'tetralog'
+ * import { verifyLinks } from 'tetralog'
  *
- * const store = await Store.memory()
  * await store.append([{ entity: 'order:1', fact: 'placed' }, { entity: 'order:1', fact: 'paid' }])
  * const exported = JSON.stringify(await store.stream('order:1').toArray())
  * console.log((await verifyLinks(JSON.parse(exported))).ok) // true
- * await store.close()
  * ```
- * @throws {TetralogError} ERR_INVALID_ARGUMENT if an item is no event.
  */
 export function verifyLinks(
-  events: Iterable<Exported> | AsyncIterable<Exported>,
+  events: Iterable<ExportedEvent> | AsyncIterable<ExportedEvent>,
 ): Promise<LinkReport>
 export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
   refuseExtraArguments('verifyLinks', args, 1)
@@ -88,9 +91,9 @@ export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
   }
 }
 
-/** Says why an event's link does not hold; undefined if it does. */
+/** Returns the reason why an event's link is broken, or undefined if it is valid. */
 function whyBroken(
-  event: Exported,
+  event: ExportedEvent,
   before: LastEvent | undefined,
   argument: string,
 ): string | undefined {
@@ -103,7 +106,7 @@ function whyBroken(
     return 'it is not linked to the event before it'
   }
   if (event.version === 0 && /[^0]/.test(previous)) return 'a first event is linked to another one'
-  // It is no longer known what the link of a redacted event covers.
+  // The content that a redacted event's link covers is gone, so it cannot be checked.
   if (event.redacted === true) return undefined
   if (candidates(event, argument).includes(hexOf(event.link))) return undefined
   return previous === LOST_LINK
@@ -111,8 +114,8 @@ function whyBroken(
     : 'its link does not match its content'
 }
 
-/** Computes the links that an event may have. There are several if a value in JSON may also represent bytes. */
-function candidates(event: Exported, argument: string): string[] {
+/** Computes the possible links of an event. There are several if `{ base64 }` could be either JSON or exported bytes. */
+function candidates(event: ExportedEvent, argument: string): string[] {
   const id = new Uint8Array(16)
   writeUuid(id, 0, event.id, `${argument}.id`)
   const previous = bytesOf(event.previousLink)
@@ -139,7 +142,7 @@ function metadataOf(metadata: unknown, argument: string): [kind: number, bytes: 
   return raw === undefined ? [json] : [[METADATA_KIND.bytes, raw], json]
 }
 
-function payloadsOf(event: Exported, argument: string): Uint8Array[] {
+function payloadsOf(event: ExportedEvent, argument: string): Uint8Array[] {
   if ('bytes' in event && typeof event.bytes === 'function') return [event.bytes()]
   const { payload, contentType } = event
   if (payload === undefined) return [NO_BYTES]
@@ -163,7 +166,7 @@ function fromBase64(value: unknown): Uint8Array | undefined {
   return typeof text === 'string' ? Buffer.from(text, 'base64') : undefined
 }
 
-function microseconds(event: Exported, argument: string): number {
+function microseconds(event: ExportedEvent, argument: string): number {
   if ('recordedAtUs' in event) return event.recordedAtUs
   const { recordedAt } = event
   const parts = /^(.+\.\d{3})(\d{3})Z$/.exec(String(recordedAt))

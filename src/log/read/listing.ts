@@ -1,12 +1,12 @@
-// Readings of what is not in the log, as values of the state log or infos of consumers. They come in pages.
+// Implements `Reading` for paged data that is not in the log, such as values of the state log or the list of consumers.
 import { inspect } from 'node:util'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import type { Apply, Reading } from '../../types/index.js'
+import type { Reading, Reducer } from '../../types/index.js'
 import { type InspectArguments, shown } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 
-/** A reading of pages that a function makes anew for each use. */
+/** Each use of the reading calls `pages` again. */
 export class Listing<T> extends NotAwaited implements Reading<T> {
   readonly #of: string
   readonly #pages: () => AsyncGenerator<readonly T[], void>
@@ -38,7 +38,7 @@ export class Listing<T> extends NotAwaited implements Reading<T> {
     return items
   }
 
-  reduce<S>(apply: Apply<S, T>, initial: S): Promise<S> {
+  reduce<S>(apply: Reducer<S, T>, initial: S): Promise<S> {
     return reduceBatches(this.batches(), apply, initial)
   }
 

@@ -4,7 +4,7 @@ import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { checkStrings } from './filter.js'
 
-/** As deep as a filter can ask. */
+/** The same depth that filters allow. */
 const MAX_DEPTH = 100
 const PATH_MAX_BYTES = 4096
 
@@ -13,11 +13,11 @@ export interface PathRules {
   /** The one field of an event that may stand alone. */
   readonly field: string
   readonly examples: string
-  /** What to say of a path with brackets or stars. */
+  /** The message for a path with brackets or stars. */
   readonly aboutArrays: string
 }
 
-/** Validates a path, which is a text with dots or a list of names. */
+/** Validates a path, which is either a dotted string or a list of names. */
 export function checkMemberPath(
   value: unknown,
   argument: string,

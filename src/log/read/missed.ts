@@ -1,4 +1,4 @@
-// Counts the events that a follower never gets, because retention rules had hidden them when it came to them.
+// Counts the events that a follower never receives, because retention had hidden them by the time it reached them.
 
 import { fromNative } from '../../base/errors.js'
 import type { CheckedFilter } from './filter.js'
@@ -20,23 +20,23 @@ export async function countMissed(
   }
 }
 
-/** Missed events between two that a follower gets. */
+/** A run of missed events between two delivered ones. */
 export interface Gap {
   /** Position of the last of them. */
   readonly last: number
   readonly events: number
 }
 
-export class Missed {
+export class MissedEvents {
   #passed = 0
-  /** Gaps after the position that was asked about last. */
+  /** The gaps after the position that was last passed to `upTo()`. */
   #ahead: Gap[] = []
 
   add(gaps: readonly Gap[]): void {
     this.#ahead.push(...gaps)
   }
 
-  /** Returns the number of those up to a position, which never goes back. */
+  /** Returns the number of missed events up to a position. Positions must not decrease from call to call. */
   upTo(position: number): number {
     const left = this.#ahead.findIndex(({ last }) => last > position)
     for (const { events } of this.#ahead.splice(0, left < 0 ? this.#ahead.length : left)) {
@@ -45,7 +45,7 @@ export class Missed {
     return this.#passed
   }
 
-  /** The number of those that were found so far. */
+  /** The number of missed events found so far, including those ahead of the current position. */
   get found(): number {
     return this.#ahead.reduce((sum, { events }) => sum + events, this.#passed)
   }

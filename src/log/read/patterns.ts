@@ -1,4 +1,4 @@
-// Matches a name against patterns. The engine does it, so that patterns have one meaning.
+// Matches names against patterns. The engine does the matching, so that patterns mean the same everywhere.
 import { messageOf } from '../../base/describe.js'
 import { fromNative, invalidArgument } from '../../base/errors.js'
 import { matchesName } from '../../native/binding.js'
@@ -6,7 +6,7 @@ import type { Pattern } from '../../types/index.js'
 import type { CheckedFilter } from './filter.js'
 import { querySpec } from './spec.js'
 
-/** Whether a filter lets events have a name in one coordinate. Throws if one of its patterns is invalid. */
+/** Whether a filter allows this entity, fact or scope. Throws if one of its patterns is invalid. */
 export function admits(
   filter: CheckedFilter,
   coordinate: 'entity' | 'fact' | 'scope',
@@ -23,7 +23,7 @@ export function admits(
   }
 }
 
-/** Throws at the call what the engine would say of a glob later, under the caller's name for it. */
+/** Validates a glob during the call, and reports the engine's complaint under the caller's name for the argument. */
 export function refuseInvalidGlob(glob: string, argument: string): void {
   try {
     admits({ entity: [{ glob }] }, 'entity', '')
@@ -32,7 +32,10 @@ export function refuseInvalidGlob(glob: string, argument: string): void {
   }
 }
 
-/** Whether an event can match both lists of filters. It looks only at entities, facts and scopes, and says yes when in doubt. */
+/**
+ * Whether an event could match both lists of filters. It considers only entities, facts and scopes, and errs towards
+ * true.
+ */
 export function mayOverlap(
   ones: readonly CheckedFilter[],
   others: readonly CheckedFilter[],
@@ -48,7 +51,10 @@ export function mayOverlap(
   return ones.some((one) => others.some((other) => overlap(one, other)))
 }
 
-/** Returns the text that all matching names begin with. For an exact name it ends in a NUL, so that no longer name has it. */
+/**
+ * Returns the prefix that all matching names share. An exact name gets a final NUL, so that it is not a prefix of
+ * longer names.
+ */
 function literalStart(pattern: Pattern): string {
   if (typeof pattern === 'string')
     return pattern.endsWith('*') ? pattern.slice(0, -1) : `${pattern}\0`

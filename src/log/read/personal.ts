@@ -24,17 +24,17 @@ export type Declarations = ReadonlyMap<string, DeclaredFact>
 
 /** Finds events by the values of their searchable fields. Its entries are tags. */
 export interface BlindIndex {
-  /** Gets the index key from the vault. A store with searchable fields has done that when it is open. */
+  /** Loads the index key from the vault. A store with searchable fields does this while it opens. */
   loadKey(): Promise<void>
   /** Returns the keyed hash of a list. */
   hash(parts: readonly Scalar[]): string
-  /** Returns the tag that events have if a field has a value. */
+  /** Returns the tag of events in which a field has this value. */
   entryOf(field: string, value: Scalar): string
-  /** Returns the tag that says that an event has all its entries for a field, which may be none. */
+  /** Returns the tag that marks an event as indexed for a field, even if it has no entries for it. */
   markerOf(field: string): string
   /**
-   * Takes the events that filters have matched up to a position, and drops those that were found only by a value that is erased.
-   * Rejects if events without entries could have matched too.
+   * Filters the matches of a search up to `head`, and drops those that matched only by a value of an erased subject.
+   * Rejects if events that were never indexed could have matched too.
    */
   select<E extends RecordedEvent>(
     filters: readonly CheckedFilter[],
@@ -49,7 +49,7 @@ export interface BlindIndex {
 
 /** Leaves room in a tag for the prefix and the hash. */
 const SEARCHABLE_MAX_BYTES = 200
-/** The most filters that lists of values in several searchable fields may turn into. */
+/** The maximum number of filters into which value lists on several searchable fields may expand. */
 const MAX_COMBINATIONS = 256
 const SUBJECT_PATHS = {
   field: 'entity',
@@ -74,7 +74,8 @@ export function checkDeclarations(value: unknown, argument: string): Declaration
 function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
   const given = readFields(value, argument, ['subject', 'except', 'searchable'])
   if (given.subject === undefined) {
-    const advice = "say where an event names its person, as 'entity' or 'payload.customer'"
+    const advice =
+      "set it to the field that identifies the person, such as 'entity' or 'payload.customer'"
     throw invalidArgument(`${argument}.subject`, `is missing: ${advice}`)
   }
   const subject = checkMemberPath(given.subject, `${argument}.subject`, SUBJECT_PATHS)
@@ -114,7 +115,7 @@ export function checkFieldNames(value: unknown, argument: string): readonly stri
 
 export class PersonalData {
   readonly facts: Declarations
-  /** Is missing in a server, which has no keys. */
+  /** Undefined in a server, which has no keys. */
   readonly #index: BlindIndex | undefined
 
   constructor(facts: Declarations, index?: BlindIndex) {
@@ -129,7 +130,7 @@ export class PersonalData {
     throw keyError('missing', message)
   }
 
-  /** Replaces the values of searchable fields by their entries. Returns the same list if it has none. */
+  /** Replaces the values of searchable fields by their blind index entries. Returns the same array if there are none. */
   blind(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
     const blinded = filters.flatMap((filter) => this.#blind(filter, argument))
     return blinded.every((filter, nth) => filter === filters[nth]) ? filters : blinded
@@ -149,10 +150,10 @@ export class PersonalData {
     return filters.some((filter) => this.searchedFields(filter).length > 0)
   }
 
-  /** Refuses filters on encrypted fields for something that the writer evaluates, because it cannot know of erasures. */
+  /** Rejects searches in filters that the writer evaluates by itself, because it cannot know about erasures. */
   refuseSearch(filters: readonly CheckedFilter[], argument: string, owner: string): void {
     if (!this.hasSearch(this.blind(filters, argument))) return
-    const problem = `searches for an encrypted value, which ${owner} cannot: match the entity, the fact or a clear field`
+    const problem = `searches for an encrypted value, which ${owner} cannot do: match the entity, the fact or a clear field`
     throw invalidArgument(argument, problem)
   }
 
@@ -164,7 +165,8 @@ export class PersonalData {
 
   #blind(filter: CheckedFilter, argument: string): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
-    // A fold's `facts` can leave none. The filter is still saved and sent, so it must not keep its values.
+    // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values must be
+    // dropped.
     if (filter.fact?.length === 0) return [{ fact: [] }]
     const { payload, ...others } = filter
     const declared = [...this.facts].filter(([fact]) => admitsFact(filter, fact))
@@ -222,7 +224,10 @@ function valuesOf(wanted: JsonMatch[string], argument: string): Scalar[] {
 export const TOO_MANY_DIGITS =
   'is searchable, and has a number with more digits than JavaScript can hold: use a string'
 
-/** Adds to filters that an event must have one of some tags. A filter has only one list of alternatives. */
+/**
+ * Narrows filters to events that have one of these tags. A filter has only one `any` list, so it may have to be
+ * multiplied.
+ */
 function withOneOf(
   filters: readonly CheckedFilter[],
   entries: readonly string[],

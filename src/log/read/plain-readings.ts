@@ -1,4 +1,5 @@
-// The readings that are no queries: one entity's events, all events, and the names of entities, facts, scopes and tags.
+// Creates the readings other than queries: one entity's events, all events, and the names of entities, facts, scopes
+// and tags.
 
 import type { EventType, Reading, RecordedEvent } from '../../types/index.js'
 import { decodeNames, type NameInfo } from './batch.js'
@@ -28,12 +29,12 @@ export function allReading<E extends EventType>(
   return new PlainReading(eventRequest<E>(session, window, spec), () => about(window))
 }
 
-/** Describes what a reading of events reads. */
+/** Describes a reading for console.log(). */
 function about({ signal: _, ...window }: Window, entity?: string): object {
   return { of: 'events', entity, ...window }
 }
 
-/** Lists the names of a coordinate. `infoOf` makes the items of them. */
+/** Lists entities, facts, scopes or tags. `infoOf` converts each row to an item. */
 export function nameReading<T>(
   session: Session,
   coordinate: Coordinate,

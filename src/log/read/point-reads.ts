@@ -1,4 +1,5 @@
-// Reads of single events that the engine answers at once. It puts the events into slabs, one after another.
+// Synchronous reads of single events. To avoid an allocation per event, the engine writes them one after another into a
+// shared buffer, the slab.
 import { markAsUntransferable } from 'node:worker_threads'
 import { pointReads } from '../../native/binding.js'
 import { BATCH, ROW } from '../../native/layouts.js'
@@ -13,11 +14,11 @@ const { latestNow, eventNow, versionNow } = pointReads()
 const SLAB_BYTES = 16 << 10
 /** The longest name of an entity, in UTF-16 units. */
 const NAME_MAX = 1024
-/** The engine's answer if it would have to wait. A lower number -n means that the slab has no room for n bytes. */
+/** The engine returns this if the read would block. A lower number -n means that the slab needs room for n bytes. */
 const WOULD_WAIT = -1
 
 /** An event, `undefined` if there is none, or `null` if the engine would have to wait. */
-type Answer = RecordedEvent | undefined | null
+type PointResult = RecordedEvent | undefined | null
 
 export class PointReads {
   readonly #store: number
@@ -35,7 +36,7 @@ export class PointReads {
     this.#renew(0)
   }
 
-  latest(entity: string): Answer {
+  latest(entity: string): PointResult {
     if (entity.length > NAME_MAX) return null
     const row = latestNow(this.#store, this.#slabFor(entity), this.#at, this.#put(entity))
     if (row >= WOULD_WAIT) return this.#take(row)
@@ -43,7 +44,7 @@ export class PointReads {
     return this.#take(latestNow(this.#store, this.#slab, this.#at, this.#put(entity)))
   }
 
-  event(position: number): Answer {
+  event(position: number): PointResult {
     const row = eventNow(this.#store, this.#slab, this.#at, position)
     if (row >= WOULD_WAIT) return this.#take(row)
     this.#renew(-row)
@@ -56,13 +57,13 @@ export class PointReads {
     return versionNow(this.#store, this.#slabFor(entity), this.#at, this.#put(entity))
   }
 
-  /** Begins a new slab, with room for a number of bytes and for any name. */
+  /** Starts a new slab with room for `needed` bytes, and for any entity name. */
   #renew(needed: number): void {
     const length = Math.max(SLAB_BYTES, BATCH.bytes + needed)
-    // Cleared, because a view that is sent to another thread takes the whole slab along.
+    // Zeroed, because posting a view to another thread takes the whole slab along.
     this.#slab = Buffer.alloc(length)
-    // A transfer of one event's bytes would detach the slab from all its events. The mark is for memory of
-    // JavaScript only: Node.js marks memory of the addon itself, and ends the process if it is marked twice.
+    // Transferring one event's bytes would detach the slab from all its events. Only memory that JavaScript allocated
+    // may be marked: Node.js marks the addon's memory itself, and aborts if it is marked twice.
     markAsUntransferable(this.#slab.buffer)
     this.#events = new EventBatch(this.#slab, this.#source)
     this.#at = BATCH.bytes
@@ -74,12 +75,12 @@ export class PointReads {
     return this.#slab
   }
 
-  /** Puts a name where its event will be written, and returns its length in bytes. */
+  /** Writes the name where the engine will write its event, and returns its length in bytes. */
   #put(entity: string): number {
     return putText(this.#slab, this.#at, entity)
   }
 
-  #take(row: number): Answer {
+  #take(row: number): PointResult {
     if (row <= 0) return row === 0 ? undefined : null
     this.#at = row + ROW.bytes
     return eventAt(this.#events, row)

@@ -4,7 +4,10 @@ import { Cursor } from './reading.js'
 import type { Session } from './session.js'
 import { allSpec } from './spec.js'
 
-/** Returns the position of the last event that was recorded by a time, or -1. That is the head of a read as of then. */
+/**
+ * Returns the position of the last event recorded at or before a time, or -1. This is the head of an empty read as of
+ * that time.
+ */
 export async function positionAt(session: Session, asOf: Date): Promise<number> {
   const nothing = () => allSpec({ asOf, from: Number.MAX_SAFE_INTEGER }, 1)
   const cursor = new Cursor(eventRequest(session, {}, nothing))

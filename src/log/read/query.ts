@@ -38,7 +38,7 @@ export class LogQuery<E extends EventType = EventType>
   readonly #session: Session
   readonly #filters: readonly CheckedFilter[]
   readonly #window: Window
-  /** Set for the query of a program, whose filters may ask for encrypted fields. */
+  /** Set for a program's own query, whose filters may refer to encrypted fields. */
   readonly #personal: PersonalData | undefined
 
   constructor(
@@ -54,7 +54,10 @@ export class LogQuery<E extends EventType = EventType>
     this.#window = window
   }
 
-  /** Names a part of the window that a query was given. Returns undefined if it has none, or if the value is no query. */
+  /**
+   * Returns the name of a window option that is set on a query. Returns undefined if none is, or if the value is not a
+   * query.
+   */
   static windowOf(value: object): string | undefined {
     if (!(#window in value)) return undefined
     const { from, after, asOf, limit, backwards } = value.#window
@@ -65,7 +68,7 @@ export class LogQuery<E extends EventType = EventType>
     return backwards === true ? 'backwards' : undefined
   }
 
-  /** Names a part of the query that something which follows the log cannot keep to. */
+  /** Returns a setting of the query that a subscription, projection or consumer could not honour, if there is one. */
   static unfollowable(query: LogQuery): string | undefined {
     const { orderBy, signal } = query.#window
     if (orderBy === 'clock') return "orderBy: 'clock'"
@@ -98,12 +101,12 @@ export class LogQuery<E extends EventType = EventType>
     }
   }
 
-  /** Done when the query is read, because `fact()` may follow the filter on a searchable field. */
+  /** This is deferred until the query is read, because `fact()` may be called after a searchable field was filtered. */
   #blinded(): readonly CheckedFilter[] {
     return this.#personal?.blind(this.#filters, 'filter') ?? this.#filters
   }
 
-  /** Changes every filter in the same way. Filters are alternatives, so a new coordinate must hold in each. */
+  /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */
   #changeFilters(change: (filter: CheckedFilter) => CheckedFilter): LogQuery<E> {
     const filters = this.#filters.map((filter) => Object.freeze(change(filter)))
     return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#personal)
@@ -111,7 +114,7 @@ export class LogQuery<E extends EventType = EventType>
 
   #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
     return this.#changeFilters((filter) => {
-      if (filter[name] !== undefined) throw givenTwice(name)
+      if (filter[name] !== undefined) throw setTwice(name)
       return { ...filter, [name]: value }
     })
   }
@@ -131,7 +134,7 @@ export class LogQuery<E extends EventType = EventType>
   since(clock: ClockInput): Query<E> {
     const from = clockBound(clock, 'from', 'clock')
     return this.#changeFilters((filter) => {
-      if (filter.clock?.from !== undefined) throw givenTwice('since')
+      if (filter.clock?.from !== undefined) throw setTwice('since')
       return { ...filter, clock: Object.freeze({ ...filter.clock, from }) }
     })
   }
@@ -140,7 +143,7 @@ export class LogQuery<E extends EventType = EventType>
     const to = clockBound(clock, 'to', 'clock')
     return this.#changeFilters((filter) => {
       if (filter.clock?.to !== undefined || filter.clock?.before !== undefined) {
-        throw givenTwice('until')
+        throw setTwice('until')
       }
       return { ...filter, clock: Object.freeze({ ...filter.clock, to }) }
     })
@@ -160,7 +163,7 @@ export class LogQuery<E extends EventType = EventType>
   taggedAny(...anyOf: readonly string[]): Query<E> {
     const any = checkTagList(anyOf, 'tags')
     return this.#changeFilters((filter) => {
-      if (filter.tags?.any !== undefined) throw givenTwice('taggedAny')
+      if (filter.tags?.any !== undefined) throw setTwice('taggedAny')
       return { ...filter, tags: Object.freeze({ ...filter.tags, any }) }
     })
   }
@@ -215,7 +218,7 @@ export class LogQuery<E extends EventType = EventType>
     if (window !== undefined) {
       throw invalidArgument(
         window,
-        'cannot be given to boundary(), which is about all events that match: leave it out',
+        'cannot be used with boundary(), which covers all events that match: leave it out',
       )
     }
     const cursor = new Cursor(this.request())
@@ -244,11 +247,11 @@ strictMethods(LogQuery.prototype, [
   'explain',
 ])
 
-function givenTwice(name: string): Error {
-  return invalidArgument(name, 'is given already: each coordinate can be given once')
+function setTwice(name: string): Error {
+  return invalidArgument(name, 'is already set: a query can set it only once')
 }
 
-/** Throws what a read with these filters would throw at once. Whoever stores filters asks before. */
+/** Runs the engine's validation on filters without reading. Call it before saving filters for later use. */
 export function refuseInvalid(session: Session, filters: readonly CheckedFilter[]): void {
   session.refuseIfClosed()
   try {

@@ -1,8 +1,12 @@
-// Reads that the JavaScript thread cannot answer at once run on Node's thread pool, whose queue is first come, first served. So the
-// engine ends each step of a search after a few milliseconds, and this keeps one caller from filling that queue.
+// Shares Node's thread pool fairly among reads. Reads that cannot be answered inline run on the pool, whose queue is
+// first come, first served. The engine ends each step of a search after a few milliseconds, and this file keeps any one
+// caller from filling the queue with steps.
 import { env } from '../../base/platform.js'
 
-/** Resolves with a boolean if the read needs another step for its result. It says whether that has to be a cold one. */
+/**
+ * One step of a read. It resolves with a boolean if another step is needed: true if that must be a cold step, which
+ * waits for the bucket.
+ */
 export type ReadStep<T> = (isCold: boolean) => Promise<T | boolean>
 
 const POOL_THREADS = Number(env.UV_THREADPOOL_SIZE) || 4
@@ -10,7 +14,7 @@ const ALL_BUT_ONE = Math.max(POOL_THREADS - 1, 1)
 
 class Slots {
   #free: number
-  /** A queue from which the first entry is taken in constant time. */
+  /** A Set serves as a queue whose first entry can be removed in constant time. */
   readonly #waiting = new Set<() => void>()
 
   constructor(count: number) {
@@ -31,13 +35,16 @@ class Slots {
   }
 }
 
-/** The turns of one store, or of one token of a server. */
+/** Limits the pool usage of one store, or of one token in a server. */
 export class ReadTurns {
   readonly #steps: Slots
-  /** Long searches run to their end a few at a time. If all took turns, all would end late, and hold their memory until then. */
+  /**
+   * Only a few long searches run at a time. If all were interleaved, all would finish late and hold their memory until
+   * then.
+   */
   readonly #searches = new Slots(ALL_BUT_ONE)
 
-  /** A trusted caller may keep the pool's queue from running empty. Any other always leaves a thread to the rest. */
+  /** A trusted caller may queue enough steps to keep the pool busy. Any other caller must leave one thread free. */
   constructor(isTrusted: boolean) {
     this.#steps = new Slots(isTrusted ? 2 * POOL_THREADS : ALL_BUT_ONE)
   }
@@ -64,7 +71,7 @@ export class ReadTurns {
     } finally {
       if (isSearch) this.#searches.release()
     }
-    // Cold steps have threads of their own, and must not keep local reads from their turns.
+    // Cold steps run on separate threads, so they take no slot away from local reads.
     for (;;) {
       const result = await step(true)
       if (typeof result !== 'boolean') return result
@@ -74,7 +81,7 @@ export class ReadTurns {
 
 const ofCalls = new WeakMap<AbortSignal, ReadTurns>()
 
-/** Lets all reads that have the signal of a server's call take the turns of its token. */
+/** Makes all reads that use the signal of a server call count against the limits of that call's token. */
 export function readInTurns(signal: AbortSignal, turns: ReadTurns): void {
   ofCalls.set(signal, turns)
 }

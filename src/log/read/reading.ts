@@ -1,5 +1,9 @@
-// Readings and cursors. A reading describes a read, and each use of it makes a cursor, which is one read, bounded by
-// the head at its beginning. Iterators are classes, because an async generator costs more than decoding an event.
+// The read path. A reading, such as the result of `store.stream()`, only describes a read. Each use of it creates a
+// cursor, which performs the read once, up to the head that the log had when it started. The cursor fetches packed
+// batches from the engine, inline if that cannot block, and delivers their items in parts that fit the event loop's
+// time budget. See docs/internals/read.md.
+//
+// The iterators are classes, because a step of an async generator costs more than decoding an event.
 import { inspect } from 'node:util'
 import { closed, fromNative, invalidArgument } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
@@ -9,15 +13,15 @@ import { rejectTraced } from '../../base/rejection.js'
 import { channels, TracedRead } from '../../base/telemetry.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { NativeRead } from '../../native/binding.js'
-import type { Apply, Reading } from '../../types/index.js'
+import type { Reading, Reducer } from '../../types/index.js'
 import { type BatchSource, type Decoded, isLast } from './batch.js'
 import { type InspectArguments, shown } from './inspection.js'
 import { type ReadStep, turnsOf } from './read-turns.js'
 import { reduceBatches } from './reduce.js'
-import { mayComeYet, type Session, type WaitingRead } from './session.js'
+import { isAheadOfNode, type Session, type WaitingRead } from './session.js'
 import { asSelfContained } from './spec.js'
 
-/** Number of items that are given out at once. Reading every field of them takes half a millisecond. */
+/** The number of items that are delivered together. Reading all their fields takes half a millisecond. */
 const PART_ITEMS = 512
 
 /** The read that a reading describes. */
@@ -25,10 +29,10 @@ export interface ReadRequest<T> {
   readonly session: Session
   readonly limit: number | undefined
   readonly signal: AbortSignal | undefined
-  /** Packs the request for the engine, with a limit of its own. */
+  /** Packs the request for the engine. The cursor may pass a different limit, as for `first()`. */
   spec(limit: number | undefined): Uint8Array
   decode(bytes: Uint8Array, source: BatchSource): Decoded<T>
-  /** Completes items before they are given out. Returns a promise if that takes time. */
+  /** Prepares items for delivery, for example by attaching data keys. Returns a promise only if it has to wait. */
   readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
   /** Drops items that the engine cannot tell from the wanted ones. The cursor then counts and applies the limit itself. */
   readonly select?: ((items: readonly T[], head: number) => Promise<T[]>) | undefined
@@ -37,30 +41,30 @@ export interface ReadRequest<T> {
 type Resolve = (value?: PromiseLike<never>) => void
 
 /**
- * One read. Its calls must not overlap. It fails at most once, and that ends it.
+ * One read. Its calls must not overlap, and the first error ends it.
  *
- * A cursor listens to its signal, and its session knows it, only while it waits. So a cursor that is dropped in the
- * middle of a loop can be collected.
+ * A cursor is registered with its signal and its session only while it waits, so one that is abandoned in the middle of
+ * a loop can be collected.
  */
 export class Cursor<T> implements WaitingRead {
   readonly #request: ReadRequest<T>
   readonly #limit: number | undefined
   #native: NativeRead | undefined
-  // Taken before the read begins, so that it has all that the events can refer to.
+  // Obtained before the read begins, so that it covers everything that the events can refer to.
   #shared: BatchSource | undefined
   #source: BatchSource | undefined
   #ahead: Promise<Uint8Array | null> | undefined
   // Settles the call that waits for the engine.
   #waiter: Resolve | undefined
-  // The batch that is being given out.
+  // The batch that is being delivered.
   #batch: Decoded<T> | undefined
-  /** Number of its items that were given out. */
-  #given = 0
-  /** Number of its parts that were given out. */
+  /** The number of its items that were delivered. */
+  #delivered = 0
+  /** The number of its parts that were delivered. */
   #part = 0
   #head = -1
   #left: number
-  /** Number of items that may still be given out after `select`. */
+  /** The number of items that may still be delivered after `select`. */
   #wanted: number
   #ended = false
   readonly #traced: TracedRead | undefined
@@ -84,8 +88,9 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /**
-   * Returns the next items, or undefined at the end. A long batch is given in parts, and the event loop has its turn between
-   * two of them, because the caller may take long for each item. The next batch is asked for with the first part.
+   * Returns the next items, or undefined at the end. A long batch is delivered in parts, and the event loop can run
+   * between them, because the caller may spend a long time on each item. The next batch is prefetched with the first
+   * part.
    */
   pull(): Promise<T[] | undefined> {
     const { prepare, select } = this.#request
@@ -102,7 +107,7 @@ export class Cursor<T> implements WaitingRead {
 
   #waitFor<V, R>(work: Promise<V>, map: (value: V) => R): Promise<R> {
     return this.#wait(() => {
-      // After an abort or a close nobody waits for it.
+      // If the check below throws, nothing awaits this promise.
       work.catch(() => {})
       this.#check()
       return work
@@ -112,7 +117,7 @@ export class Cursor<T> implements WaitingRead {
   async #pullSelected(select: NonNullable<ReadRequest<T>['select']>): Promise<T[] | undefined> {
     while (!this.#ended) {
       const items = await this.#pull()
-      // Even a read without items may have to be refused.
+      // `select` runs even without items, because it may have to reject the read.
       const all = await this.#waitFor(select(items ?? [], this.#head), (kept) => kept)
       if (!all?.length) continue
       const kept = await this.#prepared(all.slice(0, this.#wanted))
@@ -173,15 +178,15 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #nextPart(batch: Decoded<T>): T[] {
-    const from = this.#given
+    const from = this.#delivered
     const to = batch.parts?.[this.#part++]?.end ?? Math.min(from + PART_ITEMS, batch.count)
-    this.#given = to
+    this.#delivered = to
     this.#traced?.add(to - from)
     this.#batch = to < batch.count ? batch : undefined
     return batch.items(from, to)
   }
 
-  /** Returns the first batch if the engine has it at once. Otherwise the next call begins the read. */
+  /** Returns the first batch if the engine can produce it without blocking. Otherwise the read starts asynchronously. */
   #readNow(): Uint8Array | undefined {
     this.#check()
     const { session } = this.#request
@@ -194,7 +199,7 @@ export class Cursor<T> implements WaitingRead {
       if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
       return bytes
     } catch (error) {
-      if (mayComeYet(session, error)) return undefined
+      if (isAheadOfNode(session, error)) return undefined
       throw fromNative(error)
     }
   }
@@ -209,7 +214,7 @@ export class Cursor<T> implements WaitingRead {
     const batch = this.#request.decode(bytes, this.#source)
     const { count, last } = batch
     this.#accept(batch)
-    // The time of this turn begins here, because the caller may take long for these items.
+    // Start the turn's budget now, so that the time that the caller spends on these items counts.
     if (count > PART_ITEMS) answering.start()
     // A follower's batch may be empty, and not the last one.
     if (count > 0 || !last) return this.#nextPart(batch)
@@ -222,7 +227,7 @@ export class Cursor<T> implements WaitingRead {
     this.#left = last ? 0 : this.#left - count
     if (this.#left > 0) this.#readAhead()
     else this.#endNative()
-    this.#given = 0
+    this.#delivered = 0
     this.#part = 0
   }
 
@@ -249,13 +254,13 @@ export class Cursor<T> implements WaitingRead {
     this.#ahead?.then(undefined, () => {})
   }
 
-  /** Goes on with a read that was begun for this request. */
+  /** Continues a native read that was already started for this request. */
   adopt(native: NativeRead): this {
     this.#native = native
     return this
   }
 
-  /** Begins with a batch that came with another answer. `rest` reads what follows, unless it is the last one. */
+  /** Starts from a batch that arrived with another response. `rest` reads the remainder, unless that batch is the last. */
   beginWith(batch: Decoded<T>, rest?: NativeRead): this {
     this.#native = rest
     // The read has begun, so it must not begin again after an error.
@@ -286,7 +291,7 @@ export class Cursor<T> implements WaitingRead {
     try {
       return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
     } catch (error) {
-      if (mayComeYet(this.#request.session, error)) return Number.NaN
+      if (isAheadOfNode(this.#request.session, error)) return Number.NaN
       throw fromNative(error)
     }
   }
@@ -300,12 +305,12 @@ export class Cursor<T> implements WaitingRead {
     return this.#head
   }
 
-  /** Whether everything was given out. */
+  /** Whether all items were delivered. */
   get hasEnded(): boolean {
     return this.#ended || (this.#left <= 0 && this.#batch === undefined)
   }
 
-  /** Ends the read. A pull that waits gets undefined. Events that were read can still look up their links. */
+  /** Ends the read. A pending pull resolves with undefined. Events that were delivered can still look up their links. */
   cancel(): void {
     this.#end(undefined)
   }
@@ -381,7 +386,7 @@ export class Cursor<T> implements WaitingRead {
     }, map)
   }
 
-  /** Settles with the first of an answer, an abort and the store's close(). */
+  /** Waits for a result, unless the signal is aborted or the store closes first. */
   #wait<V, R>(begin: () => Promise<V>, map: (value: V) => R | Promise<R>): Promise<R> {
     return new Promise<R>((resolve) => {
       const answer = begin()
@@ -410,10 +415,10 @@ export class Cursor<T> implements WaitingRead {
     })
   }
 
-  /** Begins the read again when the node has caught up, if it has failed because of a position that another node has given. */
+  /** If the read failed on a position that came from another node, waits for this node to catch up and restarts it. */
   async #askAgain<V>(call: (native: NativeRead) => Promise<V>, error: unknown): Promise<V> {
     const { session } = this.#request
-    if (!mayComeYet(session, error)) throw error
+    if (!isAheadOfNode(session, error)) throw error
     await session.catchUp?.()
     if (this.#ended) throw error
     this.#endNative()
@@ -430,10 +435,7 @@ export class Cursor<T> implements WaitingRead {
   }
 }
 
-/**
- * Returns the source for the events of a read. When one of them is asked for its previous link, the next batches of the read
- * come with theirs.
- */
+/** Returns the source for a read's events. Once any of them needs its previous link, later batches include these links. */
 function sourceOf(source: BatchSource, native: NativeRead | undefined): BatchSource {
   if (native === undefined) return source
   return {
@@ -546,7 +548,7 @@ export abstract class BaseReading<T> extends NotAwaited implements Reading<T> {
     return new ItemIterator(new Cursor(this.request()))
   }
 
-  // Missing in the types, because it exists only for the message of its error.
+  // Omitted from the public types. It exists only to throw a helpful error.
   [Symbol.iterator](): never {
     return refuseForOf()
   }
@@ -563,7 +565,7 @@ export abstract class BaseReading<T> extends NotAwaited implements Reading<T> {
     return readAll(new Cursor(this.request()))
   }
 
-  reduce<S>(apply: Apply<S, T>, initial: S): Promise<S> {
+  reduce<S>(apply: Reducer<S, T>, initial: S): Promise<S> {
     return reduceBatches(this.batches(), apply, initial)
   }
 

@@ -1,14 +1,14 @@
-// Applies what is read to a state.
+// Applies the items of a read to a state, for `reduce()` and for folds.
 
 import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { syncResult } from '../../base/validate/options.js'
 import { warn } from '../../base/warnings.js'
-import type { Apply, RecordedEvent } from '../../types/index.js'
+import type { RecordedEvent, Reducer } from '../../types/index.js'
 
 /** Applies items to a state, and returns the next one. */
-export function applyAll<S, T>(state: S, items: readonly T[], apply: Apply<S, T>): S {
+export function applyAll<S, T>(state: S, items: readonly T[], apply: Reducer<S, T>): S {
   let last = state
   let nth = 0
   try {
@@ -26,7 +26,7 @@ export function applyAll<S, T>(state: S, items: readonly T[], apply: Apply<S, T>
 let hasWarned = false
 const NOTE = /\n {4}while applying the event at position .*/
 
-/** Adds the event to the stack of an error. Programs may depend on its class and message, so these stay. */
+/** Names the event in an error's stack. The class and message are left alone, because programs may depend on them. */
 function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): void {
   if (typeof event?.position !== 'number' || typeof event.entity !== 'string') return
   const note = `while applying the event at position ${event.position} (entity ${describe(event.entity)}, fact ${describe(event.fact)})`
@@ -40,14 +40,14 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
   hasWarned = true
   warn(
     'TETRALOG_APPLY_FAILED',
-    `A function has thrown ${note}. This warning appears once: throw an Error, whose stack names the event.`,
+    `A function threw ${note}. This warning appears once: throw an Error, whose stack names the event.`,
   )
 }
 
 /** Applies all items of a read to a state, and returns the last one. */
 export async function reduceBatches<S, T>(
   batches: AsyncIterable<readonly T[]>,
-  apply: Apply<S, T>,
+  apply: Reducer<S, T>,
   initial: S,
 ): Promise<S> {
   if (typeof apply !== 'function') {

@@ -1,25 +1,29 @@
-// Frees the files that a compaction has replaced. They close when V8 collects the source that keeps them.
+// Frees the disk space of files that a compaction has replaced. Such files stay open until V8 collects the source that
+// refers to them, so this file releases long-lived references, and then provokes garbage collections.
 
 import { answering } from '../../base/loop/turn-budget.js'
 import { pause } from '../../base/platform.js'
 import type { SharedSource } from './source.js'
 
-/** Something that outlives its events, and can let go of the files that they keep. */
+/** A long-lived reader, such as a follower, that can release the files that its events keep open. */
 export interface FileHolder {
   releaseFiles(): void
-  /** Makes the events that it gave before independent of those files. Resolves with false if it has to be asked again later. */
+  /**
+   * Makes events that were already delivered independent of those files. Resolves with false if it must be tried again
+   * later.
+   */
   detachEvents(): Promise<boolean>
 }
 
 type Holders = readonly WeakRef<FileHolder>[]
 
-/** The pauses before each request for a garbage collection. After the last one, the program evidently holds events. */
+/** The pause before each attempt at a collection. If the last attempt fails, the program is evidently holding events. */
 const PAUSES_MS = [0, 500, 2000, 8000]
 /** V8 begins a full collection when memory outside its heap has grown by about half of this. */
 const PRESSURE_BYTES = 128 << 20
 
-const collected = new FinalizationRegistry<{ isCollected: boolean }>((fate) => {
-  fate.isCollected = true
+const collected = new FinalizationRegistry<{ isCollected: boolean }>((tracker) => {
+  tracker.isCollected = true
 })
 
 export async function retire(source: SharedSource, holders: Holders): Promise<void> {
@@ -28,21 +32,22 @@ export async function retire(source: SharedSource, holders: Holders): Promise<vo
     weak.deref()?.releaseFiles()
   }
   source.retire()
-  const fate = { isCollected: false }
-  collected.register(source, fate)
-  void collect(holders, fate)
+  const tracker = { isCollected: false }
+  collected.register(source, tracker)
+  void collect(holders, tracker)
 }
 
-/** Has no reference to the source, which would survive every collection that began while that was in use. */
-async function collect(holders: Holders, fate: { isCollected: boolean }): Promise<void> {
+/** This must not refer to the source, or the source would survive every collection that starts while this function runs. */
+async function collect(holders: Holders, tracker: { isCollected: boolean }): Promise<void> {
   let left = holders
   for (const ms of PAUSES_MS) {
     await pause(ms)
-    if (fate.isCollected) return
-    // Only a collection shows which of many events are still in memory. The next one then frees the files.
+    if (tracker.isCollected) return
+    // Only a collection reveals which events are still alive. They are detached here, and the next collection frees the
+    // files.
     left = await detachEvents(left)
     await pause(0)
-    askForCollection()
+    provokeCollection()
   }
 }
 
@@ -53,11 +58,11 @@ async function detachEvents(holders: Holders): Promise<Holders> {
   return left
 }
 
-/** Nothing touches the buffer, so it takes address space but no memory. */
-function askForCollection(): void {
+/** Provokes a collection with a large allocation. The buffer is never touched, so it uses address space but no memory. */
+function provokeCollection(): void {
   try {
     Buffer.allocUnsafeSlow(PRESSURE_BYTES)
   } catch {
-    // V8 has collected garbage before it refused.
+    // V8 collects garbage before it fails an allocation, so the purpose is served.
   }
 }

@@ -1,4 +1,4 @@
-// The part of an open store that its reads share: the native handle, memory for results, and whether it is closed.
+// The state that all reads of an open store share: the engine, buffers for results, and whether the store is closed.
 
 import { closed, fromNative, hasCode } from '../../base/errors.js'
 import { clearInterval, platform, setInterval } from '../../base/platform.js'
@@ -21,12 +21,12 @@ export interface WaitingRead {
   fail(error: unknown): void
 }
 
-/** Time after which an idle session checks whether files were replaced. */
-const LOOK_MS = 2000
-/** Number of reads after which a session checks whether files were replaced. The check takes as long as a short read. */
-const LOOK_READS = 16
+/** The interval at which a session checks whether a compaction has replaced files. */
+const CHECK_FILES_MS = 2000
+/** A session also checks after this many reads. The check costs as much as a short read. */
+const CHECK_FILES_READS = 16
 
-/** Room for an answer that comes at once. The engine packs at most half of this without waiting. */
+/** The size of the buffer for inline results. The engine packs at most half of this without waiting. */
 export const ANSWER_BYTES = 128 << 10
 
 const doNothing = (): void => {}
@@ -36,9 +36,9 @@ export class Session {
   readonly path: string | undefined
   /** Wakes followers of the log. */
   readonly wakeUps: WakeUps
-  /** Whether batches bring all that their events need. Otherwise events keep the store's files open, to look it up. */
+  /** Whether batches include all that their events need. Otherwise events keep the store's files open for lookups. */
   readonly hasSelfContainedBatches: boolean
-  /** Set on a node. Resolves when its copy has all that the journal has at the call. */
+  /** Set on a node. Resolves when the node has applied everything that the journal had at the time of the call. */
   catchUp: (() => Promise<void>) | undefined
   /** Set if the store encrypts. */
   keys: DataKeys | undefined
@@ -60,13 +60,13 @@ export class Session {
   readonly #holders = new Set<WeakRef<FileHolder>>()
   readonly #timer: NodeJS.Timeout | undefined
   #answer: Uint8Array | undefined
-  /** Memory that answers are copied into, and how much of it is used. */
+  /** The buffer that inline results are copied into, and the number of its bytes in use. */
   #slab: Uint8Array | undefined
   #usedBytes = 0
   #points: PointReads | undefined
   #reads = 0
 
-  /** An engine that is no addon comes with its wake-ups. */
+  /** A remote engine must be passed together with its own `wakeUps`. */
   constructor(native: NativeStore, upcast?: Upcast, path?: string)
   constructor(native: Engine, upcast: Upcast | undefined, path: undefined, wakeUps: WakeUps)
   constructor(native: Engine, upcast?: Upcast, path?: string, wakeUps?: WakeUps) {
@@ -82,16 +82,19 @@ export class Session {
     this.#selfContainedSource = this.hasSelfContainedBatches
       ? selfContainedSource(upcast)
       : undefined
-    if (path !== undefined) this.#timer = Session.#lookRegularly(new WeakRef(this))
+    if (path !== undefined) this.#timer = Session.#checkFilesRegularly(new WeakRef(this))
   }
 
-  /** Another thread or process may compact the store. The timer must keep neither the session nor the process. */
-  static #lookRegularly(weak: WeakRef<Session>): NodeJS.Timeout {
+  /**
+   * Polls, because another thread or process may compact the store. The timer keeps neither the session nor the process
+   * alive.
+   */
+  static #checkFilesRegularly(weak: WeakRef<Session>): NodeJS.Timeout {
     const timer = setInterval(() => {
       const session = weak.deref()
       if (session === undefined) clearInterval(timer)
       else void session.#releaseReplaced()
-    }, LOOK_MS)
+    }, CHECK_FILES_MS)
     return timer.unref()
   }
 
@@ -116,7 +119,7 @@ export class Session {
     return this.#upcast !== undefined
   }
 
-  /** Whether it is known at once that nothing was deleted or undeleted after a deletion epoch. */
+  /** Whether the store is known, without waiting, to have had no deletion or undeletion since this epoch. */
   isAtEpoch(deletionEpoch: number): boolean {
     return this.native.deletionEpoch === deletionEpoch
   }
@@ -140,7 +143,7 @@ export class Session {
     return this.#native
   }
 
-  /** The engine with all its calls, for what runs only where the store's files are. */
+  /** The native store with all its methods. Use it only in code that runs where the store's files are. */
   get addon(): NativeStore {
     this.refuseIfClosed()
     return this.#addon as NativeStore
@@ -157,8 +160,8 @@ export class Session {
   }
 
   /**
-   * Returns a function that makes checkpoints of positions at once, where that can be done: not over RPC, and after the store
-   * is closed only if events keep its files.
+   * Returns a function that turns positions into checkpoints synchronously. That function returns undefined over RPC,
+   * and also after close() if batches are self-contained.
    */
   checkpoints(): (position: number) => Checkpoint | undefined {
     if (!this.hasSelfContainedBatches) {
@@ -180,14 +183,14 @@ export class Session {
   }
 
   #shared(): SharedSource {
-    this.#look()
+    this.#countRead()
     this.#source ??= new SharedSource(this.addon.source(), this.#upcast)
     return this.#source
   }
 
   /**
-   * Lets go of the files that a compaction has replaced, if there are any. Events that were read before keep them until they are
-   * collected.
+   * Switches to a new source if a compaction has replaced files. Events that were read earlier keep the old files open
+   * until they are collected.
    */
   renewSource(): void {
     if (this.#source?.isOutdated !== true) return
@@ -197,7 +200,7 @@ export class Session {
     void retire(retired, [...this.#holders])
   }
 
-  /** Lets a holder know whenever files were replaced. Returns the function that ends that. */
+  /** Registers a holder to be told when files are replaced. Returns a function that unregisters it. */
   addHolder(holder: FileHolder): () => void {
     if (this.hasSelfContainedBatches) return doNothing
     const weak = new WeakRef(holder)
@@ -205,18 +208,18 @@ export class Session {
     return () => void this.#holders.delete(weak)
   }
 
-  #look(): void {
-    if (++this.#reads % LOOK_READS === 0) this.renewSource()
+  #countRead(): void {
+    if (++this.#reads % CHECK_FILES_READS === 0) this.renewSource()
   }
 
   /** Reads of single events that are answered at once. Throws ERR_CLOSED after close(). */
   get points(): PointReads {
-    this.#look()
+    this.#countRead()
     this.#points ??= new PointReads(this.addon.handle, this.source)
     return this.#points
   }
 
-  /** Returns the position after the event at a position as a checkpoint. -1 is the start. */
+  /** Returns the checkpoint of the event at a position. -1 is the start of the log. */
   async checkpointAt(position: number): Promise<Checkpoint> {
     try {
       return position < 0 ? '' : checkpointOf(position, await this.native.linkStart(position))
@@ -225,13 +228,16 @@ export class Session {
     }
   }
 
-  /** The memory into which the engine puts an answer that comes at once. */
+  /** The buffer into which the engine writes inline results. */
   get answer(): Uint8Array {
     this.#answer ??= new Uint8Array(ANSWER_BYTES)
     return this.#answer
   }
 
-  /** Copies an answer into a slab, where it can stay. Slabs hold several answers, and none is longer than a slab. */
+  /**
+   * Copies an inline result into a slab, so that it outlives the next read. A slab holds several results, and any
+   * result fits in one.
+   */
   takeAnswer(length: number): Uint8Array {
     // A slab whose memory was detached has no length, so it is replaced here too.
     if (this.#slab === undefined || this.#usedBytes + length > this.#slab.length) {
@@ -278,14 +284,14 @@ function checkpointsOf(source: NativeSource): (position: number) => Checkpoint {
   }
 }
 
-/** Whether a read has failed because of a position that the copy of a node may not have reached yet. */
-export function mayComeYet({ catchUp }: Session, thrown: unknown): boolean {
+/** Whether a read failed on a position that this node may not have reached yet, so that catching up could help. */
+export function isAheadOfNode({ catchUp }: Session, thrown: unknown): boolean {
   if (catchUp === undefined) return false
   const error = fromNative(thrown)
   return hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
 }
 
-/** Returns the newest position of the store, with all that any process or node has stored before the call. */
+/** Returns the newest position, including everything that any process or node stored before this call. */
 export async function newestPosition(session: Session): Promise<number> {
   await session.catchUp?.()
   const { native } = session

@@ -1,5 +1,5 @@
-// Reads of one event or version. The engine answers at once, unless it would have to wait for the disk. The answers of
-// one turn of the event loop have a limited time; the others wait for a later turn.
+// Reads one event or one version. The engine answers synchronously unless it would have to wait for the disk. Once the
+// turn's time budget is spent, further reads wait for a later turn of the event loop.
 
 import { fromNative } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
@@ -82,7 +82,10 @@ export function readEvent<E extends EventType>(
 /** More events are read faster as a batch. */
 const MAX_POINT_READS = 4
 
-/** Returns the events from one position to another, if they are few, all visible, and there at once. They have no data keys yet. */
+/**
+ * Returns the events in a range of positions, if they are few, all visible and readable without waiting. No data keys
+ * are attached.
+ */
 export function eventsNow(
   session: Session,
   first: number,
@@ -124,7 +127,7 @@ export function readHead(session: Session): Promise<number> {
   return session.native.head().catch(rethrow)
 }
 
-/** Reads one event as any other read does, because single ones come without their strings. */
+/** Reads one event through a cursor, because point reads cannot return self-contained batches. */
 function readFirst<E extends EventType>(
   session: Session,
   spec: (limit: number | undefined) => Uint8Array,
@@ -133,7 +136,7 @@ function readFirst<E extends EventType>(
   return new PlainReading(eventRequest<E>(session, {}, spec)).first()
 }
 
-/** Reads in the next turn that has time for it. The stack of an error begins with the caller that waits. */
+/** Runs a read in the next turn that has time left. The stack of an error starts at the awaiting caller. */
 function inLaterTurn<T>(read: () => Promise<T>): Promise<T> {
   return answering.nextTurn().then(function readNow() {
     try {
@@ -158,8 +161,8 @@ function withKey<E extends EventType>(
   given: RecordedEvent | undefined,
 ): Promise<RecordedEvent<E> | undefined> {
   const event = given as RecordedEvent<E> | undefined
-  const giving = keys && given && giveKeys(keys, [given])
-  return giving === undefined ? Promise.resolve(event) : giving.then(() => event)
+  const attaching = keys && given && giveKeys(keys, [given])
+  return attaching === undefined ? Promise.resolve(event) : attaching.then(() => event)
 }
 
 function rethrow(error: unknown): never {

@@ -1,4 +1,4 @@
-// Event sources: where events get what their batches lack.
+// Implements `BatchSource`, through which events look up the strings and links that their batches lack.
 
 import { fromNative, previousLinkLost } from '../../base/errors.js'
 import type { NativeSource } from '../../native/binding.js'
@@ -6,13 +6,13 @@ import type { Bytes, Upcast } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
 import { TextCache } from './texts.js'
 
-/** The strings and links that the events of a store share. It lives as long as one of these events. */
+/** The source that a store's events share. It lives, and keeps files open, as long as any of those events. */
 export class SharedSource implements BatchSource {
   readonly texts = new TextCache()
   readonly upcast: Upcast | undefined
   readonly #native: NativeSource
   #isRetired = false
-  /** Number of steps of reads that are under way. */
+  /** The number of read steps in progress. */
   #steps = 0
 
   constructor(native: NativeSource, upcast: Upcast | undefined) {
@@ -49,7 +49,7 @@ export class SharedSource implements BatchSource {
     return this.#native.isOutdated
   }
 
-  /** Says that later reads get another source. So this one need not keep the files that later compactions make and replace. */
+  /** Marks the source as replaced. It then need not keep the files that later compactions create and replace. */
   retire(): void {
     this.#isRetired = true
     if (this.#steps === 0) this.#native.setReading(false)
@@ -68,7 +68,7 @@ export class SharedSource implements BatchSource {
   }
 }
 
-/** Returns the source for self-contained batches. It keeps nothing of the store. */
+/** Returns the source for self-contained batches. It holds no reference to the store. */
 export function selfContainedSource(upcast: Upcast | undefined): BatchSource {
   return {
     upcast,

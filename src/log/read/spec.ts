@@ -1,4 +1,5 @@
-// Read specifications, packed for the engine, little-endian: a header, then the entity or the filters.
+// Packs the description of a read, its spec, for the engine. A spec is little-endian: a header, then the entity or the
+// filters.
 
 import { PreciseDate } from '../../base/validate/time.js'
 import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
@@ -13,7 +14,10 @@ const LINK_BYTES = 8
 // One buffer serves all specs, because the native call that takes a spec copies it.
 const packer = new Packer()
 
-/** A whole number stands for all of its millisecond. Any other is the middle of the last microsecond that counts. */
+/**
+ * Encodes an `asOf` time. An integer covers its whole millisecond. A fraction is the middle of the last included
+ * microsecond.
+ */
 function lastMsOf(date: Date): number {
   if (date.getTime() < 0) return -1
   return date instanceof PreciseDate ? (Number(date.lastNs / 1000n) + 0.5) / 1000 : date.getTime()
@@ -42,7 +46,7 @@ function writeHeader(kind: number, window: Window, limit: number | undefined): v
   if (checkpoint !== undefined) packer.raw(linkStartOf(checkpoint))
 }
 
-/** Lets a read ask for self-contained batches. */
+/** Changes a spec in place to request self-contained batches. */
 export function asSelfContained(spec: Uint8Array): Uint8Array {
   spec[SPEC.flags] = (spec[SPEC.flags] as number) | SPEC_FLAG.selfContained
   return spec
@@ -57,7 +61,7 @@ export const isAsOfTime = (spec: Uint8Array): boolean =>
 export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
 
-/** Returns the number by which a read can go on after a batch, if there is one. */
+/** Returns the value by which an interrupted read can be resumed, or undefined if it cannot be. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'checkpoint' | undefined {
   if (isFollowing(spec)) return 'checkpoint'
   if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'
@@ -66,7 +70,7 @@ export function orderOf(spec: Uint8Array): 'position' | 'version' | 'checkpoint'
   return (spec[SPEC.kind] as number) <= SPEC_KIND.query && !isByClock ? 'position' : undefined
 }
 
-/** Describes the rest of a read after a number of events, of the log up to the same head. */
+/** Returns the spec for the rest of a read that has delivered `count` events. It keeps the original head. */
 export function continued(
   spec: Uint8Array,
   { after, head, count }: { readonly after: number; readonly head: number; readonly count: number },

@@ -9,7 +9,7 @@ export function stringTableAt(view: DataView): number {
   return view.getUint32(view.byteLength - STRING_TABLE.bytes + STRING_TABLE.start, true)
 }
 
-/** Returns the first bytes of the link of the event up to which a part goes. */
+/** Returns the first bytes of the link of the event at which a part ends. */
 export function partLink(view: DataView, part: number): Uint8Array {
   const at = view.byteOffset + stringTableAt(view) + part * PART_LINK_BYTES
   return new Uint8Array(view.buffer, at, PART_LINK_BYTES)

@@ -1,5 +1,5 @@
-// The store keeps a few events for itself. They fit none of a program's types, so folds, projections and consumers get them only if
-// a filter names them. Reads, subscriptions and exports show the log as it is.
+// Filters out the events that the store writes for itself. They match none of a program's types, so folds, projections
+// and consumers receive them only if a filter names them. Reads, subscriptions and exports show the whole log.
 import { isSystemEvent } from '../../base/system-events.js'
 import type { EventType, Pattern, RecordedEvent } from '../../types/index.js'
 import type { CheckedFilter } from './filter.js'
@@ -14,7 +14,7 @@ const names = (filter: CheckedFilter, entity: string, fact: string): boolean =>
   filter.fact?.some((one) => (typeof one === 'string' ? one === fact : beginsWithDollar(one))) ||
   (filter.entity?.some(beginsWithDollar) === true && admits(filter, 'entity', entity))
 
-/** Takes events that match the filters, and returns those that a program has asked for by them. */
+/** Removes the system events that no filter names explicitly. The events must already match the filters. */
 export function withoutSystemEvents<E extends EventType>(
   events: readonly RecordedEvent<E>[],
   filters: readonly CheckedFilter[],

@@ -1,18 +1,18 @@
-// Strings that events share. Each is decoded once, and kept until two others have displaced it.
+// Caches the strings that events share, such as entity names and facts, so that each is rarely decoded more than once.
 
 /** Number of sets in the cache, a power of two. Each has two strings. */
 const SETS = 1 << 15
 /** The longest string that is kept. Longer ones are looked up each time, so the cache stays below 16 MiB. */
 const LONGEST = 128
 
-/** Strings by the references that events have: the engine's serial number of a segment, and an offset in it. */
+/** Looks up strings by an event's reference to them: the engine's serial number for a segment, and an offset in it. */
 export interface Texts {
   get(serial: number, reference: number): string | undefined
 }
 
 /**
- * Strings that were looked up. A reference represents the same string as long as the process lives, but a string may
- * have several references. Two references share a set, and a third one replaces the older of them.
+ * A two-way set-associative cache, in which a new string evicts the older one of its set. A reference denotes the same
+ * string for the life of the process, but a string may have several references.
  */
 export class TextCache implements Texts {
   // Reference and serial number of a set's first string, then of its second, so that a look-up touches one line of the

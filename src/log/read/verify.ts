@@ -1,4 +1,4 @@
-// Verification of a store, in slices of work, so that it can be watched and stopped.
+// Verifies a store in steps, so that it can report progress and be aborted.
 
 import { closed, fromNative, toDamage } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
@@ -46,7 +46,7 @@ function begin(session: Session, entity: string | undefined, skipsCold?: true): 
   }
 }
 
-/** Runs one slice. An abort or the store's close() rejects it at once. */
+/** Runs one step. It rejects immediately if the signal is aborted or the store closes. */
 function nextStep(
   session: Session,
   native: NativeVerify,
@@ -56,7 +56,7 @@ function nextStep(
   return new Promise((resolve) => {
     let hasEnded = false
     const waiting = {
-      // The engine may end the slice with an error of its own when the caller has its answer.
+      // The engine may still fail the step after the caller was rejected.
       fail(error: unknown): void {
         if (hasEnded) return
         end()

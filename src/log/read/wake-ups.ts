@@ -1,5 +1,5 @@
-// Wakes the followers that wait when there are events for them. The engine knows what each of them wants, and checks new events
-// once for all. So those that nothing concerns cost little, however many there are.
+// Wakes waiting followers when there are events for them. The engine has each follower's filter, and checks new events
+// once for all of them. Followers that nothing matches therefore cost little, however many there are.
 
 import { FOREVER_MS } from '../../base/loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
@@ -7,42 +7,45 @@ import type { NativeRead, NativeStore } from '../../native/binding.js'
 
 /** A follower that waits. */
 export interface Waiter {
-  /** Its own number, from `newId`. */
+  /** Its id, from `newId()`. */
   readonly id: number
-  /** Nothing is there for it up to this position. */
+  /** It has no undelivered matches up to this position. */
   readonly position: number
-  /** The position from which on it is woken although nothing is there for it. */
+  /** Once the log reaches this position, it is woken even without a match, so that it can report progress. */
   readonly notifyAt: number
-  /** Whether it has to be woken at once then. */
+  /** Whether that wake-up must be immediate, rather than within IDLE_MS. */
   readonly isUrgent: boolean
   /**
-   * Ends the wait. `upTo` is a position up to which nothing is there for it. After that is something, or not. `read`
-   * may have it already.
+   * Ends the wait. Nothing matches up to `upTo`, and `hasEvents` says whether something does after it. `read` is set if
+   * a read of those events has already been started.
    */
   wake(upTo: number, hasEvents: boolean, read?: NativeRead): void
 }
 
 export interface WakeUps {
   newId(): number
-  /** Nothing is there up to this position for those who wait. */
+  /** No waiting follower has a match up to this position. */
   readonly upTo: number
   /**
-   * Lets a follower wait for what a packed read describes. Returns the position up to which nothing is there for it, or NaN if
-   * it has to read, and does not wait.
+   * Registers a follower to wait for the events that a spec describes. Returns the position up to which nothing
+   * matches. Returns NaN, without registering it, if the follower has to read first.
    */
   wait(one: Waiter, spec: Uint8Array): number
-  /** Ends a follower's wait without a word. */
+  /** Ends a follower's wait without waking it. */
   stop(one: Waiter): void
-  /** Keeps the process alive until `release`, for one of those who wait. */
+  /** Keeps the process alive on behalf of one waiting follower, until `release()`. */
   keepProcessAlive(): void
   release(): void
-  /** Says that events may have been published. `isElsewhere` says that another process or thread did it. */
+  /** Reports that events may have been published. `isElsewhere` means that another process or thread published them. */
   notify(isElsewhere: boolean): void
-  /** Wakes a follower that waits, if its position has moved as far as it wants to know: at once, or soon. */
+  /** Wakes a waiting follower if its position has reached `notifyAt`: immediately if it is urgent, and otherwise soon. */
   updatePosition(one: Waiter): void
 }
 
-/** Time within which followers learn that nothing but their position has moved. To wake them for each append costs more. */
+/**
+ * The maximum delay before a follower learns that only its position has moved. Waking it for every append would cost
+ * more.
+ */
 const IDLE_MS = 10
 
 export class AddonWakeUps implements WakeUps {
@@ -50,17 +53,21 @@ export class AddonWakeUps implements WakeUps {
   readonly #waiting = new Map<number, Waiter>()
   readonly #urgent = new Set<Waiter>()
   #lastId = 0
-  /** Number of those who wait and keep the process alive. */
+  /** The number of waiting followers that keep the process alive. */
   #alive = 0
-  // Node.js holds its timers, so a follower that waits is not collected although the program may hold nothing of it.
+  // Node.js holds its timers, so this keeps waiting followers from being collected even if the program has no reference
+  // to them.
   #timer: NodeJS.Timeout | undefined
   #upTo = -1
-  /** The lowest `notifyAt` of those who wait. */
+  /** The lowest `notifyAt` of the waiting followers. */
   #notifyAt = Number.POSITIVE_INFINITY
   #isWakingSoon = false
-  /** Whether the engine will say when another process has published. It needs to be asked each time. */
+  /**
+   * Whether the engine will report the next publication by another process. The watch must be renewed after each
+   * report.
+   */
   #isWatching = false
-  /** Whether another thread is checking new events, and whether there are further ones since it began. */
+  /** Whether a pool thread is checking new events, and whether more have arrived since it started. */
   #isPolling = false
   #hasMore = false
 
@@ -108,11 +115,11 @@ export class AddonWakeUps implements WakeUps {
     this.#hasMore = true
     if (this.#isPolling) return
     const woken = this.#native.wokenNow()
-    if (woken === null) void this.#lookElsewhere()
+    if (woken === null) void this.#checkInPool()
     else this.#wake(woken)
   }
 
-  async #lookElsewhere(): Promise<void> {
+  async #checkInPool(): Promise<void> {
     this.#isPolling = true
     try {
       while (this.#hasMore && this.#waiting.size > 0) {
@@ -178,7 +185,7 @@ export class AddonWakeUps implements WakeUps {
     return one
   }
 
-  /** Listens to other processes while somebody waits. */
+  /** Watches for other processes' writes while any follower waits. */
   #watch(): void {
     if (this.#isWatching || this.#waiting.size === 0) return
     this.#isWatching = true

@@ -23,11 +23,9 @@ export interface Window {
   readonly backwards?: boolean
   readonly orderBy?: 'position' | 'clock'
   readonly signal?: AbortSignal | undefined
-  /** Whether a follower reads. Callers cannot ask for it. */
+  /** Set for the reads of a follower. It is not a public option. */
   readonly follows?: boolean
-  /**
-   * With `false`, encrypted events appear erased, and the vault is not asked. Callers cannot ask for it.
-   */
+  /** With `false`, encrypted events appear erased and the vault is not used. It is not a public option. */
   readonly decrypt?: boolean | undefined
 }
 
@@ -65,7 +63,7 @@ export function checkDate(value: unknown, argument: string): Date {
   return copy
 }
 
-/** Returns a checkpoint. The empty string is the position before the first event, which is -1. */
+/** Validates a checkpoint. The empty string means the start of the log, and becomes -1. */
 function checkpointOrStart(text: string, argument: string): number | Checkpoint {
   if (text === '') return -1
   const position = CHECKPOINT.exec(text)?.[1]
@@ -106,6 +104,6 @@ function windowOf(options: unknown, keys: readonly (typeof QUERY_KEYS)[number][]
 /** Refuses `from` together with `after`, because each of them says where the read starts. */
 export function refuseTwoStarts(window: Window, argument: string): void {
   if (window.from !== undefined && window.after !== undefined) {
-    throw invalidArgument(argument, 'cannot be given together with from: use one of them')
+    throw invalidArgument(argument, 'cannot be set together with from: use one of them')
   }
 }

@@ -20,7 +20,7 @@ interface SavedRun {
 }
 
 interface Run extends SavedRun {
-  /** The page that holds the entry `next`, once that was needed. */
+  /** The page that holds the entry `next`, once it has been loaded. */
   page?: Float64Array | undefined
 }
 
@@ -30,7 +30,7 @@ export interface SavedQueue {
   readonly entries: readonly DueEntry[]
 }
 
-/** A page starts with one pair about the rest of its run: the next due time, and the lowest position. */
+/** Each page starts with one pair that describes the later pages of its run: their first due time and lowest position. */
 const HEADER = 2
 const PAGE_ENTRIES = 2048
 /** A few entries are cheaper to save in the snapshot than as a run. */
@@ -103,7 +103,7 @@ export class DueQueue {
     if (this.#heap.items.length === MAX_HEAP_ENTRIES) this.#addRun(this.#drainHeap())
   }
 
-  /** Moves the entries that are due to a list, earliest first, until that has `limit` items. An error loses none of them. */
+  /** Moves due entries to `taken`, earliest first, until it has `limit` items. No entry is lost if reading a page fails. */
   async takeDue(now: number, taken: DueEntry[], limit: number): Promise<void> {
     while (taken.length < limit) {
       let [entry, from]: [DueEntry | undefined, Run | undefined] = [this.#heap.first, undefined]

@@ -1,4 +1,4 @@
-// Records of the store itself in the state log, as JSON.
+// Encodes the store's own records in the state log as JSON.
 import { parseJson, stringifyJson } from '../../base/platform.js'
 
 export function encodeRecord(record: object): Uint8Array {

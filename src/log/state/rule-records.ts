@@ -1,5 +1,8 @@
-// Retention rules as the state log has them. The log itself says what a rule has hidden, and whose states need that. Events
-// that older versions have hidden name only their rule, so what rules of that name took stays noted here.
+// Stores retention rules in the state log.
+//
+// The log itself records what a rule has hidden, and which states need those events. Older versions recorded only the
+// rule's name. For the events that they hid, a rule's record therefore keeps the scope that the rule had then, even
+// after the rule is changed or deleted.
 
 import { isStateLost } from '../../base/errors.js'
 import type { RetentionRule } from '../../types/index.js'
@@ -10,16 +13,16 @@ import type { Effect } from '../writer.js'
 import { decodeRecord, encodeRecord } from './records.js'
 import type { StateEntry, StateLog } from './state-log.js'
 
-/** A rule that belongs to the store. */
+/** A rule that was validated and copied. */
 export interface CheckedRule extends RetentionRule {
   readonly match: readonly CheckedFilter[]
 }
 
-/** A state of an entity, as far as that decides which hidden events it needs. */
+/** The properties of a state that determine which hidden events it needs. */
 export interface StateDependencies {
   /** The name of its snapshots. */
   readonly name?: string | undefined
-  /** The facts that it is about, if these are not all. */
+  /** The facts that it depends on, or undefined for all. */
   readonly facts?: readonly string[] | undefined
 }
 
@@ -29,15 +32,15 @@ type RuleScope = Pick<CheckedRule, 'match' | 'behindSnapshot'>
 interface SavedRule extends CheckedRule {
   /** Set by older versions if no rule of this name had hidden events with another `match`. */
   readonly isOnly?: true
-  /** What the rule was when older versions had hidden events by it, if it was changed since. */
+  /** The rule's scope when older versions hid events by it, if it has changed since. */
   readonly taking?: RuleScope
   readonly isDeleted?: true
 }
 
 const decode = (bytes: Uint8Array): SavedRule => decodeRecord(bytes) as SavedRule
 
-/** What rules of a name took in older versions; undefined if nobody knows. */
-const takingOf = (rule: SavedRule): RuleScope | undefined =>
+/** Returns the scope with which older versions applied a rule, or undefined if that is unknown. */
+const legacyScopeOf = (rule: SavedRule): RuleScope | undefined =>
   rule.taking ?? (rule.isOnly ? rule : undefined)
 
 const withoutNotes = ({ isOnly: _, taking: __, ...rule }: SavedRule): CheckedRule => rule
@@ -47,12 +50,12 @@ export const ruleRecords = (session: Session, state: StateLog): RuleRecords =>
 
 export class RuleRecords {
   readonly #state: StateLog
-  /** Whether older versions have hidden events by rules of a name. */
-  readonly #hasOld: (name: string) => boolean | Promise<boolean>
+  /** Whether older versions have hidden events by a rule with this name. */
+  readonly #hasLegacyHidden: (name: string) => boolean | Promise<boolean>
 
-  constructor(state: StateLog, hasOld: (name: string) => boolean | Promise<boolean>) {
+  constructor(state: StateLog, hasLegacyHidden: (name: string) => boolean | Promise<boolean>) {
     this.#state = state
-    this.#hasOld = hasOld
+    this.#hasLegacyHidden = hasLegacyHidden
   }
 
   /** Lists the rules, and rejects with ERR_STATE_LOST at the end if some are lost. */
@@ -76,12 +79,12 @@ export class RuleRecords {
     return rule && !rule.isDeleted ? withoutNotes(rule) : undefined
   }
 
-  /** Saves a rule. Returns false if it is there as it is. */
+  /** Saves a rule. Returns false if it was already saved unchanged. */
   async set(rule: CheckedRule, effect: Committer): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
     const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
     const isSame = before !== undefined && Buffer.compare(encodeRecord(before), record) === 0
-    // Setting a rule ends the doubt about others whose names nobody knows.
+    // Write even an unchanged rule if rules with unknown names may be lost, because any write clears that condition.
     if (isSame && !(await this.#lacksNames())) return false
     await effect.commit([{ kind: 'retention', name: rule.name, value: record, restsOn: -1 }])
     return true
@@ -97,15 +100,15 @@ export class RuleRecords {
     return true
   }
 
-  /** Returns the names of rules by which older versions have hidden nothing that a state needs. */
+  /** Returns the names of the rules by which older versions cannot have hidden anything that this state needs. */
   async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
     const isElsewhere = (filter: CheckedFilter): boolean =>
       filter.fact !== undefined && !facts?.some((fact) => admits(filter, 'fact', fact))
     for await (const page of decoded(this.#state.list('retention', ''))) {
       for (const rule of page) {
-        const taking = takingOf(rule)
-        if (taking === undefined || !(await this.#hasOld(rule.name))) continue
+        const taking = legacyScopeOf(rule)
+        if (taking === undefined || !(await this.#hasLegacyHidden(rule.name))) continue
         const isBehind = facts === undefined && taking.behindSnapshot !== undefined
         if (isBehind && taking.behindSnapshot === snapshot) continue
         if (taking.match.every(isElsewhere)) unrelated.push(rule.name)
@@ -115,7 +118,8 @@ export class RuleRecords {
   }
 
   async #notes(before: SavedRule | undefined): Promise<Pick<SavedRule, 'taking'> | undefined> {
-    const taking = before && (await this.#hasOld(before.name)) ? takingOf(before) : undefined
+    const taking =
+      before && (await this.#hasLegacyHidden(before.name)) ? legacyScopeOf(before) : undefined
     if (taking === undefined) return undefined
     const { match, behindSnapshot } = taking
     return { taking: { match, ...(behindSnapshot !== undefined && { behindSnapshot }) } }

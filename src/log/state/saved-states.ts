@@ -1,5 +1,6 @@
-// Saved states of folds, in the state log. Each fold has one newest state of an entity, or over filters, which is
-// replaced. States that the application saves are kept beside it, under their versions.
+// Names, encodes and stores the saved states of folds in the state log. A fold has one newest state for each entity or
+// list of filters, which each save replaces. Snapshots that the application saves itself are kept beside it, under
+// their versions.
 import { hash } from 'node:crypto'
 import { deserialize, serialize } from 'node:v8'
 import { parseJson } from '../../base/platform.js'
@@ -7,22 +8,26 @@ import { channels, traced } from '../../base/telemetry.js'
 import type { CheckedFilter } from '../read/filter.js'
 import type { StateLog, Unless, ValueSetter } from './state-log.js'
 
+/** The header that is stored in front of a state. */
 export interface SavedHead {
   /** The name of the fold. */
   readonly name: string
   readonly revision: number
-  /** The version of the newest event in the state. For a state over filters, the position up to which it goes. */
+  /**
+   * The version of the newest event in the state. For a state over filters, it is the last position that the state
+   * covers.
+   */
   readonly version: number
   readonly metadata?: unknown
   /** Milliseconds since 1970. */
   readonly savedAt: number
-  /** The deletion epoch when the events were read: the number of deletions, and of those undone. */
+  /** The deletion epoch when the events were read, which counts deletions and undeletions. */
   readonly forgettings?: number
   /** The filters that the events of a state match, if it is not of one entity. */
   readonly filters?: readonly CheckedFilter[]
-  /** The facts that the state is about, if these are not all. */
+  /** The facts that the state depends on, or undefined for all. */
   readonly facts?: readonly string[] | undefined
-  /** What made the state: `'program'` if it is a snapshot of the program's own. Older versions do not say it. */
+  /** The fold that computed the state, or `'program'` if the application saved it. Older versions did not record this. */
   readonly madeBy?: FoldFingerprint | 'program'
   /** Where the rest of a large state is. */
   readonly parts?: Parts | undefined
@@ -30,17 +35,20 @@ export interface SavedHead {
 
 /** The fingerprint that distinguishes a fold's state from that of another fold with its name. */
 export interface FoldFingerprint {
-  /** The members of the first state, with their types. */
+  /** The members of the initial state, with their types. */
   readonly shape: string
   /** Whether the payloads went through `upcast`. */
   readonly hasUpcast: boolean
-  /** The functions of the fold, by a number that holds in one process. */
+  /** Identifies the fold's functions. It is meaningful only within one process. */
   readonly functions: string
   /** Present if encrypted events appeared erased to the fold. */
   readonly decrypt?: false
 }
 
-/** The values that a large state is divided into. There are two alternating sets of names, so that a new one replaces none. */
+/**
+ * The values into which a large state is split. Two sets of names alternate, so a save never overwrites the current
+ * parts.
+ */
 export interface Parts {
   readonly set: 0 | 1
   readonly count: number
@@ -50,13 +58,13 @@ export interface SavedState extends SavedHead {
   readonly state: unknown
 }
 
-/** The name of a fold's newest state. The names of its kept states begin with it. Its parts have no NUL. */
+/** The name of a fold's newest state. The names of its kept versions and parts add a suffix without NUL. */
 export type StateKey = string & { readonly isStateKey: never }
 
-/** The beginning of the names of all states of entities. */
+/** The name prefix of all entity states. */
 export const STATES_OF_ENTITIES = 'entity\0'
 
-/** The beginning of the names of an entity's states. */
+/** Returns the name prefix of an entity's states. */
 export const statesOf = (entity: string): string => `${STATES_OF_ENTITIES}${entity}\0`
 
 export const keyOfEntity = (entity: string, fold: string): StateKey =>
@@ -67,10 +75,10 @@ const ENCRYPTED = 'encrypted\0'
 /** The key of a fold's newest state with decrypted payloads. */
 export const encryptedKeyOf = (key: StateKey): StateKey => `${key}${ENCRYPTED}` as StateKey
 
-/** The key of any other state has three parts. */
+/** An unencrypted key has three parts, each ending in NUL. */
 export const isEncryptedKey = (key: StateKey): boolean => key.split('\0').length > 4
 
-/** Returns the key of a fold's other newest state, if this is the key of the encrypted one. */
+/** Returns the unencrypted counterpart of an encrypted key. Any other key is returned unchanged. */
 export const plainKeyOf = (key: StateKey): StateKey =>
   isEncryptedKey(key) ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
 
@@ -80,22 +88,25 @@ export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
 export const hasHigherVersion = (state: Uint8Array, other: Uint8Array): boolean =>
   (decodeHead(state)?.version ?? -1) > (decodeHead(other)?.version ?? -1)
 
-/** The beginning of the names of all states over filters. */
+/** The name prefix of all states over filters. */
 export const STATES_OF_QUERIES = 'filters\0'
 
-/** Begins a hash in the place of filters. No JSON begins with it. */
+/** Marks a hash that replaces the filters in a key. JSON never begins with this character. */
 const HASHED = '#'
 
 /** The key of a fold's state over filters, which are given as text. */
 export const keyOfFilters = (filters: string, fold: string): StateKey =>
   `${STATES_OF_QUERIES}${filters}\0${fold}\0` as StateKey
 
-/** The key under which a record stays when the filters in its own key have to be erased. */
+/** Returns the key to which a record moves when the filters in its original key must be erased. */
 export function hashedKeyOf(key: StateKey): StateKey {
   return keyOfFilters(HASHED + hash('sha256', key, 'base64url'), '')
 }
 
-/** Returns the filters in the name of a state over filters: none in a hashed one, and undefined if the name is cut. */
+/**
+ * Parses the filters in the name of a state. Returns an empty list for a hashed name, and undefined for a truncated
+ * one.
+ */
 export function filtersInName(name: string): readonly CheckedFilter[] | undefined {
   const [, text = ''] = name.split('\0')
   try {
@@ -105,7 +116,10 @@ export function filtersInName(name: string): readonly CheckedFilter[] | undefine
   }
 }
 
-/** JSON has each bound of a clock as an object: a `Buffer` with its bytes in `data`, other bytes by their indexes. */
+/**
+ * Restores clock bounds from JSON, where a Buffer is an object with `data`, and a Uint8Array is an object keyed by
+ * index.
+ */
 function withClockBytes(filter: CheckedFilter): CheckedFilter {
   if (filter.clock === undefined) return filter
   const bounds = Object.entries(filter.clock as Record<string, { readonly data?: number[] }>).map(
@@ -116,23 +130,23 @@ function withClockBytes(filter: CheckedFilter): CheckedFilter {
 
 const partName = (key: StateKey, set: number, nth: number): string => `${key}${set}/${nth}`
 
-/** Returns the key of the state that a part is of; undefined for the name of a state. */
+/** Returns the key of the state that a part belongs to, or undefined if the name is not that of a part. */
 export function keyOfPart(name: string): StateKey | undefined {
   if (!name.startsWith(STATES_OF_QUERIES) || isKeyOfNewest(name)) return undefined
   return name.slice(0, name.lastIndexOf('\0') + 1) as StateKey
 }
 
-/** Whether a part belongs to a state that is divided so. */
+/** Whether `name` is one of these parts of a state. */
 export const isPartOf = (key: StateKey, { set, count }: Parts, name: string): boolean =>
   Array.from({ length: count }, (_, nth) => partName(key, set, nth)).includes(name)
 
-/** The entity of a state with a name; undefined for a state over filters. */
+/** Returns the entity in a state's name, or undefined for a state over filters. */
 export function entityOfState(name: string): string | undefined {
   const [source, entity] = name.split('\0')
   return source === 'entity' ? entity : undefined
 }
 
-/** The name of a kept state. Names of newer versions come first. */
+/** Returns the name of a kept version of a state. Newer versions sort first. */
 export const keptName = (key: StateKey, version: number): string =>
   key + String(Number.MAX_SAFE_INTEGER - version).padStart(16, '0')
 
@@ -165,7 +179,10 @@ export async function* listSavedStates(
   }
 }
 
-/** Returns the state whose value is saved under a key, with the parts of a large one. Its revision may be any. */
+/**
+ * Splits a saved value into its head and its serialised state, and loads the parts of a large one. The revision is not
+ * checked.
+ */
 export async function wholeCopy(
   log: StateLog,
   key: StateKey,
@@ -184,7 +201,7 @@ export async function wholeCopy(
   return { head, state: Buffer.concat(parts) }
 }
 
-/** Makes a state of a copy that nobody else has, if this version of Node.js can read it. */
+/** Deserialises a copy that the caller owns. Returns undefined if this version of Node.js cannot read it. */
 export function readCopy({ head, state }: CopiedState): SavedState | undefined {
   const decoded = read(state, 0, undefined)
   return decoded && { ...head, state: decoded.value }
@@ -218,12 +235,12 @@ export function saveEncoded(
 
 /** The size of the largest value that a state is saved as. Larger ones are divided. */
 const PART_BYTES = 16 << 20
-/** Begins a part, so that nobody takes it for a state: a head has bytes. */
+/** Begins each part. It reads as a head of length 0, so a part cannot be mistaken for a state. */
 const PART_MARK = new Uint8Array(4)
 
-/** Saves a copied state of any size instead of one that had the parts `before`. Returns its own parts. */
+/** Saves a serialised state of any size, and removes the parts `before` of its predecessor. Returns its own parts. */
 export async function saveLarge(
-  open: StateStorage,
+  storage: StateStorage,
   key: StateKey,
   { head, state }: CopiedState,
   restsOn: number,
@@ -235,12 +252,12 @@ export async function saveLarge(
     for (let nth = 0; nth < parts.count; nth++) {
       const part = state.subarray(nth * PART_BYTES, (nth + 1) * PART_BYTES)
       const value = Buffer.concat([PART_MARK, part])
-      await open.state.set('snapshot', partName(key, parts.set, nth), value, restsOn)
+      await storage.state.set('snapshot', partName(key, parts.set, nth), value, restsOn)
     }
   }
   const whole = parts ? withHead({ ...head, parts }, new Uint8Array()) : withHead(head, state)
-  await saveEncoded(open, key, whole, restsOn)
-  await removeParts(open.state, key, before)
+  await saveEncoded(storage, key, whole, restsOn)
+  await removeParts(storage.state, key, before)
   return parts
 }
 
@@ -255,13 +272,13 @@ export async function removeParts(
   await Promise.all(names.map((name) => log.set('snapshot', name, undefined, -1)))
 }
 
-/** A state as it is saved, before its head and its bytes are joined. */
+/** A serialised state with its head. */
 export interface CopiedState {
   readonly head: SavedHead
   readonly state: Uint8Array
 }
 
-/** Makes a state of its copy, which stays as it is: bytes in a state are views of what they were decoded from. */
+/** Deserialises a shared copy. It copies the bytes first, because byte fields in the result are views of its input. */
 export function stateOf({ head, state }: CopiedState): SavedState {
   return { ...head, state: deserialize(new Uint8Array(state)) }
 }
@@ -271,7 +288,7 @@ export function encodeState({ state, ...head }: SavedState): Uint8Array {
   return withHead(head, serialize(state))
 }
 
-/** Returns a saved state as if its events had been read after this number of deletions. */
+/** Returns a saved state with its deletion epoch updated. */
 export function renewedState(
   bytes: Uint8Array,
   head: SavedHead,
@@ -280,7 +297,7 @@ export function renewedState(
   return withHead({ ...head, forgettings: deletionEpoch }, bytes.subarray(4 + lengthOf(bytes)))
 }
 
-/** Puts what is known of a state before its bytes. */
+/** Encodes a saved value: the length of the head, the head, and the serialised state. */
 export function withHead(head: SavedHead, state: Uint8Array): Uint8Array {
   const headBytes = serialize(head)
   const length = Buffer.alloc(4)
@@ -294,7 +311,7 @@ export function decodeState(bytes: Uint8Array): SavedState | undefined {
   return state && { ...head, state: state.value }
 }
 
-/** Returns what is saved beside a state, without reading the state. */
+/** Decodes only the head of a saved value. */
 export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
   return read(bytes, 4, 4 + lengthOf(bytes))?.value as SavedHead | undefined
 }
@@ -302,7 +319,7 @@ export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
 const lengthOf = (bytes: Uint8Array): number =>
   new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true)
 
-/** Reads a value, unless a newer version of Node.js has written it in a way that this one does not know. */
+/** Deserialises a value. Returns undefined if it is unreadable, as when a newer version of Node.js wrote it. */
 function read(
   bytes: Uint8Array,
   from: number,

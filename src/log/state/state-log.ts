@@ -1,4 +1,6 @@
-// Small durable values by name, for everything above the log. The engine has their rules (crates/core/src/state).
+// The state log stores small durable values by name, such as snapshots, consumer checkpoints and retention rules. The
+// engine keeps them in a second log inside the store (crates/core/src/state). This class reads them, and queues writes
+// so that they keep their order and share syncs. See docs/internals/state.md.
 
 import {
   fromNative,
@@ -19,8 +21,8 @@ export interface StateEntry {
   readonly value: Uint8Array
 }
 
-/** A value of a list, or the name of one that is lost. */
-export interface FoundEntry {
+/** A listed value. `value` is undefined if it was lost. */
+export interface ListedEntry {
   readonly name: string
   readonly value: Uint8Array | undefined
 }
@@ -34,10 +36,10 @@ export type SetValues = (
   fencingTokens: readonly FencingToken[],
 ) => Promise<void>
 
-/** Decides, when a set is about to run, whether the existing value stays. */
+/** Called just before a write, with the stored value. If it returns true, that value stays and the write is skipped. */
 export type Unless = (present: Uint8Array) => Promise<boolean>
 
-/** Values that are set together, and wait for the ones before them. */
+/** A queued write, whose values are set atomically. */
 interface Write {
   readonly values: readonly NewValue[]
   readonly fencingTokens: readonly FencingToken[]
@@ -46,9 +48,9 @@ interface Write {
   resolve(value?: PromiseLike<never>): void
 }
 
-/** Bytes of values that are written together. A larger value goes alone. */
-const TOGETHER_BYTES = 8 << 20
-/** The most writes that go together. A node refuses a commit of many more values. */
+/** The maximum size of the writes that are combined into one commit. A larger write is committed alone. */
+const COMMIT_BYTES = 8 << 20
+/** The maximum number of writes in one commit. A node rejects a commit with many more values. */
 export const COMMIT_VALUES = 4096
 
 const NAMES_AT_ONCE = 1024
@@ -56,17 +58,20 @@ const NAMES_AT_ONCE = 1024
 /** What the engine's `snapshotNow` returns if there is no such state. */
 const ABSENT = -2
 
-const isWhole = (entry: FoundEntry): entry is StateEntry => entry.value !== undefined
+const isWhole = (entry: ListedEntry): entry is StateEntry => entry.value !== undefined
 
 export class StateLog {
-  /** Whether other nodes set values too, which this open store's memory does not keep from it. */
+  /** Whether other nodes also set values, so that ordering writes in this process is not enough to prevent races. */
   readonly hasRivals: boolean
   readonly #session: Session
   readonly #native: Engine
   readonly #setValues: SetValues
   #waiting: Write[] = []
   #writing: Promise<void> | undefined
-  /** The values that are being replaced, until somebody sets them. */
+  /**
+   * The names that `replace()` is working on. Any other write to a name removes its entry, which cancels the
+   * replacement.
+   */
   readonly #replacing = new Set<{ readonly name: string }>()
 
   constructor(session: Session, setValues: SetValues, hasRivals = false) {
@@ -116,10 +121,11 @@ export class StateLog {
   }
 
   /**
-   * Sets a value, or removes it if it is undefined. It is durable when this resolves. `restsOn` is the position of the
-   * newest event that the value was made from, or -1: the log is synced up to there first, and if it loses that event,
-   * the value is lost too. Sets take effect in the order of the calls, and those that wait share a sync. The bytes must
-   * stay as they are until this resolves.
+   * Sets a value, or removes it if it is undefined. The change is durable when this resolves, and the bytes must not be
+   * modified until then. Writes take effect in the order of the calls, and queued ones share a sync.
+   *
+   * `restsOn` is the position of the newest event that the value was derived from, or -1. The log is first synced up to
+   * that position. If the log ever loses that event, the value is lost too.
    */
   set(
     kind: StateKind,
@@ -152,7 +158,8 @@ export class StateLog {
   }
 
   /**
-   * Sets a value that is made of the present one, and depends on no event. `next` may be called again. Returns its last result.
+   * Updates a value that depends on no event. `next` computes it from the current one, and is called again after a
+   * conflict with another node. Returns the final value.
    */
   async change(
     kind: StateKind,
@@ -196,7 +203,10 @@ export class StateLog {
     })
   }
 
-  /** Sets a value that depends on the same event as the one `before`, or removes it, unless another one has replaced it. */
+  /**
+   * Replaces or removes a value if it still equals `before`, and returns whether it did. The new value keeps the old
+   * one's `restsOn`.
+   */
   async replace(
     kind: StateKind,
     name: string,
@@ -226,9 +236,9 @@ export class StateLog {
     for await (const page of this.find(kind, prefix)) yield page.filter(isWhole)
   }
 
-  /** Lists the same, and rejects with ERR_STATE_LOST at the end if some are lost. */
+  /** Like `list()`, but rejects with ERR_STATE_LOST at the end if any value is lost. */
   async *listAll(kind: StateKind, prefix: string): AsyncGenerator<readonly StateEntry[], void> {
-    let lost: FoundEntry | undefined
+    let lost: ListedEntry | undefined
     for await (const page of this.find(kind, prefix)) {
       lost ??= page.find(({ value }) => value === undefined)
       yield page.filter(isWhole)
@@ -237,10 +247,10 @@ export class StateLog {
   }
 
   /**
-   * Lists the same with the names of lost values. If others may be lost whose names nobody knows, the prefix itself is
-   * the last one.
+   * Like `list()`, but includes the names of lost values. If values with unknown names may be lost, the last entry has
+   * the prefix as its name.
    */
-  async *find(kind: StateKind, prefix: string): AsyncGenerator<readonly FoundEntry[], void> {
+  async *find(kind: StateKind, prefix: string): AsyncGenerator<readonly ListedEntry[], void> {
     const refuseOtherLog = this.#session.guardLog()
     let after: string | undefined
     do {
@@ -265,24 +275,24 @@ export class StateLog {
     await undefined
     while (this.#waiting.length > 0) {
       const taken = this.#take()
-      const due = taken.some(({ unless }) => unless) ? await this.#withoutNeedless(taken) : taken
+      const due = taken.some(({ unless }) => unless) ? await this.#withoutSkipped(taken) : taken
       if (due.length > 0) await this.#write(due)
     }
     this.#writing = undefined
   }
 
-  /** Takes the writes that go together. */
+  /** Dequeues the writes for the next commit. */
   #take(): readonly Write[] {
     let bytes = 0
     const end = this.#waiting.findIndex(({ values }, nth) => {
       for (const { value } of values) bytes += value?.length ?? 0
-      return nth > 0 && (bytes > TOGETHER_BYTES || nth === COMMIT_VALUES)
+      return nth > 0 && (bytes > COMMIT_BYTES || nth === COMMIT_VALUES)
     })
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }
 
-  /** Settles the writes whose values are not wanted, and returns the others. */
-  async #withoutNeedless(writes: readonly Write[]): Promise<Write[]> {
+  /** Evaluates each write's `unless`. Resolves the writes that are skipped, and returns the others. */
+  async #withoutSkipped(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
     const newest = new Map<string, NewValue>()
     // Returns undefined if the present value stays.
@@ -318,14 +328,15 @@ export class StateLog {
       for (const { resolve } of writes) resolve()
     } catch (thrown) {
       const error = fromNative(thrown)
-      // Each gets its own outcome, if none of them is stored.
+      // If nothing was stored and the cause is not an outage, retry the writes one by one, so that each gets its own
+      // outcome.
       const isOwn =
         !isWriterUnavailable(error) && !hasCode(error, 'ERR_JOURNAL') && !mayBeWritten(error)
       const isDecidedAgain = writes[0]?.unless !== undefined && isOutdatedDecision(error)
       if (writes.length > 1 ? isOwn : isDecidedAgain) {
-        // Each is decided on what those before it have left.
+        // Each `unless` is evaluated again, against the result of the earlier writes.
         for (const write of writes) {
-          for (const again of await this.#withoutNeedless([write])) await this.#write([again])
+          for (const again of await this.#withoutSkipped([write])) await this.#write([again])
         }
       } else for (const { resolve } of writes) rejectTraced(resolve, fromNative(thrown))
     }

@@ -1,4 +1,4 @@
-// How values reach the state log: straight to the engine, or over RPC.
+// The two ways in which values reach the state log: directly through the engine, or over RPC.
 
 import type { NativeStore } from '../../native/binding.js'
 import type { Writer } from '../writer.js'

@@ -1,4 +1,4 @@
-// Publishes the beginning and the end of a subscription.
+// Publishes the start and end of each subscription on a diagnostics channel.
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { subscriptionChanges } from '../../base/telemetry.js'
 import type { SubscriptionChange } from '../../types/index.js'
@@ -6,7 +6,7 @@ import type { Session } from '../read/session.js'
 
 let lastId = 0
 
-/** Publishes the beginning, if somebody listens. Returns the function that publishes the end, once. */
+/** Publishes the start, if the channel has subscribers. Returns a function that publishes the end, at most once. */
 export function publishBegin(
   session: Session,
   subscription: { readonly position: number },
@@ -31,7 +31,7 @@ export function publishBegin(
     offAbort(signal, stopping.fail)
     publish({ change: 'end', ...(error !== undefined && { error }) })
   }
-  // An abort and the store's close() end it too, even if no loop is there to notice.
+  // An abort or the store's close() also ends the subscription, even if no loop is running to notice.
   const stopping = { fail: () => end() }
   session.wait(stopping)
   onAbort(signal, stopping.fail)

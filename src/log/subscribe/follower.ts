@@ -1,5 +1,6 @@
-// Follows the log: reads what is after its position, then waits for news. Catching up and live are one path, so there is
-// neither a gap nor a duplicate between them.
+// A follower delivers the matching events after a position, and then waits for new ones. Subscriptions, projections and
+// consumers are all built on it. Catching up and following live use the same code, which alternates between reading and
+// waiting, so the transition can neither skip nor repeat an event. See docs/internals/subscribe.md.
 
 import { fromNative, isBucketUnavailable, isWriterUnavailable } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
@@ -12,28 +13,28 @@ import { isVaultError } from '../codec/envelope.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import { eventRequest, selectionOf } from '../read/event-request.js'
 import type { CheckedFilter } from '../read/filter.js'
-import { type Gap, Missed } from '../read/missed.js'
+import { type Gap, MissedEvents } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { FileHolder } from '../read/retiring.js'
 import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
 import type { Waiter } from '../read/wake-ups.js'
-import { GivenBatches } from './given-batches.js'
+import { DeliveredBatches } from './given-batches.js'
 
 const RETRY_MS = 500
 
-/** The first event that may come, by its position. */
-export interface First {
+/** An inclusive start: the position of the first event that may be delivered. */
+export interface InclusiveStart {
   readonly from: number
 }
 
 /** Where to begin: after a position (-1 is the start) or a checkpoint, or with an event. */
-export type FollowStart = number | Checkpoint | First
+export type FollowStart = number | Checkpoint | InclusiveStart
 
 export interface FollowedBatch<E extends EventType> {
   /** The next events. Empty if the position moved and nothing matched, and when the end is first reached. */
   readonly events: readonly RecordedEvent<E>[]
-  /** The position after this batch: everything that matches up to this position was given. */
+  /** Every match up to this position is in this batch or an earlier one. */
   readonly upTo: number
   /** That position as a checkpoint, if the batch was self-contained. */
   readonly checkpoint?: Checkpoint | undefined
@@ -41,7 +42,7 @@ export interface FollowedBatch<E extends EventType> {
   readonly live: boolean
 }
 
-/** Returns the starting point, as it is at this call. `'now'` is the head, which a server has to be asked for. */
+/** Resolves `'now'` to the current head. The result is a promise if a server has to be asked. */
 export function presentStart(
   { native }: Session,
   start: FollowStart | 'now',
@@ -53,46 +54,46 @@ export function presentStart(
   return asked ?? native.newest()
 }
 
-/** Returns the position before everything that may come. */
+/** Converts any start to an exclusive one. */
 export function checkpointBefore(start: FollowStart): number | Checkpoint {
   return typeof start === 'object' ? start.from - 1 : start
 }
 
 /**
- * Calls of `next` must not overlap. An error ends the follower.
+ * Calls of `next()` must not overlap. An error ends the follower.
  *
- * A batch ends where an append ends, unless that append alone is larger than a batch. Its position moves past a batch when the
- * next one is asked for. A batch that is read when the follower ends is given to nobody.
+ * A batch ends on an append boundary, unless one append is larger than a batch. The position moves past a batch only
+ * when the next one is requested. A batch that arrives after the follower has ended is dropped.
  */
 export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly id: number
   readonly filters: readonly CheckedFilter[]
   /** The events that it never returns, because retention rules had hidden them. */
-  readonly missed = new Missed()
+  readonly missed = new MissedEvents()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
-  /** Applied here instead of by the cursor, because a batch must be given out even if nothing is left of it. */
+  /** Applied here rather than by the cursor, because a batch must be delivered even if all its events are dropped. */
   readonly #select: ReadRequest<RecordedEvent<E>>['select']
   readonly #signal: AbortSignal | undefined
-  /** The position. A checkpoint to begin after is compared with the log by the first read. */
+  /** The current position. If it starts as a checkpoint, the first read verifies that against the log. */
   #checkpoint: number | Checkpoint
-  /** Where to begin, if it was given by the first event. The first read compares it with the log. */
-  #first: First | undefined
-  /** Where to begin, until a server has said it. */
+  /** The inclusive start, if there is one. The first read checks it against the log. */
+  #first: InclusiveStart | undefined
+  /** The pending request for a server's head, if the follower starts at `'now'`. */
   #starting: Promise<number> | undefined
   /**
-   * The position after the batch that was given last, until the next one is asked for. From a server it is a checkpoint,
-   * because the next answer may come from a store that was restored.
+   * The position after the last delivered batch, which becomes current when the next is requested. With a server it is
+   * a checkpoint, because the next response may come from a store that was restored from a backup.
    */
   #nextCheckpoint: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
   /** The parts of the batch that the cursor yields, and the number of those that were yielded. */
   #parts: readonly BatchPart[] = []
-  #given = 0
+  #delivered = 0
   #gaps: readonly Gap[] = []
-  readonly #batches = new GivenBatches()
+  readonly #batches = new DeliveredBatches()
   #isReading = false
-  /** Whether files were replaced during that read. */
+  /** Whether a compaction replaced files during the current read. */
   #mustRelease = false
   readonly #removeHolder: () => void
   #isLive = false
@@ -131,14 +132,14 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         const { parts, gaps } = decodeParts(bytes)
         this.#parts = parts
         this.#gaps = gaps
-        this.#given = 0
+        this.#delivered = 0
         const own = this.#batches.add(bytes, source, this.#session.hasCold)
         return { ...request.decode(bytes, own), parts }
       },
     }
   }
 
-  /** Everything that matches up to here was taken by the caller, or lies before the start. */
+  /** Every match up to this position was delivered, or precedes the start. */
   get position(): number {
     const position = positionOf(this.#checkpoint)
     return this.#endWait === undefined ? position : Math.max(position, this.#session.wakeUps.upTo)
@@ -149,7 +150,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     return this.#session.health.problem === undefined
   }
 
-  /** Whether next() has an end or an error to report, although nobody has called it. */
+  /** Whether the follower was closed or aborted, even if `next()` has not reported that yet. */
   get isStopped(): boolean {
     return this.#isClosed || this.#session.closed || this.#signal?.aborted === true
   }
@@ -162,7 +163,10 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     return this.#isUrgent
   }
 
-  /** Says whether somebody waits for the position to move. Then next() returns empty batches at once, else within 10 ms. */
+  /**
+   * Set this while a caller waits for the position to advance. `next()` then returns empty batches at once, instead of
+   * within 10 ms.
+   */
   hurry(isUrgent: boolean): void {
     if (this.#isUrgent === isUrgent) return
     this.#isUrgent = isUrgent
@@ -170,8 +174,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   }
 
   /**
-   * Returns the next batch, and waits for it. Returns undefined once the follower or the store is closed. While nothing
-   * matches, it returns an empty batch when a number of events have passed.
+   * Waits for the next batch. Returns undefined once the follower or the store is closed. While nothing matches, it
+   * returns an empty batch each time the log has grown by `idleEvents`.
    */
   async next(idleEvents = 1): Promise<FollowedBatch<E> | undefined> {
     try {
@@ -197,7 +201,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     }
   }
 
-  /** Lets waiting keep the process alive, which is so from the beginning. */
+  /** Makes waiting keep the process alive, which is the default. */
   ref(): void {
     if (!this.#keepsAlive && this.#endWait !== undefined) this.#session.wakeUps.keepProcessAlive()
     this.#keepsAlive = true
@@ -216,7 +220,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#removeHolder()
   }
 
-  /** Lets go of replaced files, because a follower may wait or pause for days. It reads the rest of its batch again. */
+  /** Releases replaced files, because a follower may be idle for days. The rest of its current batch will be read again. */
   releaseFiles(): void {
     this.#mustRelease = this.#isReading
     if (this.#isReading) return
@@ -228,7 +232,10 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     return !this.#mustRelease && (await this.#batches.detach())
   }
 
-  /** Resolves with true when there are events, and with false when the position has moved, on an abort and a close. */
+  /**
+   * Resolves with true when there are events. Resolves with false if only the position moved, or on an abort or a
+   * close.
+   */
   #wait(): Promise<boolean> {
     const { wakeUps } = this.#session
     const upTo = wakeUps.wait(this, this.#request.spec(undefined))
@@ -284,7 +291,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     } catch (error) {
       if (!isBucketUnavailable(error) && !(isVaultError(error) && isWriterUnavailable(error)))
         throw error
-      // A follower outlasts an outage of the bucket or the vault, as it does one of its own server.
+      // A follower survives an outage of the bucket or the vault, just as it survives an outage of its server.
       this.#endCursor()
       this.#isLive = false
       await wait(RETRY_MS)
@@ -294,7 +301,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     }
     if (this.isStopped) return undefined
     this.#first = undefined
-    const { upTo = this.position, checkpoint } = this.#parts[this.#given++] ?? {}
+    const { upTo = this.position, checkpoint } = this.#parts[this.#delivered++] ?? {}
     this.#nextCheckpoint = (this.#session.isRemote && checkpoint) || upTo
     if (this.#gaps.length > 0) {
       this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))

@@ -1,20 +1,24 @@
-// The batches that a follower has given out, as long as their events are in memory.
+// Tracks the batches that a follower has delivered, so that their events can be detached from files that a compaction
+// replaces.
 //
-// A program need not hold an event for that: V8 leaves one in the frame of a `for await` loop when it optimises the loop, and
-// never clears it. That event would keep all files that the next compaction replaces, for as long as the loop runs.
+// This is needed even if the program keeps no events. When V8 optimises a `for await` loop, it leaves an event in the
+// loop's frame and never clears it. That event would keep all replaced files open for as long as the loop runs.
 
 import { answering } from '../../base/loop/turn-budget.js'
 import type { Bytes, Upcast } from '../../types/index.js'
 import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read/batch.js'
 import type { Texts } from '../read/texts.js'
 
-/** A program that has more batches collects events on purpose. Copying them all would double their memory. */
+/**
+ * If more batches than this are alive, the program is collecting events on purpose. Copying them would double their
+ * memory.
+ */
 const MAX_DETACHED = 8
-const LEAST_PRUNED = 64
+const MIN_PRUNE_SIZE = 64
 
 /**
- * The source of one batch. It usually does not refer to the batch, because what a `WeakRef` reaches survives until a full
- * collection.
+ * The source of one batch. It avoids referring to the batch where it can, because anything reachable from a `WeakRef`
+ * survives until a full collection.
  */
 class DetachableSource implements BatchSource {
   readonly texts: Texts
@@ -46,7 +50,7 @@ class DetachableSource implements BatchSource {
     return (this.#source as BatchSource).event(position)
   }
 
-  /** Copies the events of the batch from the old files, and lets go of those. */
+  /** Copies the batch's events out of the old files, and releases those files. */
   async detach(): Promise<void> {
     const source = this.#source
     if (source === undefined) return
@@ -65,11 +69,11 @@ class DetachableSource implements BatchSource {
 const alive = (all: readonly WeakRef<DetachableSource>[]): WeakRef<DetachableSource>[] =>
   all.filter((weak) => weak.deref() !== undefined)
 
-export class GivenBatches {
+export class DeliveredBatches {
   #current: WeakRef<DetachableSource>[] = []
-  /** Those that were read from files which have been replaced. */
+  /** The batches that were read from files that have since been replaced. */
   #outdated: WeakRef<DetachableSource>[] = []
-  #pruneAt = LEAST_PRUNED
+  #pruneAt = MIN_PRUNE_SIZE
 
   /** Returns the source for the events of a packed batch. */
   add(bytes: Uint8Array, source: BatchSource, mayBeCold: boolean): BatchSource {
@@ -78,7 +82,7 @@ export class GivenBatches {
     const own = new DetachableSource(source, positions, mayBeCold ? bytes : undefined)
     if (this.#current.push(new WeakRef(own)) >= this.#pruneAt) {
       this.#current = alive(this.#current)
-      this.#pruneAt = LEAST_PRUNED + 2 * this.#current.length
+      this.#pruneAt = MIN_PRUNE_SIZE + 2 * this.#current.length
     }
     return own
   }

@@ -9,7 +9,7 @@ import { LogQuery } from '../read/query.js'
 import { checkWindow, refuseTwoStarts } from '../read/window.js'
 import type { FollowStart } from './follower.js'
 
-/** Returns the filters of what can be followed: a query, a filter, a list of filters, or nothing, which is everything. */
+/** Returns the filters to follow. The value is a query, a filter, a list of filters, or undefined for all events. */
 export function followedFilters(value: unknown, argument: string): readonly CheckedFilter[] {
   if (value === undefined) return EVERYTHING
   if (!(value instanceof LogQuery)) return checkFilters(value, argument)
@@ -17,7 +17,7 @@ export function followedFilters(value: unknown, argument: string): readonly Chec
   if (problem === undefined) return value.filters
   throw invalidArgument(
     argument,
-    `is a query with ${problem}, but this goes through all events that match, in the order of the log: leave it out`,
+    `is a query with ${problem}, but this call follows all events that match, in log order: leave it out`,
   )
 }
 

@@ -1,4 +1,5 @@
-// A subscription: delivers what a follower reads, as events or in batches, and tracks its position.
+// Implements `subscribe()`. A subscription delivers what a follower reads, as single events or in batches, and tracks
+// its position.
 
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
@@ -26,7 +27,7 @@ type Result<T> = IteratorResult<T, undefined>
 
 const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
 
-/** Events without a match after which a loop over batches gets an empty one, so that it can store its position. */
+/** A loop over batches receives an empty batch after this many non-matching events, so that it can save its position. */
 const IDLE_EVENTS = 4096
 
 export function subscribe<E extends EventType>(
@@ -55,15 +56,15 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly #follower: Follower<E>
   readonly #idleEvents: number
   readonly #checkpointAt: (position: number) => Checkpoint | undefined
-  /** The last checkpoint before the batch that is known without the store. Nothing matches between the two. */
+  /** The last known checkpoint before the current batch. Nothing matches between it and the batch. */
   #before: Checkpoint | undefined
   readonly #path: string | undefined
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
-  /** The batch that is being handed out, and the number of its events that were. */
+  /** The current batch, and the number of its events that were delivered. */
   #batch: FollowedBatch<E> = { events: [], upTo: -1, live: false }
-  #given = 0
-  /** Whether the loop has learned that nothing more was waiting, by asking for more. */
+  #delivered = 0
+  /** Whether the loop has caught up, which means that it asked for more after the last stored event. */
   #isLive = false
   #filling: Promise<boolean> | undefined
   readonly #publishEnd: ((error?: unknown) => void) | undefined
@@ -110,8 +111,8 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
   #nextEvent(): Promise<Result<RecordedEvent<E>>> {
     const { events } = this.#batch
-    if (this.#given < events.length && !this.#follower.isStopped) {
-      const value = events[this.#given++] as RecordedEvent<E>
+    if (this.#delivered < events.length && !this.#follower.isStopped) {
+      const value = events[this.#delivered++] as RecordedEvent<E>
       return Promise.resolve({ done: false, value })
     }
     return this.#fill(Number.POSITIVE_INFINITY).then((isMore) => (isMore ? this.#nextEvent() : END))
@@ -119,13 +120,13 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
   async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
     // A loop over events may have left a part of a batch, or taken all of the next one.
-    while (this.#isHandedOut() || this.#follower.isStopped) {
+    while (this.#isDelivered() || this.#follower.isStopped) {
       if (!(await this.#fill(this.#idleEvents))) return END
       if (this.#batch.events.length === 0) break
     }
     const { events } = this.#batch
-    const value = this.#given === 0 ? events : events.slice(this.#given)
-    this.#given = events.length
+    const value = this.#delivered === 0 ? events : events.slice(this.#delivered)
+    this.#delivered = events.length
     return { done: false, value }
   }
 
@@ -152,7 +153,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
       }
       this.#before = this.#batch.checkpoint ?? this.#before
       this.#batch = batch
-      this.#given = 0
+      this.#delivered = 0
       if (this.#isLive && !batch.live) {
         this.#isLive = false
         this.#emitter.emit('fellBehind', before)
@@ -190,26 +191,26 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#publishEnd?.()
   }
 
-  #isHandedOut(): boolean {
-    return this.#given === this.#batch.events.length
+  #isDelivered(): boolean {
+    return this.#delivered === this.#batch.events.length
   }
 
-  /** The event that was handed out last, if others of its batch are left. */
+  /** Returns the last delivered event, if its batch has further events. */
   #last(): RecordedEvent<E> | undefined {
-    return this.#isHandedOut() ? undefined : this.#batch.events[this.#given - 1]
+    return this.#isDelivered() ? undefined : this.#batch.events[this.#delivered - 1]
   }
 
   get position(): number {
-    // The follower's position is the one before the batch, until the loop asks for more. Then it moves on past what does not
-    // match.
+    // The follower's position stays before the batch until the loop asks for more. Then it also advances past
+    // non-matching events.
     const { position } = this.#follower
-    return this.#isHandedOut()
+    return this.#isDelivered()
       ? Math.max(this.#batch.upTo, position)
       : (this.#last()?.position ?? position)
   }
 
   get checkpoint(): Checkpoint {
-    const ofBatch = this.#isHandedOut() ? this.#batch.checkpoint : undefined
+    const ofBatch = this.#isDelivered() ? this.#batch.checkpoint : undefined
     const checkpoint =
       this.#last()?.checkpoint ?? this.#checkpointAt(this.position) ?? ofBatch ?? this.#before
     if (checkpoint === undefined) {
@@ -225,7 +226,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return this.#follower.missed.upTo(this.position)
   }
 
-  /** Returns `missed` for an event of the batch that was handed out last. It must be asked before `missed` itself. */
+  /**
+   * Returns `missed` as of an event in the last delivered batch. Call it before reading `missed`, which advances the
+   * count.
+   */
   static missedUpTo(subscription: object, position: number): number {
     return #follower in subscription ? subscription.#follower.missed.upTo(position) : 0
   }
@@ -234,16 +238,16 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return LogSubscription.isAtEnd(this) && this.#follower.isConnected
   }
 
-  /** Whether a subscription has handed out all that its store has, even if that store is cut off. */
+  /** Whether a subscription has delivered everything that its store has, even if the store is disconnected. */
   static isAtEnd(subscription: object): boolean {
     if (!(#batch in subscription)) return false
     return (
-      subscription.#batch.live && subscription.#isHandedOut() && !subscription.#follower.isStopped
+      subscription.#batch.live && subscription.#isDelivered() && !subscription.#follower.isStopped
     )
   }
 
   on(event: SubscriptionEvent, listener: Listener): this {
-    // Node.js finds the listener by this member when it is removed.
+    // EventEmitter.off() finds a wrapped listener through its `listener` property.
     this.#emitter.on(event, Object.assign(inPresentContext(listener), { listener }))
     return this
   }
