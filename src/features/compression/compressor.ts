@@ -1,5 +1,5 @@
-// Compresses old segments in the background, where the store is written. The engine does one segment per call, so a
-// compaction, or the end of the program, waits for one segment at most.
+// Compresses old segments in the background to save disk space. It runs in the process that writes the store. The
+// engine compresses one segment per call, so a compaction or the program's exit waits for one segment at most.
 
 import { messageOf } from '../../base/describe.js'
 import { fromNative } from '../../base/errors.js'
@@ -8,7 +8,7 @@ import { warn } from '../../base/warnings.js'
 import type { Session } from '../../log/read/session.js'
 
 const CHECK_MS = 1000
-/** The pause after a failure doubles up to this, because each try may fill a disk that is nearly full. */
+/** The delay after a failure doubles up to this limit, because each attempt may fill a disk that is nearly full. */
 const MAX_RETRY_MS = 600_000
 
 /** Runs until the store is closed or collected. It keeps neither the store nor the process alive. */
@@ -23,7 +23,7 @@ export class Compressor {
     this.#afterBytes = afterBytes
   }
 
-  /** Looks for a segment to compress after a pause, and from then on. */
+  /** Schedules the next check for a segment to compress. Each check schedules another. */
   schedule(ms = CHECK_MS): void {
     setTimeout(() => void this.#step(), ms).unref()
   }

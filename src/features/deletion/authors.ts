@@ -1,5 +1,6 @@
-// Records which token has made a deletion. The record is a value of the state log, so that the tombstone stays one that earlier
-// releases can read. It is written first: a crash may leave a record without a deletion, never the reverse.
+// Records which token made a deletion. The author is a separate value in the state log, so that earlier releases can
+// still read the tombstone. It is written first, so a crash may leave an author without a deletion, but never the
+// reverse.
 import {
   fromNative,
   hasCode,
@@ -17,21 +18,21 @@ import { DELETE, DELETE_V2, type Removal } from './calls.js'
 
 const AUTHORS = 'deletion/'
 
-/** Returns the same store, whose deletions and redactions are made in the name of a token. */
-export function withAuthor(open: StoreContext, by: string | undefined): StoreContext {
+/** Returns a view of the store whose deletions and redactions are attributed to the token named `by`. */
+export function withAuthor(context: StoreContext, by: string | undefined): StoreContext {
   const writer: Writer = {
-    isOverRpc: open.writer.isOverRpc,
+    isOverRpc: context.writer.isOverRpc,
     call: (declared, args, call) =>
       declared.name === DELETE.name || declared.name === DELETE_V2.name
-        ? (open.writer.call(DELETE_V2, { ...(args as Removal), by }, call as never) as never)
-        : open.writer.call(declared, args, call),
-    beginClosing: () => open.writer.beginClosing(),
-    close: () => open.writer.close(),
+        ? (context.writer.call(DELETE_V2, { ...(args as Removal), by }, call as never) as never)
+        : context.writer.call(declared, args, call),
+    beginClosing: () => context.writer.beginClosing(),
+    close: () => context.writer.close(),
   }
-  return Object.create(open, { writer: { value: writer } })
+  return Object.create(context, { writer: { value: writer } })
 }
 
-/** Runs a deletion in the engine after recording its author, if it has one. */
+/** Records the author of a deletion, if it has one, and then calls `remove`. */
 export async function recordingAuthor(
   { state, session }: StoreContext,
   { id, by, append }: Removal,
@@ -44,13 +45,13 @@ export async function recordingAuthor(
   const set = (value: Uint8Array | undefined): Promise<void> =>
     state.commit([{ kind: 'node', name, value, restsOn: -1 }], fencingTokens)
   const isStored = async (): Promise<boolean> => (await session.addon.decision(id, false)) !== null
-  // A record that stays is never shown.
+  // A failure is ignored, because an author without a deletion is never shown.
   const dropIfUnused = (): Promise<void> =>
     isStored()
       .then((is) => (is ? undefined : set(undefined)))
       .catch(() => {})
 
-  // The client chooses the id, and must not replace the author of another deletion with it.
+  // The client chooses the id, so it must not be able to overwrite the author of an earlier deletion.
   if ((await state.get('node', name)) !== undefined && (await isStored()))
     throw invalidArgument('id', 'is that of an earlier deletion: use a new one')
   await set(encodeRecord({ by }))
@@ -65,13 +66,13 @@ export async function recordingAuthor(
   }
 }
 
-/** Sets `by` in the deletions that have an author. */
+/** Sets `by` on each deletion that has a recorded author. */
 export async function addAuthors(
   { state }: StoreContext,
   deletions: readonly Deletion[],
 ): Promise<void> {
   const add = async (deletion: Deletion): Promise<void> => {
-    // The deletions are needed most when a store is damaged.
+    // The list of deletions matters most when a store is damaged, so an unreadable author does not fail it.
     const value = await state.get('node', AUTHORS + deletion.id).catch((error: unknown) => {
       if (!hasCode(error, 'ERR_CORRUPT') && !isStateLost(error)) throw error
     })

@@ -1,5 +1,5 @@
-// Makes an id in the filter of a deletion identify one event. Ids are unique only within an entity. The caller resolves them, so
-// this holds with a writer of any version.
+// Makes each id in a deletion's filter identify one event, although ids are unique only within an entity. The calling
+// process resolves them, so that this works with a writer of any release.
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { eventRequest } from '../../log/read/event-request.js'
@@ -15,15 +15,18 @@ function needsEntity({ id, entity }: CheckedFilter): boolean {
   return typeof only === 'string' ? only.endsWith('*') : only === undefined || !('exact' in only)
 }
 
-/** Refuses an id that matches in several entities. Adds the entities to the filters, so the log is not searched again. */
+/**
+ * Rejects an id that matches in several entities. Otherwise adds the entities to the filters, so that the writer need
+ * not search the log again.
+ */
 export async function withEntitiesOfIds(
   session: Session,
   filters: readonly CheckedFilter[],
   window: Pick<Window, 'asOf' | 'signal'>,
 ): Promise<readonly CheckedFilter[]> {
-  const open = filters.filter(needsEntity)
-  if (open.length === 0) return filters
-  const spec = (limit: number | undefined): Uint8Array => querySpec(open, window, limit)
+  const unresolved = filters.filter(needsEntity)
+  if (unresolved.length === 0) return filters
+  const spec = (limit: number | undefined): Uint8Array => querySpec(unresolved, window, limit)
   const events = new PlainReading(eventRequest(session, { ...window, decrypt: false }, spec))
   const entities = new Map<string, string>()
   for await (const { id, entity } of events) {
@@ -36,10 +39,10 @@ export async function withEntitiesOfIds(
   }
   return filters.map((filter) => {
     const names = new Set(filter.id?.map((id) => entities.get(id)))
-    // An event that was not found may be hidden, and the deletion has to cover it too.
+    // An event that was not found may be hidden, and the deletion must cover it too, so the filter stays as it is.
     if (!needsEntity(filter) || names.has(undefined)) return filter
     // Another filter may have found entities that this one's patterns exclude.
-    if (filter.entity !== undefined && open.length > 1) return filter
+    if (filter.entity !== undefined && unresolved.length > 1) return filter
     return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
   })
 }

@@ -3,17 +3,17 @@ import type { CheckedRule } from '../../log/state/rule-records.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
 import type { Compacted, Deleted, Progress } from '../../types/index.js'
 
-/** A deletion or redaction, as the writer gets it. */
+/** A deletion or redaction, as it is sent to the writer. */
 export interface Removal {
-  /** The packed read that finds its events. */
+  /** The packed read that selects its events. */
   readonly spec: Uint8Array
-  /** Null for a deletion. */
+  /** The members to redact. Null for a deletion. */
   readonly members: string[] | null
   /** The tags to redact, or true for all. */
   readonly tags?: readonly string[] | true | undefined
-  /** The name of the caller's token. A server sets it, whatever its client has sent. */
+  /** The name of the caller's token. A server sets it, and overwrites whatever the client sent. */
   readonly by?: string | undefined
-  /** The packed append of the same commit; null for a dry run. */
+  /** The packed append to store in the same commit, or null for a dry run. */
   readonly append: Uint8Array | null
   readonly id: Uint8Array
 }
@@ -36,7 +36,10 @@ export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
   lasts: 'long',
 }
 
-/** The same calls with `tags` or `by`. An older writer would ignore these, and redact whole payloads instead of tags. */
+/**
+ * The variants for a removal with `tags` or `by`. They have new names so that an older writer rejects them. It would
+ * otherwise ignore those fields, and redact whole payloads instead of tags.
+ */
 export const DELETE_V2: typeof DELETE = { ...DELETE, name: 'delete2' }
 export const DELETE_V2_DRY_RUN: typeof DELETE = { ...DELETE_DRY_RUN, name: 'delete2DryRun' }
 
@@ -49,7 +52,10 @@ export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
   hides: true,
 }
 
-/** Whether it is a dry run. Only the writer of a protected store gets the object, which older versions do not know. */
+/**
+ * The argument of a compaction: a boolean for `dryRun`, or an object to rekey. Older releases do not understand the
+ * object, so it is sent only to the writer of a protected store.
+ */
 export type Compaction = boolean | Rekeying
 
 interface Rekeying {
@@ -82,7 +88,7 @@ export const SET_RULE: CallDeclaration<CheckedRule, void> = {
   hides: true,
 }
 
-/** Counts the events that a rule would hide. */
+/** Counts the events that a rule would expire. */
 export const RULE_DRY_RUN: CallDeclaration<CheckedRule, number> = {
   name: 'ruleDryRun',
   action: 'A dry run of retention.set()',

@@ -1,5 +1,5 @@
-// Compaction: purges from the files what readers no longer see. The engine does the work, except for saved states, whose
-// contents only the folds know.
+// Implements `compact()`, which purges hidden data from the files. The engine rewrites the log. Saved states are
+// cleaned up here first, because the engine does not know what they contain.
 
 import { isOutdatedDecision, keyError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -27,26 +27,26 @@ interface PurgeOptions {
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
 
-export async function compactStore(open: StoreContext, options: unknown): Promise<Compacted> {
+export async function compactStore(context: StoreContext, options: unknown): Promise<Compacted> {
   const fields = readFields(options ?? {}, 'options', ['dryRun', 'rekey', 'signal', 'onProgress'])
   const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
   const rekey = fields.rekey !== undefined && boolean(fields.rekey, 'options.rekey')
   const signal = optionalSignal(fields.signal)
   const onProgress = progressListener<Progress>(fields.onProgress)
-  open.session.refuseIfClosed()
+  context.session.refuseIfClosed()
   signal?.throwIfAborted()
-  const { session, writer, order, recentStates } = open
+  const { session, writer, order, recentStates } = context
   const report = (progress: Progress): void => {
     session.renewSource()
     onProgress?.(progress)
   }
   const compact = async (): Promise<Compacted> => {
-    // It begins after the calls before it, and may take long, so later ones do not wait.
+    // The compaction starts after earlier calls. It may take long, so later calls do not wait for it.
     await order.run(async () => {}, { signal })
-    if (rekey && (await readStats(open)).integrity === undefined) {
+    if (rekey && (await readStats(context)).integrity === undefined) {
       throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
     }
-    const compaction = rekey ? { rekey, dryRun, keyId: firstKeyId(open) } : dryRun
+    const compaction = rekey ? { rekey, dryRun, keyId: firstKeyId(context) } : dryRun
     const compacted = await withProgress(signal, report, (call) =>
       writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
     )
@@ -54,15 +54,16 @@ export async function compactStore(open: StoreContext, options: unknown): Promis
     return compacted
   }
   try {
-    return await (dryRun ? compact() : traced(channels.compaction, { path: open.path }, compact))
+    return await (dryRun ? compact() : traced(channels.compaction, { path: context.path }, compact))
   } finally {
     session.renewSource()
     if (!dryRun) recentStates.clear()
   }
 }
 
+/** The writer's side of `compact()`. */
 export async function compactHere(
-  open: DeletionContext,
+  context: DeletionContext,
   compaction: Compaction,
   call: Call<Progress>,
 ): Promise<Compacted> {
@@ -71,15 +72,15 @@ export async function compactHere(
       ? (['all', compaction] as const)
       : (['rekey', compaction.dryRun] as const)
   const wanted = typeof compaction === 'boolean' ? undefined : compaction.keyId
-  if (wanted !== undefined && wanted !== firstKeyId(open)) {
+  if (wanted !== undefined && wanted !== firstKeyId(context)) {
     const message = `The process that writes the store has another first key, so nothing was rewritten: restart it with the key ${wanted} first.`
     throw keyError('unknown', message)
   }
-  const { session } = open
+  const { session } = context
   const { signal } = call
   const onProgress = (progress: Progress): void => reportProgress(call, progress)
   if (dryRun) {
-    const bytes = await removeOutdatedStates(open, dryRun, signal)
+    const bytes = await removeOutdatedStates(context, dryRun, signal)
     const { deletionEpoch } = session.native
     const compacted = await compactFiles(session, what, deletionEpoch, {
       dryRun,
@@ -88,13 +89,13 @@ export async function compactHere(
     })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
-  const { result, purged } = await withBucketPurge(open, async () => {
+  const { result, purged } = await withBucketPurge(context, async () => {
     for (;;) {
-      const deletionEpoch = await purgeStates(open, signal)
+      const deletionEpoch = await purgeStates(context, signal)
       try {
         return await compactFiles(session, what, deletionEpoch, { signal, onProgress })
       } catch (error) {
-        // Another node has undeleted something meanwhile.
+        // Another node undeleted something meanwhile, so start again.
         if (!isOutdatedDecision(error)) throw error
       }
     }
@@ -109,23 +110,23 @@ const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
 function warnOfFilesLeft(files: number): void {
   warn(
     'TETRALOG_FILES_LEFT',
-    `The compaction could not remove ${files} of the old files, which still have what was deleted. They are removed at the next opening or compaction, when no read and no other process uses them.`,
+    `The compaction could not remove ${files} of the old files, which still contain deleted data. They are removed at the next opening or compaction, when no read and no other process uses them.`,
   )
 }
 
-/** Removes what retention rules have hidden, in files of which that is a large part. */
+/** Purges expired events from the files in which they take up a large share. */
 export function compactExpired(session: Session): Promise<Compacted> {
   const { path } = session
   return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', 0))
 }
 
-/** Removes from the files of a node what the compaction of any node has made final. */
-export async function compactFinal(open: DeletionContext): Promise<void> {
-  const { session, models, recentStates } = open
+/** Purges from this node's files the deletions that a compaction on any node has made final. */
+export async function compactFinal(context: DeletionContext): Promise<void> {
+  const { session, models, recentStates } = context
   const { deletionEpoch } = session.native
   await models.renew()
   await traced(channels.compaction, { path: session.path }, () =>
-    withBucketPurge(open, () => compactFiles(session, 'final', deletionEpoch)),
+    withBucketPurge(context, () => compactFiles(session, 'final', deletionEpoch)),
   )
   recentStates.clear()
 }
@@ -137,7 +138,7 @@ async function compactFiles(
   { dryRun = false, signal, onProgress }: PurgeOptions = {},
 ): Promise<Compacted> {
   const report = ({ bytes, share }: Progress): void => {
-    // Else the files that were replaced take up space to the end.
+    // Release the replaced files now, or they would take up space until the compaction ends.
     session.renewSource()
     onProgress?.({ bytes, share })
   }

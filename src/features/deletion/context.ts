@@ -2,7 +2,10 @@ import type { ConsumerContext } from '../consumers/context.js'
 import type { FoldContext } from '../folds/context.js'
 import type { RetentionRules } from './retention.js'
 
-/** What the handlers of deletions and compactions need: they also erase events from saved states and consumer records. */
+/**
+ * What the handlers for deletion and compaction need. They also remove deleted data from saved states and consumer
+ * records.
+ */
 export interface DeletionContext extends ConsumerContext, FoldContext {
   readonly retention: RetentionRules
   readonly cluster?: FoldContext['cluster'] & {

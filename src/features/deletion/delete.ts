@@ -1,4 +1,10 @@
-// Deletions and redactions: what to hide is validated and packed here, and decided by the engine.
+// Implements `delete()`, `redact()` and `undelete()`.
+//
+// The log is append-only, so removing data takes two steps. A deletion, a redaction or a retention rule (retention.ts)
+// first writes a tombstone, which hides the data from readers. A compaction (compact.ts) later purges it from the
+// files. The engine does both. This folder validates the calls, and handles what the engine does not understand: the
+// snapshots, projections, consumers and bucket that hold copies of the data. docs/internals/deletion.md explains the
+// design.
 
 import { stat } from 'node:fs/promises'
 import { fromData } from '../../base/error-data.js'
@@ -36,28 +42,28 @@ import {
   UNDELETE,
 } from './calls.js'
 import type { DeletionContext } from './context.js'
-import { modelsAtRisk, withLostModels } from './lost-models.js'
+import { projectionsAtRisk, withLostProjections } from './lost-models.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
 const UUID_BYTES = 16
 
-/** Hides the events of an entity, or those that match. */
+/** Hides the events of an entity, or those that match filters. */
 export async function deleteEvents(
-  open: StoreContext,
+  context: StoreContext,
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
   const fields = readFields(options ?? {}, 'options', KEYS)
-  return tracedUnlessDry(open, 'delete', fields, () =>
-    hide(open, subject, fields, { members: null }),
+  return tracedUnlessDry(context, 'delete', fields, () =>
+    hide(context, subject, fields, { members: null }),
   )
 }
 
-/** Hides payload and metadata of events, members of these, or tags. */
+/** Hides the payload and metadata of events, or only some of their members or tags. */
 export async function redactEvents(
-  open: StoreContext,
+  context: StoreContext,
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
@@ -71,7 +77,7 @@ export async function redactEvents(
     throw invalidArgument('options.members', 'is empty: leave it out to redact everything')
   }
   const parts = { members: names.sort(), ...(tags !== undefined && { tags: tagsOf(tags) }) }
-  return tracedUnlessDry(open, 'redact', fields, () => hide(open, subject, fields, parts))
+  return tracedUnlessDry(context, 'redact', fields, () => hide(context, subject, fields, parts))
 }
 
 function tagsOf(tags: unknown): readonly string[] | true {
@@ -81,7 +87,7 @@ function tagsOf(tags: unknown): readonly string[] | true {
   return [...new Set(checkTagList(tags, 'options.tags'))].sort()
 }
 
-/** Traces the work, unless it changes nothing. */
+/** Publishes the work on the diagnostics channel, unless it is a dry run. */
 function tracedUnlessDry(
   { path }: StoreContext,
   kind: 'delete' | 'redact',
@@ -92,12 +98,12 @@ function tracedUnlessDry(
 }
 
 async function hide(
-  open: StoreContext,
+  context: StoreContext,
   subject: unknown,
   fields: Fields<(typeof KEYS)[number]>,
   parts: Pick<Removal, 'members' | 'tags'>,
 ): Promise<Deleted> {
-  const { session, queue, order, writer } = open
+  const { session, queue, order, writer } = context
   const upTo = optionalInteger(fields.upTo, 'options.upTo')
   const archive =
     fields.archive === undefined ? undefined : directoryOf(fields.archive, 'options.archive')
@@ -111,7 +117,7 @@ async function hide(
   if (expect !== undefined && entity === undefined) {
     throw invalidArgument(
       'options.expect',
-      'is the version of one entity: give its name in place of a filter',
+      'is the version of one entity: pass its name instead of a filter',
     )
   }
   const given =
@@ -122,10 +128,11 @@ async function hide(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
   )
-  // It is awaited when the call has its turn.
+  // A rejection is handled later, when this call's turn comes, and must not count as unhandled until then.
   Promise.resolve(packing).catch(() => {})
   signal?.throwIfAborted()
-  // The position is fixed before the call is sent, so neither a retry nor a late original hides later events.
+  // The last position is fixed before the call is sent, so that neither a retry nor a delayed first attempt hides later
+  // events.
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
   const [real, dry] =
     parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
@@ -154,13 +161,14 @@ async function hide(
     if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
     if (archive === undefined)
       return await order.run(async (slot) => remove(await positionOf(slot)), { signal })
-    // An archive may take long, so later calls go on meanwhile. The same events are archived and hidden.
+    // Archiving may take long, so later calls proceed meanwhile. The fixed position ensures that exactly the archived
+    // events are hidden.
     const refuseOtherLog = session.guardLog()
     const asOf = await order.run(positionOf, { signal })
     await refuseExisting(archive)
     const resolved = await resolve(asOf)
     const ndjson = { format: 'ndjson', filters: resolved, signal, onProgress: undefined } as const
-    await exportEvents(open, archive, ndjson, asOf)
+    await exportEvents(context, archive, ndjson, asOf)
     const removeArchived = (): Promise<Deleted> => {
       refuseOtherLog()
       return remove(asOf, resolved)
@@ -172,27 +180,28 @@ async function hide(
   }
 }
 
+/** The writer's side of `delete()` and `redact()`. A retried call returns the result of its first attempt. */
 export async function deleteHere(
-  open: DeletionContext,
+  context: DeletionContext,
   removal: Removal,
   { fencingTokens }: Pick<Effect, 'fencingTokens'>,
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
-  const { addon, wakeUps } = open.session
+  const { addon, wakeUps } = context.session
   const { spec, members, tags = [], append, id } = removal
   const redaction = members && { members, tags: tags === true ? [] : tags, allTags: tags === true }
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
-  if (stored === null && removal.tags !== undefined) refuseOlderNodes(open)
+  if (stored === null && removal.tags !== undefined) refuseOlderNodes(context)
   let read = addon.read(spec)
   const stop = () => read.cancel()
   onAbort(signal, stop)
   try {
-    const models = addon.hasExpired ? await modelsAtRisk(open) : []
-    const told =
+    const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+    const resultJson =
       stored ??
-      (await recordingAuthor(open, removal, fencingTokens, () =>
+      (await recordingAuthor(context, removal, fencingTokens, () =>
         addon
           .delete(read, redaction, append, id, fencingTokens)
           .finally(() => wakeUps.notify(false)),
@@ -202,17 +211,21 @@ export async function deleteHere(
       read = addon.read(spec)
       return addon.wouldChange(read, redaction, queries)
     }
-    return await resultOf(open, told, models, dryRun ? wouldChange : undefined)
+    return await resultOf(context, resultJson, atRisk, dryRun ? wouldChange : undefined)
   } finally {
     offAbort(signal, stop)
   }
 }
 
-export function dryRunHere(open: DeletionContext, removal: Removal, call: Call): Promise<Deleted> {
-  return deleteHere(open, { ...removal, append: null }, { fencingTokens: [] }, call)
+export function dryRunHere(
+  context: DeletionContext,
+  removal: Removal,
+  call: Call,
+): Promise<Deleted> {
+  return deleteHere(context, { ...removal, append: null }, { fencingTokens: [] }, call)
 }
 
-/** An older node would stop at the tombstone. */
+/** Refuses to redact tags while a node runs an older release, which would stop at the tombstone. */
 function refuseOlderNodes({ cluster }: DeletionContext): void {
   for (const [id, { host, isClosed, redactsTags }] of cluster?.members.reports ?? []) {
     if (redactsTags || isClosed || id === cluster?.members.id) continue
@@ -221,7 +234,7 @@ function refuseOlderNodes({ cluster }: DeletionContext): void {
   }
 }
 
-/** Takes a deletion or redaction back. */
+/** Reverses a deletion or redaction. */
 export async function undeleteEvents(
   { path, order, writer }: StoreContext,
   id: unknown,
@@ -233,29 +246,29 @@ export async function undeleteEvents(
 }
 
 export async function undeleteHere(
-  open: DeletionContext,
+  context: DeletionContext,
   id: Uint8Array,
   { fencingTokens }: Effect,
   { isRepeated }: Call,
 ): Promise<Deleted> {
-  const { addon } = open.session
-  const models = addon.hasExpired ? await modelsAtRisk(open) : []
-  const told =
+  const { addon } = context.session
+  const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+  const resultJson =
     (isRepeated && (await addon.decision(id, true))) || (await addon.undelete(id, fencingTokens))
-  return resultOf(open, told, models)
+  return resultOf(context, resultJson, atRisk)
 }
 
-/** Adds to the engine's result the states that are lost. `wouldChange` is given for a dry run. */
+/** Adds the lost states and projections to the engine's result. `wouldChange` is passed for a dry run. */
 async function resultOf(
-  open: DeletionContext,
+  context: DeletionContext,
   text: string,
-  models: Parameters<typeof withLostModels>[2],
-  wouldChange?: Parameters<typeof withLostModels>[3],
+  atRisk: Parameters<typeof withLostProjections>[2],
+  wouldChange?: Parameters<typeof withLostProjections>[3],
 ): Promise<Deleted> {
   const dryRun = wouldChange !== undefined
   try {
-    const deleted = await withLostStates(open, parseJson(text) as DeletedWithRisk, dryRun)
-    return await withLostModels(open, deleted, models, wouldChange)
+    const deleted = await withLostStates(context, parseJson(text) as DeletedWithRisk, dryRun)
+    return await withLostProjections(context, deleted, atRisk, wouldChange)
   } catch (error) {
     throw dryRun ? error : afterAppend(fromNative(error))
   }
@@ -267,13 +280,13 @@ function uuidBytes(id: unknown): Uint8Array {
   return bytes
 }
 
-/** Keeps an archive from replacing an older one. */
+/** Prevents an archive from overwriting an existing file. */
 async function refuseExisting(path: string): Promise<void> {
   const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error
   })
   if (found === undefined) return
-  throw invalidArgument('options.archive', `exists already: ${path}. Name a file that does not`)
+  throw invalidArgument('options.archive', `exists already: ${path}. Pass the name of a new file`)
 }
 
 function optionalInteger(value: unknown, argument: string): number | undefined {

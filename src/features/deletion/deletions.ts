@@ -1,4 +1,4 @@
-// The list of deletions.
+// Reads and decodes the list of a store's deletions.
 
 import { readUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
@@ -11,8 +11,8 @@ import { addAuthors } from './authors.js'
 
 const KINDS = Object.keys(DELETION_KIND) as (keyof typeof DELETION_KIND)[]
 
-export function deletionReading(open: StoreContext): Reading<Deletion> {
-  const { session } = open
+export function deletionReading(context: StoreContext): Reading<Deletion> {
+  const { session } = context
   session.refuseIfClosed()
   const request = {
     session,
@@ -20,7 +20,7 @@ export function deletionReading(open: StoreContext): Reading<Deletion> {
     signal: undefined,
     spec: deletionsSpec,
     decode: decodeDeletions,
-    prepare: (deletions: readonly Deletion[]) => addAuthors(open, deletions),
+    prepare: (deletions: readonly Deletion[]) => addAuthors(context, deletions),
   }
   return new PlainReading(request, () => ({ of: 'deletions' }))
 }
@@ -50,7 +50,10 @@ function decodeDeletions(bytes: Uint8Array): Decoded<Deletion> {
   return { ...header, items: (from, to) => deletions.slice(from, to) }
 }
 
-/** Reads what the deletions cover, as the engine's `query/deletions.rs` describes it. An older server does not send it. */
+/**
+ * Decodes what each deletion covers, in the format of the engine's `query/deletions.rs`. Older servers do not send this
+ * part.
+ */
 class Extents {
   readonly #bytes: Buffer
   #at: number
@@ -68,7 +71,7 @@ class Extents {
     const names = Array.from({ length: this.#count() }, () => this.#take(this.#count()).toString())
     return {
       ...(firstPosition >= 0 && { firstPosition, lastPosition }),
-      // The engine adds two parts to the name of a rule, each after a NUL.
+      // Strip the two parts that the engine appends to a rule's name, each after a NUL.
       ...(kind === 'retention' && { rule: names.join().replace(/\0[^\0]*\0[^\0]*$/, '') }),
       ...(kind === 'redact' && names.length > 0 && { members: names }),
       ...(tags > 0 && { tags: tags === ALL_TAGS ? 'all' : tags }),

@@ -1,21 +1,24 @@
-// Reclaims the space of expired events. This runs beside the application of retention rules, which never waits for it.
+// Reclaims the disk space of expired events in the background. Retention rules never wait for it.
 import { now } from '../../base/platform.js'
 import type { Session } from '../../log/read/session.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import { renewStates } from '../snapshots/renewal.js'
 import { compactExpired } from './compact.js'
 
-/** After a compaction, this many times as long passes before the next one. */
-const REST = 100
+/** The next compaction waits this many times as long as the last one took. */
+const COOLDOWN_FACTOR = 100
 
 export class ExpiredSpace {
   readonly #session: Session
   readonly #state: StateLog
-  /** Number of deletions when states were last renewed. */
-  #renewed = 0
+  /** The deletion epoch at which saved states were last renewed. */
+  #renewedEpoch = 0
   #running: Promise<void> | undefined
-  #restsUntil = Number.NEGATIVE_INFINITY
-  /** Whether the files have little that is hidden. A process may have ended before it removed that. */
+  #cooldownUntil = Number.NEGATIVE_INFINITY
+  /**
+   * Whether there is little to reclaim. It starts as false, because an earlier process may have ended before it
+   * compacted.
+   */
   #isCompact = false
 
   constructor(session: Session, state: StateLog) {
@@ -23,14 +26,17 @@ export class ExpiredSpace {
     this.#session = session
   }
 
-  /** Notes that a rule has hidden events. */
+  /** Records that a rule has expired events. */
   grow(): void {
     this.#isCompact = false
   }
 
-  /** Removes from the files what rules have hidden, where that is much. Does nothing while it rests or runs. */
+  /**
+   * Purges expired events where that frees enough space. Does nothing during the cooldown, and joins a compaction that
+   * is running.
+   */
   giveBack(): Promise<void> {
-    if (this.#isCompact || now() < this.#restsUntil) return Promise.resolve()
+    if (this.#isCompact || now() < this.#cooldownUntil) return Promise.resolve()
     this.#running ??= this.#compact().finally(() => {
       this.#running = undefined
     })
@@ -43,14 +49,14 @@ export class ExpiredSpace {
     try {
       const { hasExpired, deletionEpoch } = this.#session.native
       if (!hasExpired) return
-      if (deletionEpoch > this.#renewed) await renewStates(this.#session, this.#state, '')
-      this.#renewed = deletionEpoch
+      if (deletionEpoch > this.#renewedEpoch) await renewStates(this.#session, this.#state, '')
+      this.#renewedEpoch = deletionEpoch
       await compactExpired(this.#session)
     } catch (error) {
       this.#isCompact = false
       throw error
     } finally {
-      this.#restsUntil = now() + (now() - startedAt) * REST
+      this.#cooldownUntil = now() + (now() - startedAt) * COOLDOWN_FACTOR
     }
   }
 }

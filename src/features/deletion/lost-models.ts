@@ -1,5 +1,5 @@
-// Read models whose state is lost with a deletion: only the saved state had what a retention rule has hidden, and it may
-// have what was deleted too.
+// Finds the projections whose state a deletion destroys. That happens when the saved state is the only record of
+// expired events, and may also contain deleted ones, so that it can be neither used nor rebuilt.
 
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -10,8 +10,8 @@ import type { Deleted } from '../../types/index.js'
 import type { StateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
-/** Returns the saved states of read models that are of use, and alone have events that rules have hidden. */
-export async function modelsAtRisk({
+/** Returns the headers of the projections' valid saved states that are the only record of expired events. */
+export async function projectionsAtRisk({
   session,
   state,
 }: StoreContext): Promise<readonly SavedHead[]> {
@@ -28,8 +28,8 @@ export async function modelsAtRisk({
   return heads
 }
 
-/** Adds to a deletion's result which of these states are lost with it. A dry run uses `wouldChange` to say which would be. */
-export async function withLostModels(
+/** Adds the projections that lost their state to a deletion's result. A dry run predicts them with `wouldChange`. */
+export async function withLostProjections(
   { session }: StoreContext,
   deleted: Deleted,
   atRisk: readonly SavedHead[],

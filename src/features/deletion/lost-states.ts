@@ -1,47 +1,47 @@
-// Entities whose state is lost with a deletion: only a snapshot had what a retention rule has hidden, and it has what was
-// deleted too.
+// Finds the entities whose state a deletion destroys. That happens when a snapshot is the only record of expired
+// events, and also contains deleted ones, so that it can be neither used nor rebuilt.
 import type { StoreContext } from '../../log/context.js'
 import { listSavedStates, statesOf } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
 import { newestHeldAlone } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
-/** An entity of which only snapshots have some events, and of which a deletion changes events. */
-interface AtRisk {
+/** An entity that has expired events, and whose other events the deletion changes. */
+interface EntityAtRisk {
   readonly entity: string
-  /** For each fact the oldest version that the deletion changes. The empty fact may be any. */
+  /** The oldest version that the deletion changes, for each fact. An empty fact stands for any fact. */
   readonly changed: readonly (readonly [fact: string, version: number])[]
 }
 
 /** A deletion as the engine reports it. */
-export type DeletedWithRisk = Deleted & { readonly atRisk: readonly AtRisk[] }
+export type DeletedWithRisk = Deleted & { readonly atRisk: readonly EntityAtRisk[] }
 
-/** Reports which states are lost with a deletion, or would be in a dry run. */
+/** Adds to a deletion's result the entities that lost their state, or would lose it in a dry run. */
 export async function withLostStates(
-  open: StoreContext,
+  context: StoreContext,
   { atRisk, ...deleted }: DeletedWithRisk,
   dryRun: boolean,
 ): Promise<Deleted> {
   const lostStates: string[] = []
-  // Folds save theirs in the background.
-  if (atRisk.length > 0) await open.state.settled()
-  for (const one of atRisk) if (await isLost(open, one, dryRun)) lostStates.push(one.entity)
+  // Folds save their states in the background, so wait for those writes.
+  if (atRisk.length > 0) await context.state.settled()
+  for (const one of atRisk) if (await isLost(context, one, dryRun)) lostStates.push(one.entity)
   return lostStates.length === 0 ? deleted : { ...deleted, lostStates }
 }
 
-/** Whether the newest state of a fold has all that it needs and only rules hide, and is of no use with the deletion. */
+/** Whether the deletion outdates a snapshot that is the only record of expired events which its fold needs. */
 async function isLost(
-  open: StoreContext,
-  { entity, changed }: AtRisk,
+  context: StoreContext,
+  { entity, changed }: EntityAtRisk,
   dryRun: boolean,
 ): Promise<boolean> {
-  for await (const page of listSavedStates(open.state, statesOf(entity))) {
+  for await (const page of listSavedStates(context.state, statesOf(entity))) {
     for (const { name, head } of page) {
-      if (head === undefined || (await newestHeldAlone(open, name, head)) < 0) continue
-      const isInState = ([fact, version]: AtRisk['changed'][number]): boolean =>
+      if (head === undefined || (await newestHeldAlone(context, name, head)) < 0) continue
+      const isInState = ([fact, version]: EntityAtRisk['changed'][number]): boolean =>
         version <= head.version && (fact === '' || (head.facts?.includes(fact) ?? true))
       if (dryRun && changed.some(isInState)) return true
-      if (await isOutdated(open.session, head, entity)) return true
+      if (await isOutdated(context.session, head, entity)) return true
     }
   }
   return false

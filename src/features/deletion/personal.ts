@@ -1,4 +1,5 @@
-// What deletions and redactions have to do about declared facts. The caller does it, because the writer has no keys.
+// Adapts deletions and redactions to facts that are declared as personal. The calling process does this, because the
+// writer has no keys.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isIndexTag } from '../../base/index-tags.js'
@@ -9,7 +10,10 @@ import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 import type { Removal } from './calls.js'
 
-/** Replaces searches of the blind index by the ids of what they find. The writer would take the events of erased subjects too. */
+/**
+ * Replaces searches of the blind index by the ids of the events that they find. The writer would also match the events
+ * of erased subjects.
+ */
 export async function withoutSearches(
   session: Session,
   filters: readonly CheckedFilter[],
@@ -29,8 +33,8 @@ export async function withoutSearches(
 }
 
 /**
- * Refuses to redact an encrypted field, which would silently stay. Also refuses to redact the entries of a value that stays, because
- * every search of its fact would be refused from then on.
+ * Refuses to redact an encrypted field, which would silently remain in the ciphertext. Also refuses to redact the blind
+ * index entries of a value that remains, because every later search of its fact would be refused.
  */
 export async function checkRedaction(
   session: Session,

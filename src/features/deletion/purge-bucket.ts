@@ -1,4 +1,4 @@
-// Lets a compaction reach the bucket, whose earlier restore points have what it purges.
+// Extends a compaction to the bucket, whose earlier restore points still contain the purged data.
 import { CodedError } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import {
@@ -10,16 +10,20 @@ import {
 } from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
 
-export interface Purging<T> {
+export interface CompactionWithPurge<T> {
   readonly result: T
-  /** Resolves when the bucket is purged too. Nobody has to wait for it. */
+  /** Resolves when the bucket is purged too. It is safe not to await it. */
   readonly purged: Promise<void>
 }
 
+/**
+ * Runs a compaction, and then purges the bucket. If the store was opened without its bucket, the purge is recorded for
+ * later.
+ */
 export async function withBucketPurge<T>(
   { bucket, directory, info }: WriterContext,
   compact: () => Promise<T>,
-): Promise<Purging<T>> {
+): Promise<CompactionWithPurge<T>> {
   if (bucket !== undefined) {
     const { result, purged } = await bucket.purgeAfter(compact)
     const explained = purged.catch((error: unknown) => explain(directory, error))
@@ -35,7 +39,7 @@ export async function withBucketPurge<T>(
       : `If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`
     warn(
       'TETRALOG_BUCKET',
-      `The compaction does not reach ${record.url}, because the store was opened without its bucket. The next opening with it purges it. ${advice}`,
+      `The compaction does not purge ${record.url}, because the store was opened without its bucket. That happens the next time the store is opened with it. ${advice}`,
     )
   }
   return { result: await compact(), purged: Promise.resolve() }
@@ -44,6 +48,6 @@ export async function withBucketPurge<T>(
 function explain(directory: string | undefined, error: unknown): never {
   if (!(error instanceof CodedError)) throw error
   const { code, written: _, ...details } = error
-  const message = `The files in ${directory} are compacted, but their bucket still has what was purged. The purge is repeated until the bucket works again. ${error.message}`
+  const message = `The files in ${directory} are compacted, but their bucket still has the purged data. The purge is retried until the bucket works again. ${error.message}`
   throw new CodedError({ code, message, retryable: error.retryable }, details, { cause: error })
 }

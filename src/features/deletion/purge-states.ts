@@ -1,5 +1,5 @@
-// Before a compaction purges events, this takes what is left of them out of the state log: saved states that contain them, and
-// names, tags and values in the filters of saved states, projections and consumers.
+// Removes the traces of deleted events from the state log before a compaction purges them: saved states that contain
+// them, and names, tags and values in the filters of saved states, projections and consumers.
 
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -25,35 +25,37 @@ import { isOutdated } from '../snapshots/outdated.js'
 import { renewStates } from '../snapshots/renewal.js'
 import type { DeletionContext } from './context.js'
 
-/** Brings consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged. */
+/**
+ * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged.
+ */
 export async function purgeStates(
-  open: DeletionContext,
+  context: DeletionContext,
   signal: AbortSignal | undefined,
 ): Promise<number> {
-  const { session, state, info, models } = open
+  const { session, state, info, models } = context
   const { deletionEpoch, hasExpired } = session.native
-  // The engine refuses the compaction.
+  // The engine will refuse the compaction anyway.
   if (info.readOnly) return deletionEpoch
   if (deletionEpoch > 0 || hasExpired)
-    await Promise.all([passDeletedEvents(open), finishSaves(open)])
+    await Promise.all([passDeletedEvents(context), finishSaves(context)])
   await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
   await models.removeExcess()
-  await removeOutdatedStates(open, false, signal)
-  if (deletionEpoch > 0 || hasExpired) await eraseTerms(open, deletionEpoch, signal)
+  await removeOutdatedStates(context, false, signal)
+  if (deletionEpoch > 0 || hasExpired) await eraseTerms(context, deletionEpoch, signal)
   return deletionEpoch
 }
 
 /**
- * Removes the saved states of events that were deleted or redacted since. Returns their bytes. The others over queries get the
- * current deletion epoch, because it is unknown what a removed event matched.
+ * Removes the saved states that contain deleted or redacted events, and returns their size in bytes. The remaining
+ * states of queries get the current deletion epoch, because after the purge it is unknown what a deleted event matched.
  */
 export async function removeOutdatedStates(
-  open: DeletionContext,
+  context: DeletionContext,
   dryRun: boolean,
   signal: AbortSignal | undefined,
 ): Promise<number> {
-  const { session, state, recentStates } = open
-  // Folds save theirs in the background.
+  const { session, state, recentStates } = context
+  // Folds save their states in the background, so wait for those writes.
   await state.settled()
   let bytes = 0
   const { deletionEpoch } = session.native
@@ -61,23 +63,24 @@ export async function removeOutdatedStates(
   const examine = async ({ name, value, head, entity }: ListedState): Promise<void> => {
     if (value === undefined || head === undefined) {
       const isUseless = () =>
-        entity === undefined ? open.models.isLeftOver(name) : isDeleted(open, entity)
+        entity === undefined ? context.models.isLeftOver(name) : isDeleted(context, entity)
       if (!dryRun && (await isUseless())) await state.set('snapshot', name, undefined, -1)
       return
     }
-    // A state about some facts outlives the deletion of others, but its name must not outlive the entity.
+    // A state that is limited to some facts survives the deletion of others. But its key contains the entity's name, so
+    // it must go when the whole entity does.
     const isOrphan = async () =>
-      entity !== undefined && head.facts !== undefined && (await isDeleted(open, entity))
+      entity !== undefined && head.facts !== undefined && (await isDeleted(context, entity))
     if ((await isOutdated(session, head, entity)) || (await isOrphan())) {
       bytes += value.length
       if (dryRun) return
-      // A newer one may have been saved meanwhile.
+      // Compare before removing, because a newer state may have been saved meanwhile.
       const isRemoved = await state.replace('snapshot', name, value, undefined)
       if (isRemoved) await removeParts(state, name as StateKey, head.parts)
     } else if (!dryRun && entity === undefined && (head.forgettings ?? 0) < deletionEpoch) {
       if (await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch)))
         return
-      // A concurrent compaction may have given it an earlier epoch.
+      // The value changed. A concurrent compaction may have renewed it to an earlier epoch, so examine it again.
       await state.settled()
       const present = await state.get('snapshot', name)
       if (present) await examine({ name, value: present, head: decodeHead(present), entity })
@@ -91,30 +94,33 @@ export async function removeOutdatedStates(
   return bytes
 }
 
-/** Whether all events of an entity are deleted. Those that have only expired may live on in its states. */
+/**
+ * Whether all events of an entity are deleted. Expired events do not count as deleted, because its states may still
+ * need them.
+ */
 async function isDeleted({ session }: DeletionContext, entity: string): Promise<boolean> {
   if (entity === '' || (await readVersion(session, entity)) >= 0) return false
   return (await newestExpired(session, entity)) < 0
 }
 
-/** Erases the terms of hidden events from all stored filters, as far as nothing needs them, and warns of the others. */
+/** Erases the terms of hidden events from all stored filters that are not in use, and warns about the others. */
 async function eraseTerms(
-  open: DeletionContext,
+  context: DeletionContext,
   deletionEpoch: number,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const { session, state, models, recentStates } = open
+  const { session, state, models, recentStates } = context
   const terms = new FilterTerms(session, state)
   await models.eraseTerms(terms)
-  await eraseFilterTerms(open, terms)
+  await eraseFilterTerms(context, terms)
   for (const { name, match } of await ruleRecords(session, state).readable())
     terms.keep(`the retention rule '${name}'`, await terms.erased(match))
-  await removeCachedQueries(open, terms, signal)
+  await removeCachedQueries(context, terms, signal)
   recentStates.clear()
   await terms.finish(deletionEpoch)
 }
 
-/** Removes the states of `load()` and `execute()` over queries that name something which no visible event has. */
+/** Removes the states that `load()` and `execute()` saved for queries with a term that no visible event has. */
 async function removeCachedQueries(
   { session, state, models: { records } }: DeletionContext,
   terms: FilterTerms,
@@ -123,7 +129,7 @@ async function removeCachedQueries(
   const names = new Set<string>()
   for await (const page of listSavedStates(state, STATES_OF_QUERIES))
     for (const { name } of page) names.add(name)
-  /** Keys whose record is lost. They may be those of projections, whose states keep expired events. */
+  /** Keys whose record is lost. They may belong to projections, whose states preserve expired events. */
   const unknown = new Set<string>()
   for await (const page of state.find('model', STATES_OF_QUERIES)) {
     for (const { name, value } of page) {
@@ -137,19 +143,19 @@ async function removeCachedQueries(
   const unused: [StateKey, string][] = []
   for (const name of names) {
     signal?.throwIfAborted()
-    // The name of a part goes on after the last NUL.
+    // The name of a part is its state's key, which ends with a NUL, plus a suffix.
     const key = plainKeyOf(name.slice(0, name.lastIndexOf('\0') + 1) as StateKey)
     const filters = filtersInName(name)
     if (known.get(key)?.model !== undefined) continue
     if (filters !== undefined) {
-      // A query that is in use keeps its expired events, even if it lists a value that no event has had.
+      // A query that is in use keeps the state with its expired events, even if it lists a value that no event has had.
       const isKept = unknown.has(key) || (session.native.hasExpired && (await hasEvents(filters)))
       const gone = await (isKept ? terms.erased(filters) : terms.unseen(filters))
       if (gone.length === 0) continue
     }
     unused.push([key, name])
   }
-  // Together, because each commit of a node is a round trip to its journal.
+  // Remove them concurrently, because on a node each commit is a round trip to the journal.
   await Promise.all(
     unused.flatMap(([key, name]) => [
       records.removeCached(key),

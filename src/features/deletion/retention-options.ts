@@ -27,14 +27,14 @@ export function retentionRule(value: unknown): CheckedRule {
     throw invalidArgument('rule.match', 'is missing: {} matches every event')
   }
   if (maxAgeMs === undefined && maxCount === undefined && behindSnapshot === undefined) {
-    throw invalidArgument('rule', 'keeps everything: give maxAgeMs, maxCount or behindSnapshot')
+    throw invalidArgument('rule', 'keeps everything: set maxAgeMs, maxCount or behindSnapshot')
   }
   if (ageOf !== undefined && maxAgeMs === undefined) {
     throw invalidArgument('rule.ageOf', 'says how maxAgeMs is measured, which is missing')
   }
   const filters = matchFilters(match, 'rule.match')
   refuseRoundedNumbers(filters, 'rule.match')
-  // An earlier release would read such a rule without its ids, and hide far more.
+  // An earlier release would ignore the ids in such a rule, and expire far more events.
   if (filters.some(({ id }) => id !== undefined)) {
     throw invalidArgument('rule.match', 'cannot name ids: delete() those events instead')
   }

@@ -1,4 +1,5 @@
-// store.retention: the rules, and when they are applied. The engine finds what a rule hides.
+// Implements `store.retention`: stores the rules, and schedules their runs. The engine finds the events that a rule
+// expires.
 
 import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -24,19 +25,19 @@ import { DELETE_RULE, RULE_DRY_RUN, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { retentionRule, ruleName } from './retention-options.js'
 
-/** Time from the opening to the first application, so that neither opening nor short programs wait for it. */
-const BEGIN_MS = 1000
+/** The delay before the first run, so that neither opening nor a short-lived program waits for it. */
+const FIRST_RUN_MS = 1000
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
-/** A rule is applied this many times in the greatest age of its events. */
-const TIMES_AN_AGE = 10
+/** How many times a rule runs within its `maxAgeMs`. */
+const RUNS_PER_MAX_AGE = 10
 
-/** The rules of each store that is in use, which may be by a subscription alone. */
+/** Keeps the rules alive for as long as their session is, even if only a subscription still refers to the store. */
 const inUse = new WeakMap<Session, RetentionRules>()
 
-/** What needs events before a rule hides them. */
+/** Protects the events that projections and snapshots still need from expiring. */
 export interface Readers {
-  /** Hides the events that a rule has found and that nobody needs any more. Returns their number. */
+  /** Expires the events that a rule has found, except those that are still needed. Returns how many expired. */
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
@@ -44,7 +45,7 @@ export function retentionOf(context: StoreContext): Retention {
   const { session, state, writer, order, ownModels } = context
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const checked = retentionRule(rule)
-    // map() and forEach() pass an index.
+    // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalid(session, checked.match)
@@ -53,10 +54,10 @@ export function retentionOf(context: StoreContext): Retention {
       await order.run(async () => {})
       return { events: await writer.call(RULE_DRY_RUN, checked) }
     }
-    // The rule must know of read models that are about to begin.
+    // The rule must take into account projections that are still starting.
     const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
     const result = await order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
-    // The rule is set, even if the store has closed since.
+    // The rule is set by now, so a failure of this check, as when the store has closed, must not fail the call.
     await warnOfTimers(context, checked).catch(() => {})
     return result
   }
@@ -70,33 +71,36 @@ export function retentionOf(context: StoreContext): Retention {
   }
 }
 
-/** The rules where the store is written. */
+/** Runs the retention rules in the process that writes the store. */
 export class RetentionRules {
-  /** Set on a node. Returns whether it may apply rules now. */
+  /** Set on a node. Returns whether the node may apply rules at the moment. */
   isFit: (() => Promise<boolean>) | undefined
   readonly #session: Session
   readonly #info: StoreInfo
   readonly #time: Time
   readonly #records: RuleRecords
-  readonly #readers: Readers
+  readonly #guard: Readers
   #next: { readonly timer: Timer; readonly dueAt: number } | undefined
   #isClosed = false
-  /** Number of changes. What rules hide is lost, so one that was read before a change must not be applied after it. */
+  /**
+   * Counts changes to the rules. Expiry cannot be undone, so a rule that was read before a change must not run after
+   * it.
+   */
   #changes = 0
-  /** Changes and applications, one after the other. */
+  /** Serialises changes to the rules with their runs. */
   readonly #mutex = new Mutex()
-  #resting: NodeJS.Timeout | undefined
+  #pauseTimer: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
   readonly #failed = new Set<string>()
-  /** The rules that were stored by a call that then failed to apply them. */
+  /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
   #hasWarnedOfLost = false
 
-  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, readers: Readers) {
+  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, guard: Readers) {
     this.#session = session
     this.#info = info
     this.#time = time
-    this.#readers = readers
+    this.#guard = guard
     this.#records = ruleRecords(session, state)
     this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
@@ -110,7 +114,7 @@ export class RetentionRules {
     })
   }
 
-  /** Counts the events that a rule would hide now. */
+  /** Counts the events that a rule would expire now. */
   async count(rule: CheckedRule, signal: AbortSignal | undefined): Promise<number> {
     try {
       const expiry = await this.#search(rule)
@@ -134,7 +138,7 @@ export class RetentionRules {
     })
   }
 
-  /** Applies the rule of a name, if there is one. An earlier attempt to set it may have ended before that was done. */
+  /** Applies the named rule, if it exists. An earlier attempt to set it may have stored it without applying it. */
   apply(name: string): Promise<void> {
     return this.whileAtRest(async () => {
       const rule = await this.#records.get(name)
@@ -153,13 +157,16 @@ export class RetentionRules {
     return this.whileAtRest(() => this.#records.delete(name, effect))
   }
 
-  /** Makes the log of a protected store vouch for its rules, if an earlier release or a crash has left that undone. */
+  /**
+   * Records the rules in the log of a protected store, which authenticates them, in case an earlier release or a crash
+   * has left that undone.
+   */
   async anchor(): Promise<void> {
     await this.#session.addon.anchorRules()
   }
 
-  /** Applies all rules after a delay, if that is not to happen earlier, and then from time to time. */
-  begin(ms = BEGIN_MS): void {
+  /** Schedules a run of all rules after a delay, unless one is due sooner. Each run schedules the next. */
+  begin(ms = FIRST_RUN_MS): void {
     const dueAt = this.#time.now() + ms
     if (this.#isClosed || (this.#next !== undefined && this.#next.dueAt <= dueAt)) return
     this.#next?.timer.cancel()
@@ -168,7 +175,7 @@ export class RetentionRules {
     this.#next = { timer, dueAt }
   }
 
-  /** Timers must not keep the rules. Otherwise an abandoned store could not be collected. */
+  /** A timer holds the rules only weakly, so that an abandoned store can be garbage collected. */
   static #weakly(rules: WeakRef<RetentionRules>): () => void {
     return () => {
       const kept = rules.deref()
@@ -177,22 +184,22 @@ export class RetentionRules {
   }
 
   /**
-   * Changes what rules depend on, while none is applied. An application in the background ends after its step, and begins again
-   * later.
+   * Runs a change to the rules, or to what they depend on, while no rule is running. A background run stops after its
+   * current step, and restarts later.
    */
   whileAtRest<T>(change: () => Promise<T>): Promise<T> {
     this.#changes++
-    this.#resting?.ref()
+    this.#pauseTimer?.ref()
     return this.#mutex.run(change)
   }
 
-  /** Notes that another node has changed a rule, or what rules depend on. */
+  /** Records that another node has changed a rule, or something that rules depend on. */
   noteChange(): void {
     this.#changes++
     this.begin()
   }
 
-  /** Notes that a rule of any node has hidden events. */
+  /** Records that a rule on any node has expired events. */
   noteExpiry(): void {
     this.#space.grow()
   }
@@ -210,34 +217,35 @@ export class RetentionRules {
     const changes = this.#changes
     const isOutdated = () => this.#changes !== changes
     let pause: number | undefined
-    await this.#try('note the retention rules in the log', () => this.anchor())
+    await this.#runOrWarn('note the retention rules in the log', () => this.anchor())
     try {
       for await (const rules of this.#records.list()) {
         for (const rule of rules) {
-          pause = Math.min(pause ?? Number.POSITIVE_INFINITY, pauseOf(rule))
+          pause = Math.min(pause ?? Number.POSITIVE_INFINITY, intervalOf(rule))
           const task = `apply the retention rule '${rule.name}'`
-          await this.#try(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
+          await this.#runOrWarn(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
         }
       }
     } catch (error) {
-      // Whoever asks for the rules learns why not all can be read. The others are applied as before.
+      // `retention.list()` reports why some rules cannot be read. The readable ones keep running.
       pause ??= HOUR_MS
       if (isStateLost(error)) this.#warnOfLostRules()
     }
     const took = now() - startedAt
     if (isOutdated()) this.begin()
-    // Counted from the start of this application. One that takes long leaves half of the time to others.
+    // The interval counts from the start of this run. A slow run is followed by an equally long pause, so rules take at
+    // most half the time.
     else if (pause !== undefined) this.begin(Math.max(pause - took, took))
-    // Not awaited, because it may take long. The next application is not to wait for it.
-    void this.#giveBackSpace()
+    // Not awaited, because it may take long and must not delay the next run.
+    void this.#reclaimSpace()
   }
 
-  #giveBackSpace(): Promise<void> {
+  #reclaimSpace(): Promise<void> {
     const task = 'remove from the files what retention rules have hidden'
-    return this.#try(task, () => this.#space.giveBack())
+    return this.#runOrWarn(task, () => this.#space.giveBack())
   }
 
-  /** Applies a rule. In the background it rests between two steps, and ends when rules are changed. */
+  /** Applies one rule. A background run passes `isOutdated`, pauses between steps, and stops when the rules change. */
   async #apply(rule: CheckedRule, isOutdated?: () => boolean): Promise<void> {
     if (isOutdated?.()) return
     const trace = { path: this.#session.path, name: rule.name, events: 0 }
@@ -255,26 +263,26 @@ export class RetentionRules {
         if (isOutdated?.()) return
         const found = await expiry.search()
         if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
-        const hidden = found === null ? 0 : await this.#readers.hide(rule.name, expiry)
+        const hidden = found === null ? 0 : await this.#guard.hide(rule.name, expiry)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
-        if (isOutdated?.() === false) await this.#rest()
+        if (isOutdated?.() === false) await this.#pause()
       }
     } catch (error) {
-      // Another node was faster with something. The rules are read again.
+      // A change on another node came first, so the rules are read again.
       if (!isOutdatedDecision(fromNative(error))) throw fromNative(error)
       this.noteChange()
     }
   }
 
-  /** Lets others have the threads, and the process end if nothing else keeps it alive. */
-  #rest(): Promise<void> {
+  /** Yields the threads to other work, and lets the process exit if nothing else keeps it alive. */
+  #pause(): Promise<void> {
     return new Promise((resolve) => {
-      this.#resting = setTimeout(resolve, 1).unref()
+      this.#pauseTimer = setTimeout(resolve, 1).unref()
     })
   }
 
-  /** Warns once that rules may be lost, because most programs never ask for them. */
+  /** Warns once that rules may be lost, because most programs never list them and would not notice. */
   #warnOfLostRules(): void {
     if (this.#isClosed || this.#hasWarnedOfLost) return
     this.#hasWarnedOfLost = true
@@ -284,8 +292,8 @@ export class RetentionRules {
     )
   }
 
-  /** Does a task. The first time that it fails, a warning says so. It is done again with the next application. */
-  async #try(task: string, work: () => Promise<unknown>): Promise<void> {
+  /** Runs a task, and warns the first time that it fails. The next run of the rules tries it again. */
+  async #runOrWarn(task: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()
     } catch (error) {
@@ -299,7 +307,7 @@ export class RetentionRules {
   }
 }
 
-/** Returns the time after which a rule is applied again. */
-function pauseOf({ maxAgeMs = TIMES_AN_AGE * HOUR_MS }: CheckedRule): number {
-  return Math.min(Math.max(maxAgeMs / TIMES_AN_AGE, MINUTE_MS), 24 * HOUR_MS)
+/** Returns the interval between two runs of a rule. */
+function intervalOf({ maxAgeMs = RUNS_PER_MAX_AGE * HOUR_MS }: CheckedRule): number {
+  return Math.min(Math.max(maxAgeMs / RUNS_PER_MAX_AGE, MINUTE_MS), 24 * HOUR_MS)
 }

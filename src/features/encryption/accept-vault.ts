@@ -1,4 +1,5 @@
-// store.acceptVault(): binds a store to a vault that it would refuse, and says what that costs.
+// Implements `store.acceptVault()`, which binds a store to a vault that it would otherwise refuse, and lists the
+// subjects whose keys that vault lacks.
 
 import { fromData } from '../../base/error-data.js'
 import { boolean, readFields } from '../../base/validate/options.js'

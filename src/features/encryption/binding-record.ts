@@ -1,4 +1,5 @@
-// The writer's side of the binding: one value in the state log, which backups and nodes share.
+// The writer's side of the binding between a store and its vault. It is one value in the state log, so backups and
+// nodes have it too.
 
 import { invalidArgument } from '../../base/errors.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
@@ -21,6 +22,7 @@ export async function readBinding({ state }: StoreContext): Promise<Binding | un
   return bytes && (decodeRecord(bytes) as Binding)
 }
 
+/** Creates the binding or advances its checkpoint. Refuses another vault, and an earlier checkpoint. */
 export async function bindVault(context: WriterContext, change: BindingChange): Promise<Binding> {
   const { previous, next } = change
   if (previous && (previous.vault !== next.vault || positionIn(previous) > positionIn(next)))
@@ -28,6 +30,10 @@ export async function bindVault(context: WriterContext, change: BindingChange): 
   return replaceBinding(context, change)
 }
 
+/**
+ * Stores `next` if there is no binding, or if it still equals `previous`. Returns the binding that is stored
+ * afterwards.
+ */
 export async function replaceBinding(
   { state, snapshotLocks }: WriterContext,
   { previous, next: { vault, checkpoint } }: BindingChange,

@@ -1,8 +1,9 @@
-// Binds a store to its vault. With another vault, or an older copy of its own, a known person would get a second key, an erasure
-// would destroy nothing, and erased people would be readable again.
+// Binds a store to its vault. With another vault, or an older copy of its own, a known subject would get a second key,
+// an erasure would destroy nothing, and erased subjects would be readable again.
 //
-// The store records the vault's id, and a checkpoint in the vault's log that moves forward with each new key and erasure. A store
-// without that record, such as one from an earlier release, is compared with the vault by its newest encrypted events.
+// The store records the vault's id, and a checkpoint in the vault's log that advances with each new key and erasure. A
+// store without that record, such as one from an earlier release, is checked by trying the vault's keys on its newest
+// encrypted events.
 
 import { isUnknownCall } from '../../base/error-data.js'
 import { hasCode, isWriterUnavailable, keyError } from '../../base/errors.js'
@@ -18,7 +19,7 @@ import { BIND_VAULT, type Binding, READ_BINDING } from './calls.js'
 import { newestEnvelopeBound } from './envelope-bound.js'
 import { inVault, type Vault } from './vault.js'
 
-/** An unbound store is compared by the newest event of this many subjects, among this many events. */
+/** The check of an unbound store stops after this many subjects or events. It uses the newest event of each subject. */
 const SAMPLE = { subjects: 1000, events: 20_000 }
 
 const ADVICE = 'If that is lost, call acceptVault() on the store, opened without encryption.'
@@ -26,15 +27,19 @@ const ADVICE = 'If that is lost, call acceptVault() on the store, opened without
 export class VaultBinding {
   readonly #store: StoreContext
   readonly #vault: Vault
-  /** The binding that the vault was found to fit. */
+  /** The binding that the vault was last verified against. */
   #binding: Binding | undefined
-  #hasFitEvents = false
-  /** False if the writer is of an earlier release. */
+  /** Whether the vault has passed the comparison with the store's encrypted events. */
+  #matchesEvents = false
+  /** False if the writer runs an earlier release, which cannot store a binding. */
   #isSupported = true
-  /** Throw if a log was replaced since the vault was verified, as by a restore. Undefined until it is verified. */
+  /**
+   * Functions that throw if either log was replaced since the verification, as by a restore. Undefined until the vault
+   * is verified.
+   */
   #guards: (() => void)[] | undefined
   readonly #mutex = new Mutex()
-  /** The highest position for which a call of `advance()` waits. */
+  /** The highest position that a pending `advance()` is waiting for. */
   #awaited = -1
 
   constructor(store: StoreContext, vault: Vault) {
@@ -47,7 +52,10 @@ export class VaultBinding {
     if (!this.#isVerified) await this.#mutex.run(() => this.#verify())
   }
 
-  /** Reads the binding again, because another process may have accepted another vault. A store that is unreachable keeps the last one. */
+  /**
+   * Reads the binding again, because another process may have accepted another vault. If the store is unreachable, the
+   * last binding stays in force.
+   */
   async refresh(): Promise<void> {
     await this.#mutex.run(async () => {
       if (!this.#isVerified || this.#binding === undefined) return
@@ -60,20 +68,23 @@ export class VaultBinding {
     })
   }
 
-  /** Like `verify()`, before a change of the vault. It binds a store that is not bound yet. */
+  /** Verifies the vault before it is changed, and binds the store if it is not bound yet. */
   async establish(): Promise<void> {
-    if (this.#isVerified && (this.#binding !== undefined || this.#hasFitEvents)) return
+    if (this.#isVerified && (this.#binding !== undefined || this.#matchesEvents)) return
     await this.#mutex.run(async () => {
-      if (this.#binding === undefined && !this.#hasFitEvents) this.#guards = undefined
+      if (this.#binding === undefined && !this.#matchesEvents) this.#guards = undefined
       await this.#verify()
-      if (this.#binding !== undefined || this.#hasFitEvents) return
+      if (this.#binding !== undefined || this.#matchesEvents) return
       await this.#compareWithEvents()
       if (this.#mayRecord) await this.#record(await this.#newestSynced())
-      this.#hasFitEvents = true
+      this.#matchesEvents = true
     })
   }
 
-  /** Makes the checks of `establish()`, but leaves the store unbound, so that events which are imported later are compared too. */
+  /**
+   * Makes the same checks as `establish()`, but leaves the store unbound, so that events imported later are still
+   * compared.
+   */
   async compare(): Promise<void> {
     await this.verify()
     if (this.#binding === undefined) await this.#compareWithEvents()
@@ -84,7 +95,7 @@ export class VaultBinding {
     if (!this.#mayRecord || this.#covers(position)) return
     this.#awaited = Math.max(this.#awaited, position)
     await this.#mutex.run(async () => {
-      // Each record costs a sync, so this one serves all callers that wait.
+      // Each write costs a sync, so this one covers all waiting callers.
       const newest = Math.max(this.#awaited, position)
       this.#awaited = -1
       if (!this.#covers(position)) await this.#record(newest)
@@ -98,7 +109,7 @@ export class VaultBinding {
   get #mayRecord(): boolean {
     const { info, permission, isLimited } = this.#store
     if (!this.#isSupported || info.readOnly || permission?.() === 'read') return false
-    // A tenant may have a vault of its own, so it cannot choose the store's.
+    // A tenant may have a vault of its own, so a limited token must not create the store's binding.
     return !isLimited || this.#binding !== undefined
   }
 
@@ -115,7 +126,7 @@ export class VaultBinding {
     if (this.#isVerified) return
     const { session, info } = this.#vault.store
     const guards = [session.guardLog(), this.#store.session.guardLog()]
-    this.#hasFitEvents = false
+    this.#matchesEvents = false
     this.#isSupported = true
     const binding = await this.#store.writer.call(READ_BINDING, info.id).catch((error: unknown) => {
       if (!isUnknownCall(error)) throw error
@@ -129,7 +140,7 @@ export class VaultBinding {
   async #adopt(binding: Binding | undefined): Promise<void> {
     const { id } = this.#vault.store.info
     if (binding !== undefined && binding.vault !== id) {
-      const problem = `This store is bound to the vault with the id ${binding.vault}, but was given the one with the id ${id}: open it with its own vault.`
+      const problem = `This store is bound to the vault with the id ${binding.vault}, but was opened with the one with the id ${id}: open it with its own vault.`
       throw keyError('vault', `${problem} ${ADVICE}`)
     }
     if (binding !== undefined && !(await inVault(this.#hasReached(binding.checkpoint)))) {
@@ -151,11 +162,11 @@ export class VaultBinding {
           throw error
         },
       )
-    // A reader of the vault may just be behind its writer.
+    // This process's view of the vault may merely lag behind its writer, so catch up and check again.
     return (await isThere()) || newestPosition(session).then(isThere)
   }
 
-  /** Returns a position that a crash of the vault cannot take away; -1 if that is not known. */
+  /** Returns a position of the vault that is durable, or -1 if this process cannot sync the vault. */
   async #newestSynced(): Promise<number> {
     const vault = this.#vault
     return vault.mayWrite ? inVault(vault.sync()) : -1
@@ -169,7 +180,7 @@ export class VaultBinding {
         const change = { previous: this.#binding, next }
         const stored = await this.#store.writer.call(BIND_VAULT, change)
         if (isSameBinding(stored, next)) this.#binding = next
-        // Another process was faster, and may know of more than this vault has.
+        // Another process changed the binding first. It may be ahead of this copy of the vault, so it is verified.
         else await this.#adopt(stored)
       } while (!this.#covers(position))
     } catch (error) {
@@ -187,7 +198,7 @@ export class VaultBinding {
     const bound = await newestEnvelopeBound(this.#store)
     if (bound === -1) return
     const [subject] = await inVault(vault.subjectsWithoutKeys(await this.#sample(bound)))
-    // Encrypted events that are deleted cannot be compared, but they can come back.
+    // Deleted events cannot be compared, but may be undeleted, so an empty vault is refused for them too.
     const isEmpty = bound !== undefined && (await inVault(newestPosition(vault.store.session))) < 0
     if (subject === undefined && !isEmpty) return
     const events = subject === undefined ? 'the encrypted events' : `the events of '${subject}'`
@@ -195,7 +206,7 @@ export class VaultBinding {
     throw keyError('vault', `${problem} ${ADVICE}`, subject)
   }
 
-  /** Returns the newest encrypted event of the subjects that were written last. */
+  /** Returns the newest encrypted event of each of the most recently written subjects. */
   async #sample(asOf: number | undefined): Promise<RecordedEvent[]> {
     const newest = new Map<string, RecordedEvent>()
     const window = { asOf, backwards: true, decrypt: false }
@@ -205,7 +216,7 @@ export class VaultBinding {
         const { subject } = event
         if (subject !== undefined && !newest.has(subject)) newest.set(subject, event.detach())
       }
-      // Counted from the newest encrypted event, however far back that is.
+      // Counting starts at the newest encrypted event, however far back that is.
       if (newest.size > 0) count += events.length
       if (newest.size >= SAMPLE.subjects || count >= SAMPLE.events) break
     }

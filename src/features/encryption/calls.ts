@@ -9,7 +9,7 @@ export interface Binding {
   readonly checkpoint: Checkpoint
 }
 
-/** Takes the id of the caller's vault. A limited token learns of the binding only if it names that vault. */
+/** Takes the id of the caller's vault. A limited token receives the binding only if it names the bound vault. */
 export const READ_BINDING: CallDeclaration<string, Binding | undefined> = {
   name: 'readBinding',
   action: 'Using the vault',
@@ -18,12 +18,12 @@ export const READ_BINDING: CallDeclaration<string, Binding | undefined> = {
 }
 
 export interface BindingChange {
-  /** The binding that the caller has verified. If the store has another one by now, that stays. */
+  /** The binding that the caller has verified. If the store has a different one by now, nothing is changed. */
   readonly previous: Binding | undefined
   readonly next: Binding
 }
 
-/** Binds the store, or moves its checkpoint forward. Returns the binding that the store has afterwards. */
+/** Binds the store, or advances its checkpoint. Returns the binding that is stored afterwards. */
 export const BIND_VAULT: CallDeclaration<BindingChange, Binding> = {
   name: 'bindVault',
   action: 'Using the vault',
@@ -33,7 +33,7 @@ export const BIND_VAULT: CallDeclaration<BindingChange, Binding> = {
   since: 4,
 }
 
-/** The same, with any vault and any checkpoint. */
+/** Like `BIND_VAULT`, but accepts any vault and any checkpoint. */
 export const ACCEPT_VAULT: typeof BIND_VAULT = {
   ...BIND_VAULT,
   name: 'acceptVault',

@@ -1,4 +1,4 @@
-// Finds out whether a store has encrypted events, and how far into its log.
+// Finds out whether a store has encrypted events, and up to which position.
 
 import { isUnknownCall } from '../../base/error-data.js'
 import { fromNative } from '../../base/errors.js'
@@ -15,11 +15,12 @@ export const ENVELOPE_BOUND: CallDeclaration<undefined, number> = {
 }
 
 /**
- * Returns a position at or after the newest encrypted event, even a deleted one, or -1 if there is none. Returns undefined for a
- * limited token, and for a server of an earlier release.
+ * Returns a position at or after the newest encrypted event, even a deleted one, or -1 if there is none. Returns
+ * undefined for a limited token, and for a server of an earlier release.
  *
- * No index has content types, so the engine reads the segments from the newest to the first with such an event: all of them in a
- * store without any. It skips what an earlier call, a backup or a verification has read since the store was opened.
+ * Content types are not indexed, so the engine reads segments from the newest backwards until one has such an event. In
+ * a store without any, it reads them all. It skips segments that an earlier call, a backup or a verification has read
+ * since the store was opened.
  */
 export async function newestEnvelopeBound(context: StoreContext): Promise<number | undefined> {
   if (context.isLimited) return undefined
@@ -29,9 +30,9 @@ export async function newestEnvelopeBound(context: StoreContext): Promise<number
     .catch((error: unknown) => (isUnknownCall(error) ? undefined : Promise.reject(error)))
 }
 
-/** Searches where the store's files are. */
+/** Runs the search in a process that has the store's files. */
 export async function envelopeBoundHere({ session }: StoreContext, call?: Call): Promise<number> {
-  // Another process may have appended.
+  // Catch up first, because another process may have appended.
   await readHead(session)
   for (;;) {
     call?.signal?.throwIfAborted()

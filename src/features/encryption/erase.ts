@@ -1,4 +1,4 @@
-// store.erase() and store.rewrap().
+// Implements `store.erase()` and `store.rewrap()`.
 
 import { describe } from '../../base/describe.js'
 import { fromData } from '../../base/error-data.js'
@@ -18,8 +18,8 @@ const ERASE = 'erase()'
 const REWRAP = 'rewrap()'
 
 /**
- * The subjects are marked as erased before anything else, so an event that records the erasure is always true. Every step may be
- * repeated, so a second call completes one that was interrupted.
+ * Marks subjects as erased, records that in the store, and destroys their keys. Marking comes first, so an event that
+ * records the erasure is always true. Every step is idempotent, so a second call completes an interrupted one.
  */
 export async function erase(
   store: StoreContext,
@@ -27,13 +27,13 @@ export async function erase(
   options: unknown,
 ): Promise<Erased> {
   const subjects = [...new Set(checkSubjects(given))]
-  // map() and forEach() pass an index.
+  // `map()` and `forEach()` pass an index as the second argument.
   const { append } = readFields(Number.isInteger(options) ? {} : (options ?? {}), 'options', [
     'append',
   ])
   const cache = keysOf(store, ERASE)
   const events = (append === undefined ? [] : [append].flat()) as NewEvent[]
-  // It may take long, so later calls do not wait, but `close()` does.
+  // An erasure may take long, so later calls do not wait for it. `close()` does.
   return await store.order.runBeside('\0vault', async () => {
     if (append !== undefined) await checkRecord(store, events, subjects)
     if (subjects.length === 0) return { keys: 0 }
@@ -41,14 +41,14 @@ export async function erase(
     const marking = vault.markErased(subjects, (subject) => cache.noteErased(subject))
     const position = await inVault(marking, ERASE)
     const recording = cache.gate.relyOn(position).then(() => record(store, events, subjects))
-    // Whatever happens to the store, the keys must go.
+    // The keys must be destroyed even if the store fails. Its error is reported afterwards.
     await recording.catch(() => {})
     const keys = await inVault(vault.destroyKeys(subjects), ERASE)
     const [receipt, lostStates] = await Promise.all([
       recording,
       statesLostWith(store, subjects),
     ]).catch(throwAfterErasure)
-    // They are unreadable, and only hold up retention rules. A load replaces one that stays.
+    // These snapshots are unreadable, and only delay retention rules. If one stays, a later load replaces it.
     await removeErasedSnapshots(store, subjects).catch(() => {})
     return { keys, ...(receipt && { receipt }), ...(lostStates.length > 0 && { lostStates }) }
   })
@@ -74,7 +74,7 @@ function checkSubjects(given: unknown): string[] {
   throw invalidArgument('subjects', `must be a string or an array of them, not ${describe(given)}`)
 }
 
-/** Refuses what could not be appended, before anybody is erased. */
+/** Validates the events that will record the erasure, before any subject is erased. */
 async function checkRecord(
   store: StoreContext,
   events: readonly NewEvent[],
@@ -93,7 +93,9 @@ async function checkRecord(
   )
 }
 
-/** Appends the events that record an erasure. Unless they have ids, the same subjects, entities and facts make them a duplicate. */
+/**
+ * Appends the events that record an erasure. Without ids, they are deduplicated by their subjects, entities and facts.
+ */
 async function record(
   store: StoreContext,
   events: readonly NewEvent[],

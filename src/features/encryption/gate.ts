@@ -1,5 +1,10 @@
-// The one way to the vault. Before a call may use it, the gate checks that this copy of the vault is current, that it belongs to the
-// store, and for a change, that the master keys are current and that the caller has the permission for every step.
+// The only way to reach the vault.
+//
+// Events cannot be removed from every backup and export, so personal data is encrypted with one key for each subject,
+// and erased by destroying that key. The keys are kept in a second store, the vault (vault.ts). This is safe only with
+// the right vault in its latest state. So before each use, the gate checks that this copy of the vault is current, and
+// that it belongs to the store (binding.ts). Before a change, it also checks that the master keys are current, and that
+// the caller has permission for every step. docs/internals/encryption.md explains the design.
 
 import { fromData } from '../../base/error-data.js'
 import { demand } from '../../base/permissions.js'
@@ -8,13 +13,16 @@ import { readEachLatest } from '../../log/read/single-events.js'
 import { VaultBinding } from './binding.js'
 import { ERASED, inVault, type Vault } from './vault.js'
 
-/** A node that has lost its journal would still answer from its own copy, which may lack erasures. This waits or rejects then. */
+/**
+ * Waits or rejects if the vault is a node that has lost its journal. It would still answer from its own copy, which may
+ * lack erasures.
+ */
 async function awaitCurrentCopy({ session }: StoreContext): Promise<void> {
   session.refuseIfClosed()
   if (session.health.problem !== undefined) await session.catchUp?.()
 }
 
-/** Returns those of some subjects that a vault has erased. That needs no master key. */
+/** Returns which of the subjects a vault has erased. This needs no master key. */
 export async function erasedAmong(
   vault: StoreContext,
   subjects: readonly string[],
@@ -59,14 +67,20 @@ export class VaultGate {
     return this.#vault
   }
 
-  /** The index key is made at the opening, when a new store has no events yet by which the vault could be judged. */
+  /**
+   * Like `forNewKeys()`, but does not bind the store. The index key is created at opening, when a new store has no
+   * events yet to check the vault against.
+   */
   async forIndexKey(): Promise<Pick<Vault, 'put'>> {
     await this.forReading()
     await Promise.all([inVault(this.#vault.checkRing()), this.#binding.compare()])
     return this.#vault
   }
 
-  /** `call` is named if the permission is missing. Its first step needs only `append`, and could not be undone. */
+  /**
+   * Checks for `admin` up front, because the first step of destroying keys needs only `append` and cannot be undone.
+   * `call` names the operation in errors.
+   */
   async forDestroying(call: string): Promise<Pick<Vault, 'markErased' | 'destroyKeys' | 'rewrap'>> {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())

@@ -1,5 +1,5 @@
-// The data keys that a store uses. They are cached only while it follows the vault, and so is notified of every
-// erasure.
+// Caches the data keys that a store uses. The cache is used only while it follows the vault's log, and so learns of
+// every erasure.
 
 import { pause } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
@@ -10,7 +10,9 @@ import type { VaultGate } from './gate.js'
 import { allOf, ERASED, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
 
 const CACHED_KEYS = 65_536
-/** The follower needs no news of the keys that are appended between two erasures. */
+/**
+ * How many events the follower may skip without reporting progress. It needs only erasures, not the keys in between.
+ */
 const IDLE_EVENTS = 1 << 20
 const RETRY_MS = 500
 
@@ -18,25 +20,28 @@ type ReadableVault = Pick<Vault, 'newest' | 'unwrap'>
 
 export class KeyCache implements DataKeys {
   readonly gate: VaultGate
-  /** Keys that are usable or erased, the oldest first. */
+  /** Keys that are usable or erased, oldest first. */
   readonly #cached = new Map<string, DataKey>()
-  /** Every key that an event, a state or a call still has. */
+  /** Every key that an event, a state or a call still refers to, so that an erasure reaches it even after eviction. */
   readonly #inUse = new Map<string, WeakRef<DataKey>>()
   readonly #collected = new FinalizationRegistry<string>((subject) => {
     if (this.#inUse.get(subject)?.deref() === undefined) this.#inUse.delete(subject)
   })
   readonly #listeners = new Set<(key: DataKey) => void>()
   #follower: Follower<EventType> | undefined
-  /** Where the next follower begins. After a failure that is the start, because the vault may have been restored. */
+  /**
+   * Where the next follower starts. After a failure it starts from the beginning, because the vault may have been
+   * restored.
+   */
   #start: number
-  /** The position in the vault of the newest key or erasure that was read or made. */
+  /** The vault position of the newest key or erasure that was read or created. */
   #newestSeen = -1
-  /** The gate has let appends use the keys up to this position. */
+  /** The store's binding covers the vault up to this position, so appends may use those keys. */
   #reliedOn = -1
   #refuseOtherLog = (): void => {}
   #isClosed = false
 
-  /** `start` is a position of the vault before the first key is read. */
+  /** `start` is a position that the vault had reached before the first key is read. */
   constructor(gate: VaultGate, start: number) {
     this.gate = gate
     this.#start = start
@@ -46,7 +51,7 @@ export class KeyCache implements DataKeys {
     try {
       this.#refuseOtherLog()
     } catch {
-      // A vault that was restored may lack keys that are cached.
+      // The vault was restored, and may lack keys that are cached.
       this.#unfollow()
     }
     return this.#follower?.isConnected === true
@@ -73,7 +78,7 @@ export class KeyCache implements DataKeys {
       const writable = await this.gate.forNewKeys()
       await inVault(allOf(missing.map((key) => this.#create(vault, writable, key))))
     }
-    // Another store may have made the keys, so this one has to record them too.
+    // Another store may have created the keys, and this store's binding must cover them too.
     if (keys.some(({ isUsable }) => isUsable)) await this.relyOnAll()
     return keys
   }
@@ -94,11 +99,11 @@ export class KeyCache implements DataKeys {
     if (follower === this.#follower) this.#reliedOn = Math.max(this.#reliedOn, position)
   }
 
-  /** Returns the keys of subjects, and those of which the vault has no event. */
+  /** Returns the keys of the subjects. `missing` lists those for which the vault has no event. */
   async #read(subjects: readonly string[]) {
     const vault = await this.gate.forReading()
     if (!this.isFollowing) this.#follow()
-    // They exist before they are read, so that an erasure cannot slip in between.
+    // The key objects are registered before the vault is read, so that an erasure during the read is not missed.
     const keys = subjects.map((subject) => this.#keyOf(subject))
     const unknown = keys.filter((key) => this.cached(key.subject) !== key)
     return { keys, vault, missing: await inVault(this.#readFrom(vault, unknown)) }
@@ -114,10 +119,13 @@ export class KeyCache implements DataKeys {
     return key
   }
 
-  /** Caches a key that the vault has shown while `follower` ran, which is notified of what comes later. */
+  /**
+   * Caches a key only if the `follower` that ran while it was read is still the current one, so that no later erasure
+   * is missed.
+   */
   #cache(key: DataKey, follower: Follower<EventType> | undefined): void {
     if (follower !== this.#follower || (!key.isUsable && !key.isErased)) return
-    // A quarter at once, because finding the oldest entry of a map takes longer with each deletion.
+    // Evict a quarter at once, because finding a map's oldest entry gets slower with each deletion.
     if (this.#cached.size >= CACHED_KEYS) {
       for (const subject of this.#cached.keys()) {
         if (this.#cached.delete(subject) && this.#cached.size <= CACHED_KEYS * 0.75) break
@@ -126,7 +134,7 @@ export class KeyCache implements DataKeys {
     this.#cached.set(key.subject, key)
   }
 
-  /** Reads keys from the vault. Returns those of which it has no event. */
+  /** Reads keys from the vault. Returns those for which it has no event. */
   async #readFrom(vault: ReadableVault, keys: readonly DataKey[]): Promise<DataKey[]> {
     const follower = this.#follower
     const events = await vault.newest(keys.map(({ subject }) => subject))
@@ -148,13 +156,16 @@ export class KeyCache implements DataKeys {
     this.#newestSeen = Math.max(this.#newestSeen, position)
   }
 
-  /** A node may not have applied what another one has just written. */
+  /** Catches up and reads again, because a node may not yet have applied what another node has just written. */
   async #readAgain(vault: ReadableVault, keys: readonly DataKey[]): Promise<void> {
     await this.gate.store.session.catchUp?.()
     await this.#readFrom(vault, keys)
   }
 
-  /** A key that is still in use, and that a restored vault lacks, is put there again. */
+  /**
+   * Stores a new key. If the key is still in use but missing from a restored vault, its existing bytes are stored
+   * again.
+   */
   async #create(vault: ReadableVault, writable: Pick<Vault, 'put'>, key: DataKey): Promise<void> {
     if (key.isErased) return
     const follower = this.#follower
@@ -193,13 +204,13 @@ export class KeyCache implements DataKeys {
   }
 
   async #watch(follower: Follower<EventType>): Promise<void> {
-    // The next call that needs a key reports what is wrong with the vault.
+    // Errors are ignored here. The next call that needs a key reports what is wrong with the vault.
     const next = () => follower.next(IDLE_EVENTS).catch(() => undefined)
     for (let batch = await next(); batch !== undefined; batch = await next()) {
       for (const event of batch.events) this.#seeErasure(event)
     }
     if (follower === this.#follower) this.#unfollow()
-    // A projection that is idle needs no key, but has to be notified of erasures.
+    // Follow again without waiting for a call: an idle projection fetches no keys, but must still learn of erasures.
     const isOpen = () => !this.#isClosed && !this.gate.store.session.closed
     if (isOpen()) await pause(RETRY_MS)
     if (isOpen()) this.#follow()

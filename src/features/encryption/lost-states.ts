@@ -1,4 +1,5 @@
-// What an erasure means for the encrypted snapshots of entities. The writer has no vault, so only the erasing store can tell.
+// Handles the encrypted snapshots of entities that an erasure makes unreadable. The writer has no vault, so only the
+// process that erases can identify them.
 
 import type { StoreContext } from '../../log/context.js'
 import { streamReading } from '../../log/read/plain-readings.js'
@@ -26,8 +27,9 @@ interface ErasedSnapshot {
 }
 
 /**
- * Returns the entities, other than the subjects themselves, that cannot be loaded because of their erasure. Only earlier releases
- * let events expire that an encrypted snapshot alone has. A limited token cannot read snapshots, and gets an empty list.
+ * Returns the entities, other than the subjects themselves, that can no longer be loaded because of the erasure. This
+ * happens only where an encrypted snapshot is the sole record of expired events, which earlier releases allowed. A
+ * limited token cannot read snapshots, and gets an empty list.
  */
 export async function statesLostWith(
   context: StoreContext,
@@ -35,7 +37,7 @@ export async function statesLostWith(
 ): Promise<string[]> {
   const { session } = context
   if (context.isLimited || subjects.length === 0) return []
-  // A rule of another process may have hidden events a moment ago.
+  // Catch up first, because a rule in another process may have just expired events.
   await readHead(session)
   if (!session.native.hasExpired) return []
   const erased = new Set(subjects)
@@ -48,9 +50,9 @@ export async function statesLostWith(
 }
 
 /**
- * Removes the unreadable snapshots that hold up retention rules for nobody's sake: those of the subjects' own entities, and those
- * with erased events only. The others stay until a load replaces them, because rules keep for them the events that it needs.
- * Call it after the keys are destroyed, and not within `order.run()`.
+ * Removes unreadable snapshots that would delay retention rules for no benefit: those of the subjects' own entities,
+ * and those with only erased events. The others stay until a load replaces them, because they make rules spare the
+ * events that the load needs. Call this after the keys are destroyed, and outside `order.run()`.
  */
 export async function removeErasedSnapshots(
   context: StoreContext,
@@ -63,7 +65,7 @@ export async function removeErasedSnapshots(
   for await (const { entity, head } of snapshotsWith(context, erased)) {
     const { version, name } = head
     const { plain, missing } = await fallbackOf(context, entity, head)
-    // No rule waits for it.
+    // No rule spares events for this snapshot, so it does no harm.
     if (missing >= 0 || (plain !== undefined && plain.version >= version)) continue
     if (erased.has(entity) || (plain === undefined && (await hasOnlyErased(context, entity, head))))
       await order.run(() => writer.call(DELETE_SNAPSHOTS, { entity, version, name }))
@@ -83,12 +85,12 @@ async function hasOnlyErased(
   return true
 }
 
-/** Lists the encrypted snapshots that have any of some subjects, and that no deletion has outdated. */
+/** Lists the encrypted snapshots that include any of the erased subjects, and that no deletion has outdated. */
 async function* snapshotsWith(
   { session, state }: StoreContext,
   erased: ReadonlySet<string>,
 ): AsyncGenerator<ErasedSnapshot> {
-  // Folds save theirs in the background.
+  // Folds save their states in the background, so wait for those writes.
   await state.settled()
   for await (const page of listSavedStates(state, STATES_OF_ENTITIES)) {
     for (const { name, value, head, entity } of page) {

@@ -1,5 +1,6 @@
-// Which master key wraps new data keys. It is the first of the ring, unless `rewrap()` has replaced it: a process may have missed
-// the last step of a rotation, and its first key is about to be destroyed. The vault records the replaced keys by their ids.
+// Chooses the master key that wraps new data keys. It is the first key of the ring that `rewrap()` has not replaced. A
+// process may have missed the last step of a rotation, so that its first key is about to be destroyed. The vault
+// therefore records the ids of replaced keys.
 
 import { createHmac } from 'node:crypto'
 import { keyError } from '../../base/errors.js'
@@ -9,9 +10,12 @@ export const REWRAPPED = 'rewrapped'
 
 /** The payload of the newest `rewrapped` event. */
 export interface Rotation {
-  /** The master keys that must wrap nothing more. */
+  /** The ids of the master keys that must no longer wrap data keys. */
   readonly replaced: readonly string[]
-  /** Those of them that were in use once. The others were only waiting at the end of a ring, so a later `rewrap()` may use them. */
+  /**
+   * The replaced keys that were once in use. The others were only staged at the end of a ring, so a later `rewrap()`
+   * may still switch to them.
+   */
   readonly retired: readonly string[]
 }
 
@@ -24,10 +28,10 @@ export function wrappingKey(ring: KeyRing, { replaced }: Rotation): Uint8Array {
   const key = ring.find((master) => !replaced.includes(idOf(master)))
   if (key !== undefined) return key
   const advice = 'add the current master key, and open the store again'
-  throw keyError('unknown', `rewrap() has replaced every key in encryption.keys: ${advice}.`)
+  throw keyError('unknown', `rewrap() replaced every key in encryption.keys: ${advice}.`)
 }
 
-/** Returns the rotation that a `rewrap()` with a ring makes. `inUse` is the master key of the oldest data key. */
+/** Returns the rotation that `rewrap()` records for a ring. `inUse` is the master key of the oldest data key. */
 export function nextRotation(
   ring: KeyRing,
   { replaced, retired }: Rotation,
@@ -35,7 +39,7 @@ export function nextRotation(
 ): Rotation {
   const first = idOf(ring[0])
   if (retired.includes(first)) {
-    const problem = 'An earlier rewrap() has replaced the first key in encryption.keys'
+    const problem = 'An earlier rewrap() replaced the first key in encryption.keys'
     throw keyError('unknown', `${problem}: move the current master key to the front, or a new one.`)
   }
   const others = (ids: readonly string[]) => [...new Set(ids)].filter((id) => id !== first)

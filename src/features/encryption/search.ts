@@ -1,8 +1,10 @@
-// The blind index. An event has a tag for each value of a searchable field: a keyed hash of the field's name and the value. So the
-// engine finds values, and keeps them unique, without ever seeing one.
+// The blind index, which makes encrypted fields searchable. An event has a tag for each value of a searchable field: a
+// keyed hash of the field's name and the value. So the engine can find values, and keep them unique, without ever
+// seeing one.
 //
-// An erasure leaves these tags in the log, so the matches of erased subjects are dropped here. And a search would miss events that
-// were stored without tags, so it is refused while there are any.
+// This file adds two things that the engine cannot do. An erasure leaves the tags in the log, so matches of erased
+// subjects are dropped here. And a search would miss events that were stored without tags, so it is refused while there
+// are any.
 
 import { createHmac, createSecretKey, type KeyObject } from 'node:crypto'
 import { isRecord } from '../../base/describe.js'
@@ -21,13 +23,16 @@ import type { KeyCache } from './key-cache.js'
 
 /** 132 bits, in base64. */
 const HASH_CHARACTERS = 22
-/** Up to this many events are read to see whether they have their entries. More are counted first, which is far faster. */
+/**
+ * Up to this many events are read to check that they have their entries. Larger ranges are counted first, which is far
+ * faster.
+ */
 const READ_EVENTS = 2048
 
-/** How far the events of a fact are known to have their entries for a field. */
+/** The position up to which the events of a fact are known to have their entries for a field. */
 interface Coverage {
   upTo: number
-  /** An undelete or a redaction of tags can change the events up to there. */
+  /** The epoch of the check. An undelete or a redaction of tags can change events that were already checked. */
   readonly deletionEpoch: number
   readonly refuseOtherLog: () => void
   checking: Promise<void> | undefined
@@ -58,7 +63,7 @@ export class Search implements BlindIndex {
 
   hash(parts: readonly Scalar[]): string {
     if (this.#key === undefined) {
-      // Another process may have created it since.
+      // Another process may have created the key since, so load it for the next call.
       this.loadKey().catch(() => {})
       const message =
         'The vault has no index key that this process can read. Open the store once with write access to the vault, and use a token for the vault that has no limits.'
@@ -72,7 +77,10 @@ export class Search implements BlindIndex {
     return `${ENTRY_PREFIX}${field}:${this.hash([field, value])}`
   }
 
-  /** It depends on the key, so events whose entries were made with a lost one count as having none. */
+  /**
+   * Returns the tag which shows that an event has entries for a field. It depends on the index key, so entries made
+   * with a lost key count as missing.
+   */
   markerOf(field: string): string {
     let marker = this.#markers.get(field)
     if (marker === undefined) {
@@ -94,7 +102,7 @@ export class Search implements BlindIndex {
     const kept: E[] = []
     for (const event of events) {
       const { subject, position } = event
-      // A redaction may have removed the envelope, and with it the value.
+      // An event has no subject if a redaction removed its envelope, and with it the value.
       const hasValues = subject !== undefined && !erased.has(subject)
       const mayBeFound = () => event.tags.some((tag) => tag.startsWith(ENTRY_PREFIX))
       if (hasValues || !mayBeFound() || (await this.#matches(others, position))) kept.push(event)
@@ -127,7 +135,8 @@ export class Search implements BlindIndex {
         const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
         after = dropped.at(-1)?.position ?? after
         if (kept === undefined && !cursor.hasEnded) continue
-        // The erasure may have gone through another store. A vault without it would give the value two owners.
+        // The erasure may have been made through another store. Bind to it, because an older vault would give the value
+        // two owners.
         if (after > given) await this.#keys.relyOnAll()
         return after
       }
@@ -136,7 +145,10 @@ export class Search implements BlindIndex {
     }
   }
 
-  /** The caller checks the coverage up to the cursor's head. Begun now, most of that check shares the round trip to a server. */
+  /**
+   * Reads the first batch. On a connected store it also starts the coverage check that the caller is about to need, so
+   * that both share a round trip.
+   */
   async #pullFirst<E>(cursor: Cursor<E>, filters: readonly CheckedFilter[]): Promise<readonly E[]> {
     const checking = () => this.#store.session.isRemote && this.#refuseUncovered(filters, undefined)
     const [events = []] = await Promise.all([cursor.pull(), checking()])
@@ -156,7 +168,10 @@ export class Search implements BlindIndex {
     return new Set(keys.filter(({ isErased }) => isErased).map(({ subject }) => subject))
   }
 
-  /** Rejects if filters search facts that have events without entries, up to a position or else up to now. */
+  /**
+   * Rejects if the filters search a fact that has events without entries. It checks up to `head`, or up to the newest
+   * event if that is undefined.
+   */
   async #refuseUncovered(
     filters: readonly CheckedFilter[],
     head: number | undefined,
@@ -189,7 +204,7 @@ export class Search implements BlindIndex {
       known?.refuseOtherLog()
       if (known?.deletionEpoch === deletionEpoch) return known
     } catch {
-      // The store was restored.
+      // The store was restored, so the coverage is checked afresh.
     }
     const fresh = {
       upTo: -1,
@@ -201,7 +216,7 @@ export class Search implements BlindIndex {
     return fresh
   }
 
-  /** Checks the events that have come since the last check. */
+  /** Checks the events that were appended since the last check. */
   async #checkFrom(fact: string, field: string, coverage: Coverage): Promise<void> {
     const newest = this.#store.session.native.newest()
     if (newest - coverage.upTo > READ_EVENTS) {
@@ -211,6 +226,7 @@ export class Search implements BlindIndex {
     coverage.upTo = await this.#checkByReading(fact, field, coverage.upTo, undefined)
   }
 
+  /** Compares the number of events with the number of marked ones, and bisects the range where they differ. */
   async #checkByCounts(fact: string, field: string, after: number, asOf: number): Promise<void> {
     const count = (filter: CheckedFilter) =>
       new LogQuery(this.#store.session, [filter], { after, asOf }).count()
@@ -226,7 +242,7 @@ export class Search implements BlindIndex {
     await this.#checkByCounts(fact, field, middle, asOf)
   }
 
-  /** Returns the position up to which it has read. */
+  /** Checks each event in a range, and returns the position up to which it has read. */
   async #checkByReading(
     fact: string,
     field: string,
@@ -258,7 +274,7 @@ function hasClearField(event: RecordedEvent, field: string): boolean {
     const payload = event.json()
     return isRecord(payload) && Object.hasOwn(payload, field)
   } catch {
-    // It has no JSON.
+    // The payload is not JSON.
     return false
   }
 }
@@ -266,5 +282,5 @@ function hasClearField(event: RecordedEvent, field: string): boolean {
 const uncovered = (fact: string, field: string, position: number): Error =>
   invalidArgument(
     `payload.${field}`,
-    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. A process without the declaration has stored it, or redacted its tags. Delete it, or redact the field from its plaintext. To keep older events, import them into a new store, or copy their values into events of a new searchable fact`,
+    `cannot be searched in '${fact}' events, because the one at position ${position} has no entry in the blind index, and would be missed. A process without the declaration stored it, or redacted its tags. Delete it, or redact the field from its plaintext. To keep older events, import them into a new store, or copy their values into events of a new searchable fact`,
   )

@@ -1,5 +1,5 @@
-// The vault: another store, in which each subject is an entity. Its newest event is the wrapped data key, or says that the
-// subject is erased. Features reach it only through `gate.ts`.
+// The vault is a second store, in which each subject is an entity. Its newest event either holds the wrapped data key,
+// or marks the subject as erased. Features reach it only through `gate.ts`.
 
 import { isDeepStrictEqual } from 'node:util'
 import { isUnknownCall } from '../../base/error-data.js'
@@ -23,7 +23,7 @@ import { NO_ROTATION, nextRotation, REWRAPPED, type Rotation, wrappingKey } from
 const KEY = 'key'
 export const ERASED = 'erased'
 const KEYS: readonly CheckedFilter[] = [{ fact: [KEY] }]
-/** The most subjects of one call of the vault. */
+/** The maximum number of subjects in one call to the vault. */
 const SUBJECTS_AT_ONCE = 1024
 
 export const UNKNOWN_MASTER_KEY =
@@ -35,7 +35,7 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
-/** The last rotation of the master key, as far as this process knows. */
+/** The newest rotation of the master key that this process has seen. */
 interface KnownRotation {
   readonly rotation: Rotation
   /** The version of its event, or -1. */
@@ -48,7 +48,7 @@ export class Vault {
   readonly #ring: KeyRing
   #known: KnownRotation = { rotation: NO_ROTATION, version: -1 }
 
-  /** Rejects if the ring does not fit the vault. */
+  /** Rejects if the ring cannot open the vault's newest key. */
   static async open(store: StoreContext, ring: KeyRing): Promise<Vault> {
     const vault = new Vault(store, ring)
     await inVault(Promise.all([vault.checkRing(), vault.#readRotation()]))
@@ -97,7 +97,7 @@ export class Vault {
     return undefined
   }
 
-  /** Returns the subjects of those events for which the vault has neither the key nor an erasure. */
+  /** Returns the subjects of the events for which the vault has neither the right key nor an erasure. */
   async subjectsWithoutKeys(events: readonly RecordedEvent[]): Promise<string[]> {
     const bySubject = new Map<string, RecordedEvent[]>()
     for (const event of events) {
@@ -113,7 +113,7 @@ export class Vault {
     }
     return subjects.filter((subject, nth) => {
       const bytes = newest[nth] && this.unwrap(newest[nth])
-      // A data key under an unknown master key is not lost.
+      // An erased subject, or a key under an unknown master key, does not count as missing.
       if (bytes === undefined) return newest[nth] === undefined
       const key = new DataKey(subject)
       key.set(bytes)
@@ -121,7 +121,7 @@ export class Vault {
     })
   }
 
-  /** Whether this store is bound to a vault itself, which no vault is. */
+  /** Whether this store is itself bound to a vault, which means that it is not a vault. */
   async hasOwnVault(): Promise<boolean> {
     const binding = await this.store.writer.call(READ_BINDING, '').catch((error: unknown) => {
       if (!isUnknownCall(error)) throw error
@@ -129,14 +129,16 @@ export class Vault {
     return binding !== undefined
   }
 
-  /** Syncs the vault, and returns the position up to which that has made it durable. */
+  /** Syncs the vault, and returns the position up to which it is now durable. */
   async sync(): Promise<number> {
     const position = await newestPosition(this.store.session)
     await syncStore(this.store)
     return position
   }
 
-  /** Appends a data key, and syncs it. Returns its position; undefined if the subject has another version than expected. */
+  /**
+   * Appends a data key durably. Returns its position, or undefined if the subject does not have the expected version.
+   */
   async put(
     subject: string,
     key: Uint8Array,
@@ -146,7 +148,8 @@ export class Vault {
       const known = this.#known
       known.wrappingKey ??= wrappingKey(this.#ring, known.rotation)
       const payload = sealed(known.wrappingKey, subject, key)
-      // The append fails if a rotation has begun meanwhile. A limited token cannot see rotations.
+      // The append fails if a rotation has started meanwhile. A limited token cannot see rotations, so it skips that
+      // check.
       const expect = {
         [subject]: version,
         ...(!this.store.isLimited && { [MASTER_KEYS]: known.version }),
@@ -188,7 +191,7 @@ export class Vault {
     return position
   }
 
-  /** Deletes and purges the keys of subjects that are marked. Returns the number of those that had one. */
+  /** Deletes and purges the keys of subjects that are marked as erased. Returns how many of them had a key. */
   async destroyKeys(subjects: readonly string[]): Promise<number> {
     let keys = 0
     for (const part of inParts(subjects))
@@ -197,7 +200,7 @@ export class Vault {
     return keys
   }
 
-  /** Appends every key anew under the first master key. Only then are the older events deleted and purged. */
+  /** Appends every key again under the first master key, and only then deletes and purges the older events. */
   async rewrap(): Promise<void> {
     const { session } = this.store
     await this.#recordRotation()
@@ -211,7 +214,7 @@ export class Vault {
     await compactStore(this.store, undefined)
   }
 
-  /** From this event on, no process wraps a data key with another master key of this ring than the first. */
+  /** Records the rotation. From that event on, no process wraps a data key with any key of this ring but the first. */
   async #recordRotation(): Promise<void> {
     for (;;) {
       await this.#readNewRotation()
@@ -228,7 +231,7 @@ export class Vault {
     }
   }
 
-  /** Resolves when a subject is erased, or has a key after a position. */
+  /** Rewraps a subject's key, unless the subject is erased or already has a key after `position`. */
   async #renew(subject: string, position: number): Promise<void> {
     for (;;) {
       const [newest] = await this.newest([subject])
@@ -251,22 +254,22 @@ export function refuseOwnVault(store: StoreContext, vault: Vault): void {
   throw invalidArgument('options.encryption.vault', problem)
 }
 
-/** Waits for all work, also if some fails, and rejects with the first error. */
+/** Waits for all promises to settle, and then rejects with the first error, if any. */
 export async function allOf(work: readonly Promise<unknown>[]): Promise<void> {
   for (const result of await Promise.allSettled(work)) {
     if (result.status === 'rejected') throw result.reason
   }
 }
 
-/** Settles like some work of the vault, and says in its error that it is the vault's. */
+/** Awaits work on the vault, and marks any error as coming from the vault. */
 export const inVault = <T>(work: Promise<T>, call?: string): Promise<T> =>
   work.catch((error: unknown) => {
     throw ofVault(error, call)
   })
 
 /**
- * Says in an error that it is the vault's. Whatever the vault has written, an append to the store has not. `call` names a call
- * that changes only the vault, and may have done so in part.
+ * Marks an error as coming from the vault. `written` becomes false, because whatever the vault wrote, the append to the
+ * store did not happen. `call` names an operation that changes only the vault, and may have taken effect in part.
  */
 export function ofVault(error: unknown, call?: string): unknown {
   if (!(error instanceof CodedError) || error.code === 'ERR_KEY') return error
@@ -276,10 +279,10 @@ export function ofVault(error: unknown, call?: string): unknown {
       ? ''
       : ` ${call} may have taken effect in part: call it again when that is resolved.`
   const isRefusal = code === 'ERR_FORBIDDEN' || code === 'ERR_INVALID_ARGUMENT'
-  const message = `The vault has ${isRefusal ? 'refused a call' : 'failed'}. ${error.message}${advice}`
+  const message = `The vault ${isRefusal ? 'refused a call' : 'failed'}. ${error.message}${advice}`
   const written = call === undefined ? false : 'unknown'
   const fields = { code, message, written, retryable: error.retryable } as const
-  const told = new CodedError(fields, details, { cause: error })
-  vaultErrors.add(told)
-  return told
+  const wrapped = new CodedError(fields, details, { cause: error })
+  vaultErrors.add(wrapped)
+  return wrapped
 }

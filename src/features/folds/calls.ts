@@ -1,14 +1,15 @@
-// Declares the writer calls for fold states and read models.
+// Declares the writer calls for snapshots of folds and for projections. The RPC names and stored records call a
+// projection a "model", and must stay that way for compatibility.
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
-import type { ModelReply, ModelRequest } from './running-model.js'
+import type { ProjectionReply, ProjectionRequest } from './running-model.js'
 
 export interface EncodedState {
   readonly key: StateKey
   readonly fold: string
   readonly bytes: Uint8Array
-  /** The position that it depends on. */
+  /** The position of the newest event that the state depends on. */
   readonly restsOn: number
 }
 
@@ -19,31 +20,40 @@ export const SAVE_STATE: CallDeclaration<EncodedState, void> = {
   writes: 'checkpoint',
 }
 
-export interface ModelDescription {
-  /** Undefined if it has no name, so that nothing is saved. */
+export interface ProjectionDescription {
+  /** Undefined if the projection's fold has no name, in which case its state is never saved. */
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
 }
 
-export const RUN_MODEL: CallDeclaration<ModelDescription, void, Call<ModelRequest, ModelReply>> = {
+/** Registers a running projection with the writer, which sends it requests for as long as the call lasts. */
+export const RUN_MODEL: CallDeclaration<
+  ProjectionDescription,
+  void,
+  Call<ProjectionRequest, ProjectionReply>
+> = {
   name: 'runModel',
   action: 'project()',
   right: 'append',
   lasts: 'long-lived',
 }
 
-export interface ModelStart {
+/** Describes where a projection is about to start. */
+export interface ProjectionStart {
   readonly key: StateKey
   readonly name: string
   readonly filters: readonly CheckedFilter[]
   readonly position: number
   readonly partial: boolean
-  /** The saved position that the caller knew of before it read the state. Older callers send none. */
+  /** The newest saved position that the caller knew of before it read the state. Older releases do not send it. */
   readonly seen?: number
 }
 
-/** Returns the position of a saved state that the caller may not have seen. It then reads the state, and calls again. */
-export const BEGIN_MODEL: CallDeclaration<ModelStart, number | undefined> = {
+/**
+ * Records the start of a projection. If a newer state was saved that the caller may have missed, it returns that
+ * state's position instead, and the caller reads the state and calls again.
+ */
+export const BEGIN_MODEL: CallDeclaration<ProjectionStart, number | undefined> = {
   name: 'beginModel',
   action: 'project()',
   right: 'append',
@@ -51,20 +61,21 @@ export const BEGIN_MODEL: CallDeclaration<ModelStart, number | undefined> = {
   writes: 'checkpoint',
 }
 
-export interface ModelCopy {
+export interface ProjectionCopy {
   readonly key: StateKey
   readonly copy: CopiedState
 }
 
-/** Returns false if the copy is outdated. Older writers return nothing. */
-export const SAVE_MODEL: CallDeclaration<ModelCopy, boolean | undefined> = {
+/** Returns false if a deletion has outdated the copy. Writers of older releases return nothing. */
+export const SAVE_MODEL: CallDeclaration<ProjectionCopy, boolean | undefined> = {
   name: 'saveModel',
-  action: 'Saving the state of a read model',
+  action: 'Saving the state of a projection',
   right: 'append',
   lasts: 'long',
   writes: 'checkpoint',
 }
 
+/** Records that a projection is still in use, so that retention rules keep waiting for it. */
 export const TOUCH_MODEL: CallDeclaration<StateKey, void> = {
   name: 'touchModel',
   action: 'project()',
@@ -72,7 +83,7 @@ export const TOUCH_MODEL: CallDeclaration<StateKey, void> = {
   writes: 'checkpoint',
 }
 
-/** Rejects if retention rules have hidden events that a state lacks. */
+/** Rejects if events have expired that a query's state needs, and that its saved state cannot supply. */
 export const REFUSE_LOST_STATE: CallDeclaration<
   { readonly key: StateKey; readonly hasState: boolean },
   void

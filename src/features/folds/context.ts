@@ -3,14 +3,14 @@ import type { FencingToken } from '../../log/writer.js'
 import type { ReadModels } from './read-models.js'
 
 /** Leases among the nodes of a cluster. */
-export interface ModelLeases {
-  /** Runs work while this node has the lease of a name. What it saves has to carry the fencing token. */
+export interface NodeLeases {
+  /** Runs `work` while this node holds the named lease. Its writes must carry the fencing token. */
   during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void>
 }
 
-/** What the handlers of the calls about folds and read models need. */
+/** What the writer's handlers for folds and projections need. */
 export interface FoldContext extends WriterContext {
   readonly models: ReadModels
   /** Set if the store is a node. */
-  readonly cluster?: { readonly leases: ModelLeases }
+  readonly cluster?: { readonly leases: NodeLeases }
 }

@@ -1,78 +1,86 @@
-// Copies states as they are saved. A copy silently turns class instances into plain objects, so each state is scanned. That
-// takes about as long as copying it.
+// Serialises states for snapshots. V8's serialiser silently turns class instances into plain objects, so each state is
+// also scanned for anything that would not survive. The scan takes about as long as the serialisation.
 import { isDeepStrictEqual, types } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 
 const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, keys } = Object
 
-/** Levels of objects that are scanned without a list of those that were seen. */
-const LEVELS = 100
+/** How deep the fast scan goes. It does not track visited objects, so a cycle would never end without this limit. */
+const MAX_FAST_DEPTH = 100
 
-/** Copies a state. Throws what `structuredClone()` throws, and an error that says what would come back as something else. */
-export function copied(state: unknown): Buffer {
+/**
+ * Serialises a state. Throws what `structuredClone()` would throw, or an error naming a part that would not survive.
+ */
+export function serialiseState(state: unknown): Buffer {
   const bytes = serialize(state)
-  // Each object takes more than a byte. If there are more, some are met several times.
-  const search = { left: bytes.length, seen: undefined }
-  const found = flawIn(state, search, LEVELS)
-  const flaw = found === AGAIN ? flawIn(state, { left: 0, seen: new Set() }, 0) : found
+  // Each object takes more than one byte, so a scan that visits more objects than there are bytes is revisiting some.
+  const scan = { left: bytes.length, seen: undefined }
+  const found = flawIn(state, scan, MAX_FAST_DEPTH)
+  const flaw = found === NEEDS_TRACKING ? flawIn(state, { left: 0, seen: new Set() }, 0) : found
   if (flaw !== undefined) throw new Error(`${flaw}, which a copy would change`)
   return bytes
 }
 
-interface Search {
-  /** Number of objects that may still be visited without a list. */
+interface Scan {
+  /** How many more objects the fast scan may visit. */
   left: number
   readonly seen: Set<object> | undefined
 }
 
-/** The result of a search that needs a list of what was seen: objects are in several places, or within themselves. */
-const AGAIN = ' '
+/**
+ * The result of a fast scan that gave up. The state may have shared or cyclic references, so visited objects must be
+ * tracked.
+ */
+const NEEDS_TRACKING = ' '
 
-/** Says what a copy of an object would change; undefined if nothing. */
-function flawIn(value: unknown, search: Search, levels: number): string | undefined {
+/** Describes the first part of a value that serialisation would change, or returns undefined if there is none. */
+function flawIn(value: unknown, scan: Scan, levels: number): string | undefined {
   if (typeof value !== 'object' || value === null) return undefined
-  if (search.seen !== undefined) {
-    if (search.seen.has(value)) return undefined
-    search.seen.add(value)
-  } else if (levels === 0 || search.left-- === 0) return AGAIN
+  if (scan.seen !== undefined) {
+    if (scan.seen.has(value)) return undefined
+    scan.seen.add(value)
+  } else if (levels === 0 || scan.left-- === 0) return NEEDS_TRACKING
   const prototype: object | null = getPrototypeOf(value)
   const below = levels - 1
-  if (isPlain(prototype)) return flawInFields(value as Record<string, unknown>, search, below)
+  if (isPlain(prototype)) return flawInFields(value as Record<string, unknown>, scan, below)
   if (isBuiltIn(prototype)) {
-    if (Array.isArray(value)) return flawInItems(value, search, below)
+    if (Array.isArray(value)) return flawInItems(value, scan, below)
     if (types.isMap(value) && keys(value).length === 0) {
-      return flawInItems(value.keys(), search, below) ?? flawInItems(value.values(), search, below)
+      return flawInItems(value.keys(), scan, below) ?? flawInItems(value.values(), scan, below)
     }
-    if (types.isSet(value) && keys(value).length === 0) return flawInItems(value, search, below)
+    if (types.isSet(value) && keys(value).length === 0) return flawInItems(value, scan, below)
     if (types.isDate(value) && keys(value).length === 0) return undefined
   }
-  // Bytes, errors and the like are few, or large as a whole.
-  return isDeepStrictEqual(deserialize(serialize(value)), value) ? undefined : described(value)
+  // Other objects, such as buffers and errors, are rare or have few members, so comparing them with a copy is cheap
+  // enough.
+  return isDeepStrictEqual(deserialize(serialize(value)), value)
+    ? undefined
+    : describeInstance(value)
 }
 
 function flawInFields(
   value: Record<string, unknown>,
-  search: Search,
+  scan: Scan,
   levels: number,
 ): string | undefined {
   if (getOwnPropertySymbols(value).length > 0) return 'it has a member whose key is a symbol'
   for (const key of keys(value)) {
     if (getOwnPropertyDescriptor(value, key)?.get !== undefined) return `it has the getter '${key}'`
-    const flaw = flawIn(value[key], search, levels)
+    const flaw = flawIn(value[key], scan, levels)
     if (flaw !== undefined) return flaw
   }
   return undefined
 }
 
-function flawInItems(items: Iterable<unknown>, search: Search, levels: number): string | undefined {
+function flawInItems(items: Iterable<unknown>, scan: Scan, levels: number): string | undefined {
   for (const item of items) {
-    const flaw = flawIn(item, search, levels)
+    const flaw = flawIn(item, scan, levels)
     if (flaw !== undefined) return flaw
   }
   return undefined
 }
 
-/** Whether this is the prototype of object literals, perhaps of another realm, as in some test runners. */
+/** Whether this is `Object.prototype`, possibly that of another realm, as under some test runners. */
 function isPlain(prototype: object | null): boolean {
   if (prototype === Object.prototype) return true
   return (
@@ -80,11 +88,11 @@ function isPlain(prototype: object | null): boolean {
   )
 }
 
-/** Whether the objects of a prototype are of no class that extends a built-in one. */
+/** Whether a prototype extends `Object.prototype` directly, which rules out subclasses of built-in classes. */
 const isBuiltIn = (prototype: object | null): boolean =>
   prototype !== null && isPlain(getPrototypeOf(prototype))
 
-function described(value: object): string {
+function describeInstance(value: object): string {
   const { constructor: made } = value as { readonly constructor?: unknown }
   const name = typeof made === 'function' ? made.name : ''
   return name === '' ? 'it has an object without a prototype' : `it has an instance of ${name}`

@@ -1,5 +1,8 @@
-// Keeps an encrypted snapshot from becoming the only holder of expired events, because erasing one person would then destroy the
-// state of another. A rule spares the events of a snapshot that is saved, and a snapshot is not saved after a rule took its events.
+// Prevents an encrypted snapshot from becoming the only record of expired events. Erasing any one of its subjects makes
+// it unreadable, which would then destroy other people's state too.
+//
+// This takes two checks. A retention rule spares the events needed to rebuild a saved snapshot, and a snapshot is not
+// saved if some of its events have already expired.
 
 import { isOutdatedDecision } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -11,24 +14,24 @@ import type { NativeExpiry, NativeNeededEvents } from '../../native/binding.js'
 import { fallbackOf, type SnapshotSource, validHead } from '../snapshots/encrypted.js'
 import { expiryToken } from '../snapshots/expired.js'
 
-/** Snapshots whose events are spared in one call, which goes through all waiting events. */
+/** How many snapshots are passed to the engine at once. Each call scans all events that are due to expire. */
 const PAGE = 1024
 
 type Write = (setter: ValueSetter, unless?: Unless) => Promise<void>
 
 export class EncryptedSnapshots {
-  readonly #open: SnapshotSource
-  /** Decisions to save, and events that are being hidden, one after the other. */
+  readonly #context: SnapshotSource
+  /** Serialises the decision to save a snapshot with the expiry of events. */
   readonly #mutex = new Mutex()
-  /** Saves that are decided, and not yet stored. */
+  /** Saves that have passed their check, but are not stored yet. */
   readonly #writes = new Set<Promise<void>>()
   readonly #warned = new Set<string>()
 
-  constructor(open: SnapshotSource) {
-    this.#open = open
+  constructor(context: SnapshotSource) {
+    this.#context = context
   }
 
-  /** Spares the events from which the snapshots would be made again, and lets `hide` take the others. */
+  /** Spares the events that are needed to rebuild encrypted snapshots, then calls `hide` to expire the rest. */
   spareAndHide(rule: string, expiry: NativeExpiry, hide: () => Promise<number>): Promise<number> {
     return this.#mutex.run(async () => {
       await Promise.allSettled(this.#writes)
@@ -37,7 +40,7 @@ export class EncryptedSnapshots {
         const states: NativeNeededEvents[] = []
         for (const key of keys.slice(from, from + PAGE)) {
           if (answering.isSpent()) await answering.nextTurn()
-          const state = await this.#needs(key)
+          const state = await this.#neededEvents(key)
           if (state !== undefined) states.push(state)
         }
         const isSpared = await expiry.spareNeeded(states)
@@ -47,23 +50,28 @@ export class EncryptedSnapshots {
     })
   }
 
-  /** Returns undefined if the snapshot is of no use, or if its state could not be made again anyway. */
-  async #needs(key: StateKey): Promise<NativeNeededEvents | undefined> {
-    const head = await validHead(this.#open, key)
+  /**
+   * Returns the events needed to rebuild a snapshot, or undefined if it is outdated or can no longer be rebuilt anyway.
+   */
+  async #neededEvents(key: StateKey): Promise<NativeNeededEvents | undefined> {
+    const head = await validHead(this.#context, key)
     if (head === undefined) return undefined
     const entity = entityOfState(key) as string
-    const { plain, missing } = await fallbackOf(this.#open, entity, head)
+    const { plain, missing } = await fallbackOf(this.#context, entity, head)
     if (missing >= 0) return undefined
     const after = plain !== undefined && canStandIn(plain, head) ? plain.version : -1
     const needs = { snapshot: head.name, facts: head.facts && [...head.facts], unrelated: [] }
     return { entity, after, last: head.version, needs }
   }
 
-  /** Saves a snapshot with `write`, unless it has expired events that no saved one has, or `unless` keeps the present one. */
+  /**
+   * Saves a snapshot with `write`. Does nothing if it contains expired events that no saved snapshot covers, or if
+   * `unless` prefers the stored one.
+   */
   async save(key: StateKey, head: SavedHead, unless: Unless | undefined, write: Write) {
-    const { state } = this.#open
+    const { state } = this.#context
     if (state.hasRivals) return this.#saveOnNode(key, head, unless, write)
-    // The lock is not held while the value is written, so that saves share their syncs.
+    // The mutex is released before the write finishes, so that concurrent saves can share a sync.
     const [written] = await this.#mutex.run(async () => {
       if (await this.#wouldHoldExpired(key, head)) return []
       const written = write(state, unless)
@@ -75,9 +83,12 @@ export class EncryptedSnapshots {
     await written
   }
 
-  /** Any node may apply a rule. The engine refuses whichever comes second, the snapshot or the rule's tombstone. */
+  /**
+   * Any node may apply a rule, so a local mutex is not enough. The engine refuses whichever comes second: the snapshot,
+   * or the rule's tombstone.
+   */
   async #saveOnNode(key: StateKey, head: SavedHead, unless: Unless | undefined, write: Write) {
-    const { state } = this.#open
+    const { state } = this.#context
     for (;;) {
       const expiry = await expiryToken(state)
       const present = await state.get('snapshot', key)
@@ -95,11 +106,14 @@ export class EncryptedSnapshots {
     }
   }
 
-  /** Earlier releases have left snapshots that alone hold expired events. These may be replaced, so that their entities keep loading. */
+  /**
+   * Whether a new snapshot would become the only record of expired events. If the stored one is already in that
+   * position, as earlier releases allowed, it may be replaced, so that its entity keeps loading.
+   */
   async #wouldHoldExpired(key: StateKey, head: SavedHead): Promise<boolean> {
-    if (!this.#open.session.native.hasExpired) return false
-    const { missing } = await fallbackOf(this.#open, entityOfState(key) as string, head)
-    return missing >= 0 && missing > ((await validHead(this.#open, key))?.version ?? -1)
+    if (!this.#context.session.native.hasExpired) return false
+    const { missing } = await fallbackOf(this.#context, entityOfState(key) as string, head)
+    return missing >= 0 && missing > ((await validHead(this.#context, key))?.version ?? -1)
   }
 
   #warn(rule: string, { needs: { snapshot: fold } }: NativeNeededEvents): void {
@@ -108,14 +122,17 @@ export class EncryptedSnapshots {
     this.#warned.add(key)
     warn(
       'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${rule}' keeps events that the fold '${fold}' needs, because its snapshots of them are encrypted, and an erasure would make these unreadable. If the fold needs only clear fields, give it decrypt: false.`,
+      `The retention rule '${rule}' keeps events that the fold '${fold}' needs, because its snapshots of them are encrypted, and an erasure would make these unreadable. If the fold needs only clear fields, set decrypt: false on it.`,
     )
   }
 }
 
-/** Whether a fold is sure to use its plain snapshot, which may be from before it was changed. Only it knows of an `upgrade`. */
+/**
+ * Whether the fold is certain to accept its plain snapshot, which may predate a change to the fold. The writer cannot
+ * know whether the fold has an `upgrade`, so it assumes that there is none.
+ */
 function canStandIn(plain: SavedHead, { revision, facts, savedAt }: SavedHead): boolean {
-  const isAbout = (fact: string): boolean => plain.facts?.includes(fact) === true
-  const hasFacts = plain.facts === undefined || facts?.every(isAbout) === true
+  const hasFact = (fact: string): boolean => plain.facts?.includes(fact) === true
+  const hasFacts = plain.facts === undefined || facts?.every(hasFact) === true
   return plain.revision >= revision && (hasFacts || plain.savedAt >= savedAt)
 }

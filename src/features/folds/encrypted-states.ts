@@ -1,5 +1,6 @@
-// States that were made of decrypted payloads. They are saved under the data keys of all their subjects, so that one erasure
-// makes them unreadable. They have a name of their own, beside the state without plaintext, on which retention rules rely.
+// Encrypts saved states that were built from decrypted payloads. The key is derived from the data keys of all their
+// subjects, so erasing any one subject makes the state unreadable. Such a state is saved under a separate name, beside
+// the plain state that retention rules rely on.
 import { hkdfSync } from 'node:crypto'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { joined, opened, sealed } from '../../log/codec/cipher.js'
@@ -8,14 +9,17 @@ import { keyOfEvent } from '../../log/read/event.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { RecordedEvent } from '../../types/index.js'
 
-/** The data keys of the events in a state; undefined if it has no encrypted ones. */
+/** The data keys of the events in a state, or undefined if none of them is encrypted. */
 export type StateKeys = Set<DataKey> | undefined
 
-/** No state that V8 has serialised begins with it, so older versions take this one for unreadable. */
+/**
+ * The first byte of an encrypted state. V8's format never starts with it, so older releases treat the state as
+ * unreadable.
+ */
 const VERSION = 1
-const START_BYTES = 5
+const HEADER_BYTES = 5
 
-/** Adds the keys of events that a fold has got, and returns the set. */
+/** Adds the data keys of the events to a state's set, which it creates if necessary, and returns the set. */
 export function withKeysOf(events: readonly RecordedEvent[], before: StateKeys): StateKeys {
   let keys = before
   for (const event of events) {
@@ -32,7 +36,10 @@ export function hasErased(keys: Iterable<DataKey> | undefined): boolean {
   return false
 }
 
-/** Asks the vault for the keys of a state, if their erasure might have gone unnoticed. Rejects if it fails. */
+/**
+ * Fetches a state's keys again if the key cache is not following the vault, and so may have missed an erasure. Rejects
+ * if the vault fails.
+ */
 export async function refreshKeys(
   source: DataKeys | undefined,
   keys: Iterable<DataKey>,
@@ -45,7 +52,7 @@ function stateKeyOf(keys: readonly DataKey[]): Uint8Array {
   return new Uint8Array(hkdfSync('sha256', material, '', 'tetralog saved state', KEY_BYTES))
 }
 
-/** Encrypts a copy of a state. None of its keys may be erased. */
+/** Encrypts a serialised state. None of its keys may be erased. */
 export function encryptState(
   name: StateKey,
   { head, state }: CopiedState,
@@ -53,10 +60,10 @@ export function encryptState(
 ): CopiedState {
   const list = [...keys]
   const subjects = Buffer.from(list.map(({ subject }) => subject).join('\0'))
-  const start = Buffer.alloc(START_BYTES, VERSION)
-  start.writeUInt32LE(subjects.length, 1)
+  const header = Buffer.alloc(HEADER_BYTES, VERSION)
+  header.writeUInt32LE(subjects.length, 1)
   const bytes = sealed(stateKeyOf(list), `${name}${head.version}`, state)
-  return { head, state: joined([start, subjects, bytes]) }
+  return { head, state: joined([header, subjects, bytes]) }
 }
 
 /** Splits an encrypted state into its subjects and its ciphertext. Returns undefined if it has an unknown format. */
@@ -65,8 +72,8 @@ export function partsOfEncrypted(
 ): { readonly subjects: string[]; readonly ciphertext: Buffer } | undefined {
   const bytes = Buffer.from(state.buffer, state.byteOffset, state.length)
   if (bytes[0] !== VERSION) return undefined
-  const end = START_BYTES + bytes.readUInt32LE(1)
-  const subjects = bytes.toString('utf8', START_BYTES, end).split('\0')
+  const end = HEADER_BYTES + bytes.readUInt32LE(1)
+  const subjects = bytes.toString('utf8', HEADER_BYTES, end).split('\0')
   return { subjects, ciphertext: bytes.subarray(end) }
 }
 

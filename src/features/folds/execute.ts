@@ -1,4 +1,5 @@
-// Command handling: loads a state, decides, and appends only if nothing has changed meanwhile.
+// Implements `execute()`: loads a state, calls the caller's decision, and appends its events on the condition that no
+// relevant event was appended meanwhile. After a conflict it starts again.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, TetralogError } from '../../base/errors.js'
@@ -17,26 +18,28 @@ import type { EventType, Execute, Executed, ExecutedOver, Fold } from '../../typ
 import { checkFold, checkFunction } from './fold.js'
 import { type FoldInput, inputOf, type StateAtOffset } from './input.js'
 import { type Command, loadState } from './load.js'
-import { decideAs, presentDecision, refuseNested } from './nesting.js'
-import { type Outcome, type StoringOptions, storeDecision } from './storing.js'
+import { currentDecision, decideAs, refuseNested } from './nesting.js'
+import { type CommandOutcome, type StoreDecisionOptions, storeDecision } from './storing.js'
 
-const ATTEMPTS = 10
-/** A command with fewer attempts cannot spend one on finding out that it has rivals, so it takes the lock first. */
-const FEWEST_OPTIMISTIC = 4
+const DEFAULT_ATTEMPTS = 10
+/**
+ * A command with fewer attempts than this cannot afford to lose one to a conflict, so it takes the shared lock at once.
+ */
+const MIN_OPTIMISTIC_ATTEMPTS = 4
 
 type Decide<S> = (state: S, offset: number) => unknown
 
-/** Names what an append is made once for, by the option `id` and the entity, if there is one. */
+/** Derives a command's idempotency key from the option `id` and its entity, if it has one. */
 export type IdempotencyKeyOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
 
-interface CheckedOptions extends StoringOptions {
+interface CheckedOptions extends StoreDecisionOptions {
   readonly attempts: number
   readonly signal: AbortSignal | undefined
 }
 
-/** Returns the function `execute` of a store. It can be taken off it. */
+/** Returns a store's `execute` function, which also works when it is detached from the store. */
 export function executeOn<Events extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   idempotencyKeyOf: IdempotencyKeyOf = idempotencyKeyOfCommand,
 ): Execute<Events> {
   const call: unknown = (
@@ -50,28 +53,28 @@ export function executeOn<Events extends EventType>(
       extra.length > 0 && extraArgumentError('execute', [fold, over, decide, options, ...extra], 4)
     return error
       ? Promise.reject(error)
-      : execute(open, idempotencyKeyOf, fold, over, decide, options)
+      : execute(context, idempotencyKeyOf, fold, over, decide, options)
   }
   return call as Execute<Events>
 }
 
 async function execute<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   idempotencyKeyOf: IdempotencyKeyOf,
   fold: Fold<S, E>,
   over: unknown,
   decide: Decide<S>,
   options: unknown,
 ): Promise<Executed<S> | ExecutedOver<S>> {
-  const within = presentDecision()
+  const within = currentDecision()
   const checked = checkFold(fold)
-  const input = inputOf<E>(open, over, checked, 'execute')
+  const input = inputOf<E>(context, over, checked, 'execute')
   checkFunction(decide, 'decide')
   const { entity, key } = input
   const given = executeOptions(options, entity, idempotencyKeyOf)
-  const { decisionLocks, writer, info } = open
-  // It decides on what the calls before it have left.
-  const earlier = open.order.settled()
+  const { decisionLocks, writer, info } = context
+  // The decision must see the effects of the calls that were made before it.
+  const earlier = context.order.settled()
   const acquiring = decisionLocks.acquire(key, given.signal)
   const release = isThenable(acquiring) ? await acquiring : acquiring
   const lock =
@@ -79,17 +82,18 @@ async function execute<S, E extends EventType>(
   try {
     refuseNested(within, decisionLocks, key)
     if (earlier !== undefined) await unlessAborted(earlier, given.signal)
-    // The lock also refuses a token that may only read, before anything is decided.
-    if (lock && (given.attempts < FEWEST_OPTIMISTIC || open.hasReadToken)) await lock.take()
-    let isAgain = false
+    // Taking the lock also rejects a read-only token, before `decide` runs.
+    if (lock && (given.attempts < MIN_OPTIMISTIC_ATTEMPTS || context.hasReadToken))
+      await lock.take()
+    let isRetry = false
     const decideInContext = inPresentContext(decide)
     const decideOnce: Decide<S> = (state, offset) => {
-      const one = { decisionLocks, key, within, isAgain, isDone: false }
-      isAgain = true
+      const one = { decisionLocks, key, within, isRetry, isDone: false }
+      isRetry = true
       return decideAs(one, () => decideInContext(state, offset))
     }
     const { state, offset, receipt } = await decideUntilStored(
-      open,
+      context,
       checked,
       input,
       decideOnce,
@@ -106,21 +110,21 @@ async function execute<S, E extends EventType>(
 }
 
 async function decideUntilStored<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   decide: Decide<S>,
   options: CheckedOptions,
   lock: SharedLock | undefined,
-): Promise<Outcome<S>> {
+): Promise<CommandOutcome<S>> {
   const { idempotencyKey, attempts, signal, partial } = options
-  const { session } = open
+  const { session } = context
   const bounds = signal === undefined ? {} : { signal }
-  const load = (command?: Command) => loadState(open, fold, input, bounds, partial, command)
+  const load = (command?: Command) => loadState(context, fold, input, bounds, partial, command)
   const earlier = () => idempotencyKey && receiptFor(session, idempotencyKey, input.entity)
   const refuseOtherLog = session.guardLog()
-  // Nothing validates a decision that appends nothing. On a node it counts only if the copy had all that was stored before the
-  // call.
+  // A decision that appends nothing, or throws, is not validated by an append condition. A node's copy may lag, so such
+  // a decision stands only if catching up with the journal does not change the state.
   let { catchUp } = session
   const isStale = async ({ offset }: StateAtOffset<S>): Promise<boolean> => {
     const once = catchUp
@@ -131,7 +135,7 @@ async function decideUntilStored<S, E extends EventType>(
   }
   for (let attempt = 1; ; ) {
     const loaded = await load({ idempotencyKey, lock })
-    // Looked up after the load, so that a command never decides on a state that has its own events.
+    // Checked after the load, so that a repeated command never decides on a state that already contains its own events.
     const done = idempotencyKey && !loaded.isChecked && (await earlier())
     if (done) return { ...(await load()), receipt: done }
     let events: readonly unknown[]
@@ -149,16 +153,19 @@ async function decideUntilStored<S, E extends EventType>(
     }
     signal?.throwIfAborted()
     try {
-      return await storeDecision(open, fold, input, loaded, events, options)
+      return await storeDecision(context, fold, input, loaded, events, options)
     } catch (error) {
       const isConflict = error instanceof TetralogError && input.isConflict(error)
       if (!isConflict || attempt++ >= attempts) throw error
     }
-    await lock?.afterConflict(open.info.isNode)
+    await lock?.afterConflict(context.info.isNode)
   }
 }
 
-/** Returns the events of a decision. With an entity they are all of this one. */
+/**
+ * Validates what `decide` returned, and converts it to an array. With an `entity`, every event is assigned to that
+ * entity.
+ */
 export function decided(decision: unknown, entity: string | undefined): readonly unknown[] {
   if (decision === undefined) return []
   const events: readonly unknown[] = Array.isArray(decision) ? decision : [decision]
@@ -166,21 +173,21 @@ export function decided(decision: unknown, entity: string | undefined): readonly
     if (typeof event === 'object' && event !== null) continue
     throw invalidArgument(
       'decide',
-      `returned ${describe(event)} in place of an event: return undefined, or an empty list, if nothing is to happen`,
+      `returned ${describe(event)} in place of an event: return undefined or an empty array to append nothing`,
     )
   }
   if (entity === undefined) return events
   return events.map((event, index) => {
-    // The append says what is wrong with others.
+    // Anything else is left for the append to reject.
     if (!isRecord(event)) return event
     const given = (event as { readonly entity?: unknown }).entity
-    // Adding a member to a spread copy takes ten times as long as this.
+    // A fast path: adding a member after spreading takes ten times as long.
     if (!('entity' in event) && Object.getPrototypeOf(event) === Object.prototype)
       return { entity, ...event }
     if (given === undefined || given === entity) return withFields(event, { entity })
     throw invalidArgument(
       `events[${index}].entity`,
-      `is not '${entity}', on which this was decided: leave it out, or decide over a query`,
+      `is not '${entity}', the entity that the command loaded: leave it out, or decide over a query`,
     )
   })
 }
@@ -196,18 +203,18 @@ function executeOptions(
     const idempotencyKey = idempotencyKeyOf(undefined, entity)
     return {
       idempotencyKey,
-      attempts: ATTEMPTS,
+      attempts: DEFAULT_ATTEMPTS,
       signal: undefined,
       partial: false,
       append: undefined,
     }
   }
   const given = readFields(options, 'options', KEYS)
-  const { id, attempts = ATTEMPTS, signal, partial = false, ...append } = given
+  const { id, attempts = DEFAULT_ATTEMPTS, signal, partial = false, ...append } = given
   if (append.unless !== undefined && entity === undefined) {
     throw invalidArgument(
       'options.unless',
-      'cannot be given over a query, which is the condition itself',
+      'cannot be set for a command over a query, because the query is already its condition',
     )
   }
   return {
@@ -219,7 +226,7 @@ function executeOptions(
   }
 }
 
-/** The same command on another entity is another one. */
+/** The key includes the entity, so the same id on another entity is a different command. */
 export function idempotencyKeyOfCommand(
   id: unknown,
   entity: string | undefined,

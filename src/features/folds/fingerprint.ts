@@ -1,45 +1,50 @@
-// A fold's fingerprint distinguishes its states from those of another fold with the same name: by the shape of the first state,
-// and within a process by the functions. Nothing else of a fold is the same in every process: its text depends on compilers.
+// Detects a saved state that was made by a different fold with the same name. A fingerprint records the shape of the
+// initial state, and the source text of the fold's functions. The text depends on the compiler, so it is compared only
+// within one process.
 
 import type { FoldFingerprint, SavedHead } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 
-/** Identifies this process, or this thread of it. */
-const here = crypto.randomUUID()
-/** The maximum number of function texts that are distinguished. A program that makes ever new ones shares the last number. */
+/** Identifies this process, or this worker thread. */
+const INSTANCE_ID = crypto.randomUUID()
+/** How many distinct function texts are tracked. If a program generates more, the rest share one number. */
 const MAX_TEXTS = 1000
 const texts = new Map<string, number>()
-/** Folds are often made once and used for ever. */
-const known = new WeakMap<object, FoldFingerprint>()
+/** Most folds are created once and reused, so their fingerprints are cached. */
+const fingerprints = new WeakMap<object, FoldFingerprint>()
 
 export function fingerprintOf<S, E extends EventType>(
   fold: Fold<S, E>,
   hasUpcast: boolean,
 ): FoldFingerprint {
-  let maker = known.get(fold)
-  if (maker?.hasUpcast === hasUpcast) return maker
+  let fingerprint = fingerprints.get(fold)
+  if (fingerprint?.hasUpcast === hasUpcast) return fingerprint
   const text = `${fold.initial}\n${fold.apply}`
   const number = texts.get(text) ?? texts.size
   if (number < MAX_TEXTS) texts.set(text, number)
-  maker = {
+  fingerprint = {
     shape: shapeOf(fold.initial()),
     hasUpcast,
-    functions: `${here}/${number}`,
+    functions: `${INSTANCE_ID}/${number}`,
     ...(fold.decrypt === false && { decrypt: false }),
   }
-  known.set(fold, maker)
-  return maker
+  fingerprints.set(fold, fingerprint)
+  return fingerprint
 }
 
 export const OTHER_FUNCTIONS = 'a fold with other functions has saved it under the same name'
 
-/** Returns why a state may not be the one that the fold would make of the same events; undefined if nothing suggests that. */
-export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): string | undefined {
+/**
+ * Returns a reason to suspect that a saved state differs from what this fold would compute, or undefined if there is
+ * none.
+ */
+export function mismatchOf(saved: SavedHead['madeBy'], own: FoldFingerprint): string | undefined {
   if (saved === undefined || saved === 'program' || saved === own) return undefined
-  if (saved.functions !== own.functions && saved.functions.startsWith(here)) {
+  if (saved.functions !== own.functions && saved.functions.startsWith(INSTANCE_ID)) {
     return OTHER_FUNCTIONS
   }
-  if (saved.shape !== own.shape) return 'initial() returned a state with other members then'
+  if (saved.shape !== own.shape)
+    return 'initial() returned a state with other members when it was saved'
   if (saved.decrypt === false && own.decrypt !== false) return 'it was made with decrypt: false'
   if (saved.hasUpcast !== own.hasUpcast) {
     return `it was made ${saved.hasUpcast ? 'with' : 'without'} the option upcast of the store`
@@ -47,7 +52,7 @@ export function doubtAbout(saved: SavedHead['madeBy'], own: FoldFingerprint): st
   return undefined
 }
 
-/** The members of a state and the kinds of their values. */
+/** Describes a state by the names and types of its members. */
 function shapeOf(state: unknown): string {
   const kind = kindOf(state)
   if (kind !== 'Object') return kind

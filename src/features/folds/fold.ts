@@ -1,4 +1,10 @@
 // Validates and applies folds.
+//
+// An event-sourced program has no stored current state. It computes one by applying events to an initial state, and a
+// fold says how. This folder builds three calls on that: `load()` computes a state once (load.ts), `execute()` also
+// appends the events that a decision returns (execute.ts), and `project()` keeps a state up to date (projection.ts).
+// Most of the other files save states so that long histories load quickly, and keep those states correct when events
+// are deleted, expire or are erased. docs/internals/folds.md explains the design.
 import { applyEvent } from '../../base/apply-event.js'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -9,15 +15,15 @@ import type { Cursor } from '../../log/read/reading.js'
 import { applyAll } from '../../log/read/reduce.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import type { EventType, Fold, RecordedEvent } from '../../types/index.js'
-import { copied } from './copying.js'
+import { serialiseState } from './copying.js'
 import { type StateKeys, withKeysOf } from './encrypted-states.js'
 import type { FoldInput } from './input.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 
-/** Returns a fold. It may be an instance of a class, so its functions are called as its methods. */
+/** Validates a fold, and returns it uncopied: it may be a class instance, whose functions must be called as methods. */
 export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> {
-  // A function has a method `apply` too.
+  // A function is refused explicitly, because it has an `apply` method too.
   if (typeof fold !== 'object' || fold === null) {
     throw invalidArgument(
       'fold',
@@ -33,27 +39,27 @@ export function checkFold<S, E extends EventType>(fold: Fold<S, E>): Fold<S, E> 
   if (revision !== undefined) integer(revision, 'fold.revision', 0, MAX)
   if (snapshotEvery !== undefined) integer(snapshotEvery, 'fold.snapshotEvery', 1, MAX)
   if (decrypt !== undefined) boolean(decrypt, 'fold.decrypt')
-  if (name !== undefined && !surviving.has(fold)) checkInitial(fold)
+  if (name !== undefined && !serialisableFolds.has(fold)) checkInitial(fold)
   return fold
 }
 
-/** Folds whose first state was found to survive being copied. */
-const surviving = new WeakSet<object>()
+/** Folds whose initial state is known to survive serialisation. */
+const serialisableFolds = new WeakSet<object>()
 
-/** What a state must be made of to be saved. */
+/** The advice for a state that cannot be saved. */
 export const PLAIN = 'use plain objects, without functions and instances of classes'
 
-/** Refuses a fold with a name whose states could never be saved. */
+/** Refuses a named fold whose states could never be saved. */
 function checkInitial<S, E extends EventType>(fold: Fold<S, E>): void {
   try {
-    copied(fold.initial())
+    serialiseState(fold.initial())
   } catch (error) {
     throw invalidArgument(
       'fold.initial',
       `returns states that cannot be saved, because ${(error as Error).message}: ${PLAIN}; or leave out fold.name`,
     )
   }
-  surviving.add(fold)
+  serialisableFolds.add(fold)
 }
 
 export function checkFactsOf(facts: unknown, argument: string): void {
@@ -76,23 +82,21 @@ function checkName(name: unknown): void {
   }
 }
 
-/** A state, and the number and the last of the events that were applied to it. */
-export interface Applied<S, E extends EventType> {
+/** The result of applying a read: the state, the number of events read, and the last of them. */
+export interface FoldResult<S, E extends EventType> {
   readonly state: S
   readonly count: number
   readonly last: RecordedEvent<E> | undefined
   readonly keys: StateKeys
 }
 
-/**
- * Applies all events that a cursor yields. With `hasPlaintext`, their data keys are added to those of the state.
- */
+/** Applies all events from a cursor. With `hasPlaintext`, it also collects their data keys. */
 export async function applyRead<S, E extends EventType>(
   fold: Fold<S, E>,
   before: { readonly state: S; readonly keys?: StateKeys },
   cursor: Cursor<RecordedEvent<E>>,
   { hasPlaintext, filters }: Pick<FoldInput<E>, 'hasPlaintext' | 'filters'>,
-): Promise<Applied<S, E>> {
+): Promise<FoldResult<S, E>> {
   let { state, keys } = before
   let count = 0
   let last: RecordedEvent<E> | undefined

@@ -1,5 +1,5 @@
-// The part of a load that needs no fold: finding the newest valid snapshots. It runs where the store's files are, so a
-// server does it for its clients, and sends the events that follow in the same answer.
+// Finds the newest valid snapshots, which is the part of a load that needs no fold. A server can therefore do it for
+// its clients, and send the events that follow in the same response.
 
 import { unlessAborted } from '../../base/loop/abort.js'
 import type { StoreContext } from '../../log/context.js'
@@ -7,30 +7,30 @@ import { decodeHead, type StateKey } from '../../log/state/saved-states.js'
 import { isOutdated, type SnapshotOrigin } from '../snapshots/outdated.js'
 import type { Bounds, FoldInput } from './input.js'
 
-/** A snapshot that a load could begin with. */
+/** Asks for a snapshot that a load could start from. */
 export interface WantedState {
   readonly key: StateKey
-  /** Describes the state that the caller has in memory. */
+  /** Describes the state that the caller has cached in memory. */
   readonly recent?: SnapshotOrigin
-  /** Whether the state log may have a better one. */
+  /** Whether the state log may have a newer one. */
   readonly mayBeSaved: boolean
 }
 
 /** A snapshot that no deletion has outdated. */
-export interface FoundState {
+export interface ValidSnapshot {
   readonly offset: number
-  /** The value in the state log. It is missing if the caller's recent state is the newest. */
+  /** The value from the state log. It is absent if the caller's cached state is the newest. */
   readonly saved?: Uint8Array
 }
 
-/** Returns what was found for each wanted state, or null. */
+/** Returns the newest valid snapshot for each lookup, or null where there is none. */
 export async function findStates(
   { session, state, isLimited }: StoreContext,
   input: Pick<FoldInput<never>, 'entity' | 'isWithin'>,
   wanted: readonly WantedState[],
   { asOf, signal }: Bounds,
-): Promise<(FoundState | null)[]> {
-  const found: (FoundState | null)[] = []
+): Promise<(ValidSnapshot | null)[]> {
+  const found: (ValidSnapshot | null)[] = []
   for (const { key, recent, mayBeSaved } of wanted) {
     // A limited token may not read the state log.
     let saved = mayBeSaved && !isLimited ? state.snapshotNow(key) : undefined

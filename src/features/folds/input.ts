@@ -1,5 +1,7 @@
-// The input of a state: the events of an entity, or all that match filters. Each input has offsets between its events, and a
-// condition that fails an append if the input has advanced past an offset.
+// A state's input is the events that it is computed from: those of one entity, or all that match a query. This file
+// hides the difference from `load()` and `execute()`. An offset marks progress through an input: a version for an
+// entity, and a position for a query. Each input also provides the append condition that fails if it has advanced past
+// an offset.
 
 import { describe } from '../../base/describe.js'
 import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../../base/errors.js'
@@ -27,15 +29,15 @@ import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
 import { REFUSE_LOST_STATE } from './calls.js'
 import type { StateKeys } from './encrypted-states.js'
 
-/** What a fold says about the events that it gets. */
-type Needs = { readonly [K in 'facts' | 'decrypt']?: Fold<unknown>[K] | undefined }
+/** The options of a fold that determine how its events are read. */
+type InputOptions = { readonly [K in 'facts' | 'decrypt']?: Fold<unknown>[K] | undefined }
 
-/** Where a read of events ends, and what stops it. */
+/** The last position that a read includes, and the signal that aborts it. */
 export type Bounds = Pick<Window, 'signal'> & { readonly asOf?: number }
 
 const ONE_EVENT = { limit: 1, decrypt: false }
 
-/** A state, and the offset of its input up to which it goes. */
+/** A state, and the offset of its input up to which it is complete. */
 export interface StateAtOffset<S> {
   readonly state: S
   readonly offset: number
@@ -51,48 +53,54 @@ export interface ReadOffset {
 /** The events of an input that follow an offset. -1 is the offset before all events. */
 export interface InputRange {
   readonly after: number
-  /** Set for some facts of an entity, which are found by position: the first position, and the entity's newest event. */
+  /**
+   * Set when only some facts of an entity are read, which is done by position. `from` is the first position to read,
+   * and `end` is the entity's newest event.
+   */
   readonly from?: number
   readonly end?: ReadOffset
 }
 
 export interface FoldInput<E extends EventType> {
-  /** Identifies the input among others. */
+  /** Identifies the input, for example to lock it. */
   readonly key: string
   /** Undefined for a query. */
   readonly entity: string | undefined
-  /** The filters of a query, as they were given. */
+  /** A query's filters, before they are narrowed to the fold's facts. */
   readonly given?: readonly CheckedFilter[]
-  /** The facts that the state is about, if these are not all. */
+  /** The facts that the fold lists, or undefined if it takes all. */
   readonly facts: readonly string[] | undefined
-  /** The filters of its events, unless they are those of one entity. */
+  /** A query's filters, narrowed to the fold's facts. Undefined for an entity. */
   readonly filters?: readonly CheckedFilter[]
-  /** Selects the input among the events of a command's own append. Undefined if all belong to it. */
+  /** Selects the events of a command's own append that belong to the input. Undefined if all of them do. */
   readonly ownFilters: readonly CheckedFilter[] | undefined
-  /** Whether its events may come with plaintext. */
+  /** Whether its events may have decrypted payloads. */
   readonly hasPlaintext: boolean
-  /** Makes the cursor for a read of its events. */
+  /** Creates a cursor that reads the input's events. */
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>>
   rangeAfter(offset: number, bounds: Bounds): InputRange | Promise<InputRange>
-  /** Packs the read of a range. */
+  /** Encodes the read of a range for the engine. */
   specOf(range: InputRange, bounds: Bounds): Uint8Array
-  /** Returns the offset after a range that was read up to a head. */
+  /**
+   * Returns the offset reached by reading a range. `head` is the log's head at the time, and `last` the last event
+   * read.
+   */
   endOf(range: InputRange, head: number, last: RecordedEvent<E> | undefined): ReadOffset
   /** Returns the offset after a command's own append. */
   offsetAfter(receipt: Receipt): number
-  /** Whether the log had reached an offset when it ended with a position. */
+  /** Whether an offset lies at or before the position `asOf`. */
   isWithin(offset: number, asOf: number): boolean | Promise<boolean>
-  /** Returns the error for events after an offset that a state needs and that only retention rules hide, or that are lost. */
+  /** Returns an error if the state needs events after an offset that have expired, or were lost to damage. */
   hiddenAfter(
     offset: number,
     bounds: Bounds,
     fold: string | undefined,
   ): Promise<TetralogError | undefined>
-  /** Names the snapshots of a fold. */
+  /** Returns the key under which a fold's snapshot of this input is saved. */
   stateKey(fold: string): StateKey
-  /** Makes an append fail if there are events after an offset. */
+  /** Returns the append options that make an append fail if the input has events after an offset. */
   condition(offset: number): Pick<AppendOptions, 'expect' | 'unless'>
-  /** Whether an append has failed because of that condition. */
+  /** Whether an append failed because of that condition. */
   isConflict(error: TetralogError): boolean
 }
 
@@ -100,20 +108,20 @@ abstract class Input<E extends EventType> {
   readonly facts: readonly string[] | undefined
   readonly hasPlaintext: boolean
   declare readonly filters?: readonly CheckedFilter[]
-  protected readonly open: StoreContext
-  /** The fold's option. */
+  protected readonly context: StoreContext
+  /** The fold's `decrypt` option. */
   readonly #decrypt: boolean | undefined
 
-  constructor(open: StoreContext, { facts, decrypt }: Needs) {
+  constructor(context: StoreContext, { facts, decrypt }: InputOptions) {
     this.facts = facts
-    this.hasPlaintext = open.session.keys !== undefined && decrypt !== false
-    this.open = open
+    this.hasPlaintext = context.session.keys !== undefined && decrypt !== false
+    this.context = context
     this.#decrypt = decrypt
   }
 
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>> {
     const window = { signal, decrypt: this.#decrypt }
-    return new Cursor(eventRequest<E>(this.open.session, window, spec, this.filters))
+    return new Cursor(eventRequest<E>(this.context.session, window, spec, this.filters))
   }
 }
 
@@ -121,8 +129,8 @@ abstract class Input<E extends EventType> {
 export class EntityInput<E extends EventType> extends Input<E> implements FoldInput<E> {
   readonly entity: string
 
-  constructor(open: StoreContext, entity: string, needs: Needs) {
-    super(open, needs)
+  constructor(context: StoreContext, entity: string, inputOptions: InputOptions) {
+    super(context, inputOptions)
     this.entity = entity
   }
 
@@ -153,8 +161,8 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
 
   async isWithin(version: number, asOf: number): Promise<boolean> {
     if ((await this.#first({ after: version - 1, asOf })) !== undefined) return true
-    // A retention rule may have hidden the event.
-    return (await newestExpired(this.open.session, this.entity, version - 1, asOf)) >= 0
+    // The event with that version may have expired.
+    return (await newestExpired(this.context.session, this.entity, version - 1, asOf)) >= 0
   }
 
   async hiddenAfter(
@@ -163,10 +171,10 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
     fold: string | undefined,
   ): Promise<TetralogError | undefined> {
     const state = { name: fold, facts: this.facts }
-    const expired = await newestNeeded(this.open, this.entity, state, version, asOf)
+    const expired = await newestNeeded(this.context, this.entity, state, version, asOf)
     if (expired < 0) return undefined
     const loss = await lossAmong(
-      this.open.session,
+      this.context.session,
       [this.#filter()],
       asOf === undefined ? {} : { asOf },
     )
@@ -192,13 +200,13 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
     return this.facts === undefined ? { entity } : { entity, fact: this.facts }
   }
 
-  /** Returns the first event of any fact in a window, as a list. Its payload stays encrypted. */
+  /** Reads the first event of any fact in a window, without decrypting it. The result has at most one element. */
   #first(window: Window): Promise<RecordedEvent[] | undefined> {
     const spec = () => streamSpec(this.entity, window, 1)
-    return new Cursor(eventRequest(this.open.session, ONE_EVENT, spec)).pull()
+    return new Cursor(eventRequest(this.context.session, ONE_EVENT, spec)).pull()
   }
 
-  /** The range ends with the newest event of any fact, because the expected version covers all of them. */
+  /** The range ends at the newest event of any fact, because an expected version counts all of them. */
   async #rangeOfFacts(after: number, asOf: number | undefined): Promise<InputRange> {
     const [newest] = (await this.#first({ asOf, backwards: true })) ?? []
     const { version = -1, position = -1 } = newest ?? {}
@@ -206,8 +214,8 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
       const [next] = after < 0 ? [] : ((await this.#first({ after, asOf: position })) ?? [newest])
       return { after, from: next?.position ?? 0, end: { offset: version, position } }
     }
-    const { session } = this.open
-    // A snapshot outlives deletions of other facts, which may have taken the event of its version.
+    const { session } = this.context
+    // A snapshot stays valid when events of other facts are deleted, so the event with its version may be gone.
     const offset =
       version === after || session.isAtEpoch(0)
         ? after
@@ -219,21 +227,20 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
 /** The events that match filters. Its offsets are positions. */
 export class MatchInput<E extends EventType> extends Input<E> implements FoldInput<E> {
   readonly entity = undefined
-  /** Begins with a NUL, which no entity has. */
+  /** Starts with a NUL, so that it cannot collide with an entity's name. */
   readonly key: string
   readonly given: readonly CheckedFilter[]
-  /** The filters of the events that the state is made of. */
   override readonly filters: readonly CheckedFilter[]
 
-  /** A server passes the `key` of its client. */
+  /** A server passes the `key` that its client computed. */
   constructor(
-    open: StoreContext,
+    context: StoreContext,
     given: readonly CheckedFilter[],
-    needs: Needs,
+    inputOptions: InputOptions,
     key = `\0${stringifyJson(given)}`,
   ) {
-    super(open, needs)
-    const { facts } = needs
+    super(context, inputOptions)
+    const { facts } = inputOptions
     this.key = key
     this.given = given
     this.filters = facts === undefined ? given : given.map((filter) => withFacts(filter, facts))
@@ -263,13 +270,16 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
     return position <= asOf
   }
 
-  /** Only a read model is to have what nobody sees any more, and it is all in its saved state. */
+  /**
+   * A query's state normally just omits expired events. Only a projection must include them, and only its saved state
+   * has them. So this checks for expired events only when a named fold starts without a snapshot.
+   */
   async hiddenAfter(
     position: number,
     { asOf }: Bounds,
     fold: string | undefined,
   ): Promise<TetralogError | undefined> {
-    const { session, writer } = this.open
+    const { session, writer } = this.context
     if (!session.native.hasExpired) return undefined
     const loss = await lossAmong(session, this.filters, {
       after: position,
@@ -298,7 +308,9 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 }
 
-/** Each filter is combined with each of a fold's facts, so a server limits their product before it does that work. */
+/**
+ * Estimates the work of combining each filter with each of a fold's facts, so that a server can limit it beforehand.
+ */
 export function combinationsOf(
   filters: readonly Pick<CheckedFilter, 'fact'>[],
   facts: readonly unknown[],
@@ -307,7 +319,7 @@ export function combinationsOf(
   return patterns * Math.max(facts.length, 1)
 }
 
-/** Leaves only some facts to a filter. */
+/** Narrows a filter to the listed facts. */
 function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilter {
   const matching = (one: string | Glob): string[] =>
     facts.filter((fact) =>
@@ -317,34 +329,37 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
   return Object.freeze({ ...filter, fact: Object.freeze([...fact]) })
 }
 
-/** Returns the input for the filters of a program. The values of searchable fields get no further than this. */
+/**
+ * Returns the input for a caller's filters. Values of searchable fields are replaced by their blind index entries here.
+ */
 export function matchInputOf<E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   given: readonly CheckedFilter[],
-  needs: Needs,
+  inputOptions: InputOptions,
 ): MatchInput<E> {
-  const input = new MatchInput<E>(open, given, needs)
-  const { personal } = open.session
+  const input = new MatchInput<E>(context, given, inputOptions)
+  const { personal } = context.session
   if (personal === undefined) return input
   const filters = personal.blind(input.filters, 'over')
-  if (needs.decrypt === false && personal.hasSearch(filters)) {
+  if (inputOptions.decrypt === false && personal.hasSearch(filters)) {
     const problem =
       'cannot be false over a search for an encrypted value, because an erasure changes what matches: leave it out'
     throw invalidArgument('fold.decrypt', problem)
   }
-  return filters === input.filters ? input : new MatchInput<E>(open, filters, needs)
+  return filters === input.filters ? input : new MatchInput<E>(context, filters, inputOptions)
 }
 
 export function inputOf<E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   over: unknown,
-  needs: Needs,
+  inputOptions: InputOptions,
   call: 'load' | 'execute',
 ): EntityInput<E> | MatchInput<E> {
-  open.session.refuseIfClosed()
-  if (typeof over === 'string') return new EntityInput(open, entityName(over, call), needs)
+  context.session.refuseIfClosed()
+  if (typeof over === 'string')
+    return new EntityInput(context, entityName(over, call), inputOptions)
   if (typeof over === 'object' && over !== null) {
-    return matchInputOf(open, followedFilters(over, 'over'), needs)
+    return matchInputOf(context, followedFilters(over, 'over'), inputOptions)
   }
   throw invalidArgument(
     'over',

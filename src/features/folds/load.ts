@@ -1,4 +1,4 @@
-// Loads states that are folded from events.
+// Implements `load()`, and the loading that `execute()` and `project()` share with it.
 
 import { unlessAborted } from '../../base/loop/abort.js'
 import { isThenable } from '../../base/thenable.js'
@@ -27,69 +27,71 @@ import { askServer, CONTENDED, type HistoryRequest } from './remote-history.js'
 import { candidatesOf, keepState, newer, savedSnapshot, snapshotsFrom } from './snapshots.js'
 
 export async function load<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   over: unknown,
   options: unknown,
 ): Promise<Loaded<S> | LoadedOver<S>> {
   const checked = checkFold(fold)
-  const input = inputOf<E>(open, over, checked, 'load')
+  const input = inputOf<E>(context, over, checked, 'load')
   const { partial, asOf: given } = loadOptions(options)
-  const asOf = typeof given === 'object' ? await positionAt(open.session, given) : given
+  const asOf = typeof given === 'object' ? await positionAt(context.session, given) : given
   const bounds = asOf === undefined ? {} : { asOf }
-  const { state, offset } = await loadState(open, checked, input, bounds, partial)
+  const { state, offset } = await loadState(context, checked, input, bounds, partial)
   if (input instanceof EntityInput) return { state, version: offset }
   return { state, head: offset, ...input.condition(offset) }
 }
 
-/** What a command adds to the load of its state. */
+/** The extra parameters of a load that is part of a command. */
 export interface Command {
   readonly idempotencyKey: Uint8Array | undefined
-  /** Set if it may have rivals in other processes. */
+  /** Set if other processes may run commands on the same input. */
   readonly lock: SharedLock | undefined
 }
 
 export interface LoadedState<S> extends StateAtOffset<S> {
-  /** Whether a server has read all events, and then found no append with the command's idempotency key, if it has one. */
+  /**
+   * Whether the server sent all events, and has already checked that the command's idempotency key, if any, is unused.
+   */
   readonly isChecked: boolean
 }
 
 /**
- * Takes the newest snapshot, and applies what follows it. Rejects if retention rules have hidden some of that which the
- * state needs, unless it may be a partial one. A command first waits for the lock if others compete for its input.
+ * Starts from the newest usable snapshot, and applies the events after it. Rejects if events that the state needs have
+ * expired, unless `partial` is set. A command first queues for the shared lock if its input is contended.
  */
 export async function loadState<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   bounds: Bounds,
   partial: boolean,
   command?: Command,
 ): Promise<LoadedState<S>> {
-  const { native } = open.session
+  const { native } = context.session
   const { deletionEpoch, expiries } = native
-  const candidates = candidatesOf(open, fold, input)
+  const candidates = candidatesOf(context, fold, input)
   const wanted = candidates.map((one) => one.wanted)
-  const request = open.connection && requestOf(fold, input, wanted, bounds, command)
-  const sent = request && (await unlessAborted(askServer(open, request), bounds.signal))
+  const request = context.connection && requestOf(fold, input, wanted, bounds, command)
+  const sent = request && (await unlessAborted(askServer(context, request), bounds.signal))
   const mayYield = command?.lock?.isRequested === false
-  if (sent === CONTENDED || (mayYield && sent === undefined && open.contention.has(input.key))) {
+  if (sent === CONTENDED || (mayYield && sent === undefined && context.contention.has(input.key))) {
     await command?.lock?.join()
-    return loadState(open, fold, input, bounds, partial, command)
+    return loadState(context, fold, input, bounds, partial, command)
   }
 
-  const found = sent?.states ?? (await findStates(open, input, wanted, bounds))
+  const found = sent?.states ?? (await findStates(context, input, wanted, bounds))
   const snapshot = found.some(Boolean)
-    ? newer(await snapshotsFrom(open, fold, input, candidates, found))
+    ? newer(await snapshotsFrom(context, fold, input, candidates, found))
     : undefined
   const offset = snapshot?.offset ?? -1
-  // The server cannot know whether this fold can use the snapshot that it has found.
+  // The server's events are of use only if this fold accepted the snapshot that the server found.
   const history = sent?.range.after === offset ? sent : undefined
   const finding = history?.range ?? input.rangeAfter(offset, bounds)
-  // Awaiting what is there already would take time in each call.
+  // An unnecessary `await` would slow down every load.
   const range = isThenable(finding) ? await finding : finding
   const before = snapshot ?? { state: fold.initial() }
-  const cursor = cursorOver(open.session, input, range, bounds, history?.batch)
+  const cursor = cursorOver(context.session, input, range, bounds, history?.batch)
   const { last, state, count, keys } = await applyRead(fold, before, cursor, input)
   const end = input.endOf(range, cursor.head, last)
   const isComplete = history?.isComplete === true
@@ -102,24 +104,24 @@ export async function loadState<S, E extends EventType>(
     isChecked: isComplete,
   }
 
-  // Looked up last, because events may have been hidden while others were read.
+  // Checked last, because events may have expired during the read.
   const { hasExpired } = native
   const hidden =
     hasExpired && !isComplete ? await input.hiddenAfter(offset, bounds, fold.name) : undefined
   if (hidden !== undefined || (hasExpired && native.expiries !== expiries)) {
-    // A snapshot that was saved since, perhaps by another process, may contain them.
-    const latest = await savedSnapshot(open, fold, input, bounds)
+    // A snapshot that was saved meanwhile, perhaps by another process, may cover the expired events.
+    const latest = await savedSnapshot(context, fold, input, bounds)
     if (latest !== undefined && latest.offset > offset)
-      return loadState(open, fold, input, bounds, partial, command)
+      return loadState(context, fold, input, bounds, partial, command)
     if (hidden !== undefined && !partial) throw hidden
   }
-  // An older state must not replace a newer one, nor a partial one a complete one.
+  // A past state must not replace a newer one, and a partial state must not replace a complete one.
   if (bounds.asOf === undefined && hidden === undefined)
-    keepState(open, fold, input, loaded, snapshot?.unsaved ?? 0, { deletionEpoch, expiries })
+    keepState(context, fold, input, loaded, snapshot?.unsaved ?? 0, { deletionEpoch, expiries })
   return loaded
 }
 
-/** Members that are not set are left out, because each would cost time on the way. */
+/** Builds the request for a server. Unset members are omitted, because each one costs time to serialise. */
 function requestOf<S, E extends EventType>(
   { name }: Fold<S, E>,
   { key, given, facts }: FoldInput<E>,
@@ -137,7 +139,7 @@ function requestOf<S, E extends EventType>(
   return request
 }
 
-/** Reads a range. `first` is its first batch, if a server has sent that. */
+/** Returns a cursor over a range. `first` is its first batch, if the server has already sent it. */
 function cursorOver<E extends EventType>(
   session: Session,
   input: FoldInput<E>,

@@ -1,4 +1,5 @@
-// The state of a projection, as far as it is saved.
+// The saved side of a projection. It loads the state that the projection starts from, saves the state periodically, and
+// answers the writer, which asks projections to catch up and save before a retention rule expires their events.
 
 import { messageOf } from '../../base/describe.js'
 import { fromNative, hasCode } from '../../base/errors.js'
@@ -16,7 +17,7 @@ import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import {
   BEGIN_MODEL,
-  type ModelStart,
+  type ProjectionStart,
   REFUSE_LOST_STATE,
   RUN_MODEL,
   SAVE_MODEL,
@@ -26,101 +27,103 @@ import { encryptState, hasErased } from './encrypted-states.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { loadState } from './load.js'
-import type { ModelReply, ModelRequest } from './running-model.js'
+import type { ProjectionReply, ProjectionRequest } from './running-model.js'
 import {
   copyState,
-  EVERY_EVENTS,
+  DEFAULT_SNAPSHOT_EVERY,
   isDue,
   newer,
   snapshotsOf,
-  warnOfDoubt,
+  warnOfMismatch,
   warnUnsaved,
 } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
-/** The shortest time between two saved states, unless a retention rule needs one. */
-const SAVE_MS = 60_000
-/** After a state was copied, which holds up the program, this many times as long passes before the next copy. */
-const REST = 100
+/** The minimum time between two saves, unless a retention rule needs one sooner. */
+const MIN_SAVE_INTERVAL_MS = 60_000
+/** Serialising a state blocks the event loop, so the next save waits this many times as long as the last one took. */
+const COOLDOWN_FACTOR = 100
 /** The largest state that is saved. */
 const MAX_BYTES = 512 << 20
 const HAS_PLAINTEXT =
-  'its state has decrypted payloads, and one erasure would destroy it: give its fold decrypt: false'
+  'its state has decrypted payloads, and one erasure would destroy it: set decrypt: false on its fold'
 
-/** The projection whose state it is. */
+/** What this class needs from the projection that it belongs to. */
 export interface ProjectionProgress<S> {
   position(): number
-  /** The present state. Throws if an event was applied in part. */
-  present(): StateAtOffset<S>
-  /** Resolves when the state has everything up to a position. */
+  /** Returns the current state. Throws if `apply` failed partway through an event. */
+  current(): StateAtOffset<S>
+  /** Resolves when the state includes all events up to a position. */
   reach(position: number): Promise<unknown>
 }
 
-export class ModelState<S, E extends EventType> implements OwnModel {
+export class ProjectionState<S, E extends EventType> implements OwnModel {
   readonly key: StateKey | undefined
   readonly fold: string
   readonly functions: string
+  /** Resolves to the saved state that the projection starts from, if there is one. */
   readonly begun: Promise<StateAtOffset<S> | undefined>
   #hasBegun = false
-  /** Whether another process may have saved a newer state while it began. */
+  /** Whether the start must be repeated, because another process may have saved a newer state during it. */
   #isOvertaken = false
-  /** Whether states may be saved: not by a store that only reads, nor with a token that may only read. */
+  /** False for a read-only store or token, and once the state may lack events. */
   #maySave: boolean
-  readonly #open: StoreContext
+  readonly #context: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
   readonly #projection: ProjectionProgress<S>
   readonly #end: (error?: unknown) => void
-  #alive: Timer | undefined
-  /** Number of events since the last saved state, and the time of that or of the beginning. */
+  #heartbeat: Timer | undefined
+  /** The number of events applied since the last save. */
   #unsaved = 0
+  /** The time of the last save, or of the start. */
   #savedAt: number
-  /** Until then the state is not copied again, unless it is the last time. */
-  #restsUntil = Number.NEGATIVE_INFINITY
-  /** Number of deletions after which readers saw the events as the state has them. Those that are deleted later stay. */
+  /** Before this time, the state is not saved periodically or for a retention rule. Closing still saves it. */
+  #cooldownUntil = Number.NEGATIVE_INFINITY
+  /** The deletion epoch that the state reflects. Events that are deleted later stay in the running state. */
   #deletionEpoch: number
-  /** Loads a state in the async context in which the projection was made. */
+  /** Loads a state in the async context in which the projection was created. */
   readonly #load = inPresentContext(loadState<S, E>)
-  /** One state is saved after the other. */
+  /** Serialises saves. */
   readonly #saving = new Mutex()
   #periodicSave: Promise<void> | undefined
 
   constructor(
-    open: StoreContext,
+    context: StoreContext,
     fold: Fold<S, E>,
     input: MatchInput<E>,
     projection: ProjectionProgress<S>,
     partial: boolean,
   ) {
-    this.#open = open
+    this.#context = context
     this.#fold = fold
     this.#input = input
     this.#projection = projection
-    this.#savedAt = open.time.now()
-    this.#deletionEpoch = open.session.native.deletionEpoch
+    this.#savedAt = context.time.now()
+    this.#deletionEpoch = context.session.native.deletionEpoch
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
-    this.functions = fingerprintOf(fold, open.session.hasUpcast).functions
-    this.#maySave = open.maySaveState
+    this.functions = fingerprintOf(fold, context.session.hasUpcast).functions
+    this.#maySave = context.maySaveState
     const isOther = ({ key, functions }: OwnModel): boolean =>
       key !== undefined && key === this.key && functions !== this.functions
-    if ([...open.ownModels].some(isOther)) warnOfDoubt(this.fold, OTHER_FUNCTIONS, false)
-    open.ownModels.add(this)
+    if ([...context.ownModels].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
+    context.ownModels.add(this)
     const running = new AbortController()
     if (this.#maySave) {
       const call = {
         signal: running.signal,
-        ask: (request: ModelRequest) => this.#answer(request),
+        ask: (request: ProjectionRequest) => this.#answer(request),
       }
-      // Filters that are refused fail the beginning too.
-      open.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
+      // Errors are ignored here, because invalid filters also make `#begin()` fail.
+      context.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
     }
     this.#end = (error) => {
-      // The writer puts the reason into a warning, where a message that quotes a payload must not go.
-      const reason = () => (input.hasPlaintext ? 'it has stopped with an error' : messageOf(error))
+      // The writer puts the reason into a warning, so it must not be a message that could quote decrypted data.
+      const reason = () => (input.hasPlaintext ? 'it stopped with an error' : messageOf(error))
       running.abort(error === undefined ? undefined : reason())
-      open.ownModels.delete(this)
-      this.#alive?.cancel()
+      context.ownModels.delete(this)
+      this.#heartbeat?.cancel()
     }
     this.begun = this.#begin(partial)
   }
@@ -130,102 +133,111 @@ export class ModelState<S, E extends EventType> implements OwnModel {
   }
 
   /**
-   * Counts events that were applied, and starts to save the state if it is time. The projection must not wait for the save: that
-   * needs the node, which may itself be waiting for the projection before it applies a retention rule.
+   * Counts applied events, and starts a save in the background if one is due. The projection must not wait for it. A
+   * save needs the node to make progress, and the node may be waiting for the projection before it applies a retention
+   * rule.
    */
   add(events: number): void {
     this.#unsaved += events
-    const isTime = this.#open.time.now() - this.#savedAt >= SAVE_MS && now() >= this.#restsUntil
+    const isTime =
+      this.#context.time.now() - this.#savedAt >= MIN_SAVE_INTERVAL_MS &&
+      now() >= this.#cooldownUntil
     if (!isTime || !isDue(this.#fold, this.#unsaved)) return
     this.#periodicSave ??= this.#save(false)
-      // Retention rules report it if a state cannot be saved, and else only time is lost.
+      // A failed save only costs time at the next start. If a retention rule depends on it, the rule warns.
       .catch(() => {})
       .then(() => {
         this.#periodicSave = undefined
       })
   }
 
-  /** Makes the state again, up to the head, without what was erased. */
-  async remake(partial: boolean): Promise<StateAtOffset<S>> {
-    const { native } = this.#open.session
+  /** Rebuilds the state up to the head, without the erased data. */
+  async rebuild(partial: boolean): Promise<StateAtOffset<S>> {
+    const { native } = this.#context.session
     const { deletionEpoch } = native
-    const state = await this.#load(this.#open, this.#fold, this.#input, {}, partial)
+    const state = await this.#load(this.#context, this.#fold, this.#input, {}, partial)
     const events = querySpec(this.filters, {}, undefined)
     if (this.key === undefined && native.hasExpired && (await native.mayHaveExpired(events))) {
       warn(
         'TETRALOG_READ_MODEL_PARTIAL',
-        'A read model without a name was made again after an erasure, and lacks events that retention rules have hidden: give its fold a name, or decrypt: false.',
+        'A projection without a name was rebuilt after an erasure, and lacks events that retention rules have hidden: set name or decrypt: false on its fold.',
       )
     }
     this.#deletionEpoch = deletionEpoch
-    this.#unsaved += this.#fold.snapshotEvery ?? EVERY_EVENTS
+    this.#unsaved += this.#fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY
     return state
   }
 
-  /** Saves the last state, unless it is broken. `error` is what has broken it. */
+  /** Saves the final state and unregisters the projection. Nothing is saved if it stopped with an `error`. */
   async end(error?: unknown): Promise<void> {
     if (error === undefined) await this.#save(false).catch(() => {})
     this.#end(error)
   }
 
-  async #answer(request: ModelRequest): Promise<ModelReply> {
-    // A node warns by itself if its journal is unavailable.
-    const why = await this.#do(request).catch((error: unknown) =>
+  async #answer(request: ProjectionRequest): Promise<ProjectionReply> {
+    // An unavailable journal counts as temporary. The node issues its own warning about it.
+    const why = await this.#handle(request).catch((error: unknown) =>
       hasCode(error, 'ERR_JOURNAL') ? '' : (fromNative(error) as Error).message,
     )
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
   }
 
-  /** Does what the writer asks for. Says why it cannot; '' if that will pass. */
-  async #do(request: ModelRequest): Promise<string | undefined> {
+  /**
+   * Handles a request from the writer. Returns undefined on success, '' for a temporary obstacle, and otherwise the
+   * reason.
+   */
+  async #handle(request: ProjectionRequest): Promise<string | undefined> {
     if (request.to === 'tell') return undefined
     if (request.to === 'renew') return this.#renew().then(() => undefined)
     if (request.to === 'lack') return void this.#stopSaving()
-    if (request.to === 'pass') return void (await this.#pass(request.position))
+    if (request.to === 'pass') return void (await this.#catchUpForExpiry(request.position))
     if (!this.#hasBegun) return ''
     await this.#projection.reach(request.position)
     if (this.key === undefined || request.to === 'reach') return undefined
-    if (this.#projection.present().keys !== undefined) return HAS_PLAINTEXT
-    if (now() < this.#restsUntil) return ''
+    if (this.#projection.current().keys !== undefined) return HAS_PLAINTEXT
+    if (now() < this.#cooldownUntil) return ''
     await this.#save(true)
     return undefined
   }
 
-  /** Its beginning may wait for the node that asks this, so it is repeated instead of awaited. */
-  async #pass(position: number): Promise<void> {
+  /**
+   * Catches up before another node's rule is applied. A projection that is still starting may itself be waiting for
+   * this node, so its start is repeated instead of awaited.
+   */
+  async #catchUpForExpiry(position: number): Promise<void> {
     if (this.#hasBegun) await this.#projection.reach(position)
     else this.#isOvertaken = true
   }
 
-  /** The saved state is then that of a node which has had all events. */
+  /** Stops saving a state that may lack events, so that it cannot replace the complete state of another node. */
   #stopSaving(): void {
     this.#maySave = false
     warn(
       'TETRALOG_READ_MODEL_PARTIAL',
-      `The read model '${this.fold}' may lack events, because the retention rule of another node has hidden some before it reached them: close it, and project again.`,
+      `The projection '${this.fold}' may lack events, because a retention rule on another node hid some before it reached them: close it, and call project() again.`,
     )
   }
 
-  /** Takes the saved state, if there is one. */
+  /** Loads the saved state, if there is one, and records the start with the writer. */
   async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
     const { key } = this
-    refuseInvalid(this.#open.session, this.filters)
-    const read = () => snapshotsOf(this.#open, this.#fold, this.#input, {})
+    refuseInvalid(this.#context.session, this.filters)
+    const read = () => snapshotsOf(this.#context, this.#fold, this.#input, {})
     let snapshot: StateAtOffset<S> | undefined
     let seen = -1
     do {
       this.#isOvertaken = false
       const [plain, encrypted] = await read()
       snapshot = newer([plain, encrypted])
-      // Retention rules must not rely on a state that an erasure destroys.
+      // Only the plain state counts for retention, because an erasure can destroy the encrypted one.
       const after = plain?.offset ?? -1
       const loss = partial
         ? undefined
-        : await lossAmong(this.#open.session, this.filters, { after })
+        : await lossAmong(this.#context.session, this.filters, { after })
       if (loss !== undefined) throw loss
       if (key === undefined) continue
       const start = { key, name: this.fold, filters: this.filters, position: after, partial, seen }
-      const savedSince = await this.#tellWriter(start).catch(async (error: unknown) => {
+      const savedSince = await this.#registerStart(start).catch(async (error: unknown) => {
         const [saved] = hasCode(error, 'ERR_HISTORY_HIDDEN') ? await read() : []
         if (saved === undefined || saved.offset <= after) throw error
         return saved.offset
@@ -233,16 +245,19 @@ export class ModelState<S, E extends EventType> implements OwnModel {
       if (savedSince === undefined) continue
       seen = savedSince
       this.#isOvertaken = true
-      this.#open.recentStates.delete(key)
+      this.#context.recentStates.delete(key)
     } while (this.#isOvertaken)
-    if (key !== undefined) this.#stayAlive()
+    if (key !== undefined) this.#scheduleHeartbeat()
     this.#hasBegun = true
     return snapshot
   }
 
-  /** Rejects if rules have hidden what the state would lack. Returns the position of a state that may be newer. */
-  async #tellWriter(start: ModelStart): Promise<number | undefined> {
-    const { writer } = this.#open
+  /**
+   * Records the start with the writer. Rejects if events have expired that the state would lack. Returns the position
+   * of a saved state that may be newer, if there is one.
+   */
+  async #registerStart(start: ProjectionStart): Promise<number | undefined> {
+    const { writer } = this.#context
     if (this.#maySave || !writer.isOverRpc) return writer.call(BEGIN_MODEL, start)
     await writer
       .call(REFUSE_LOST_STATE, { key: start.key, hasState: start.position >= 0 })
@@ -252,81 +267,89 @@ export class ModelState<S, E extends EventType> implements OwnModel {
     return undefined
   }
 
-  /** Lets rules know each day that it runs, however few events come. The timer must not keep the store. */
-  #stayAlive(): void {
-    const { time } = this.#open
+  /**
+   * Reports once a day that the projection is running, even if no events arrive, so that retention rules keep waiting
+   * for it. The timer must not prevent the store from being garbage collected.
+   */
+  #scheduleHeartbeat(): void {
+    const { time } = this.#context
     if (!this.#maySave) return
     const weak = new WeakRef(this)
-    this.#alive = time.after(DAY_MS, () => {
+    this.#heartbeat = time.after(DAY_MS, () => {
       const running = weak.deref()
       if (running !== undefined) running.#touch()
     })
-    this.#alive.unref()
+    this.#heartbeat.unref()
   }
 
   #touch(): void {
-    if (this.key !== undefined) this.#open.writer.call(TOUCH_MODEL, this.key).catch(() => {})
-    this.#stayAlive()
+    if (this.key !== undefined) this.#context.writer.call(TOUCH_MODEL, this.key).catch(() => {})
+    this.#scheduleHeartbeat()
   }
 
-  /** Passes the deletions so far, if they concern no event that was read or may have been. */
+  /**
+   * Advances to the current deletion epoch, unless the deletions since affect events that the projection may have read.
+   */
   async #renew(): Promise<void> {
-    const { session } = this.#open
+    const { session } = this.#context
     const { deletionEpoch } = session.native
     const version = session.native.newest()
     const read = { forgettings: this.#deletionEpoch, version, filters: this.filters }
     if (!(await isOutdated(session, read, undefined))) this.#deletionEpoch = deletionEpoch
   }
 
-  /** Rejects with what keeps the state from being saved. */
+  /** Saves the state, and rejects if that fails. `isNeeded` means that a retention rule is waiting for it. */
   #save(isNeeded: boolean): Promise<void> {
     return this.#saving.run(() => this.#saveNow(isNeeded))
   }
 
   async #saveNow(isNeeded: boolean): Promise<void> {
-    const { session, info } = this.#open
+    const { session, info } = this.#context
     const count = this.#unsaved
     if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
     const { filters } = this
-    const current = this.#projection.present()
-    const made = { forgettings: this.#deletionEpoch, version: current.offset, filters }
-    // Copied before anything is awaited, because the projection goes on.
-    const write = this.#copy(this.key, current, this.#deletionEpoch)
+    const snapshot = this.#projection.current()
+    const made = { forgettings: this.#deletionEpoch, version: snapshot.offset, filters }
+    // Serialise before the first `await`, because the projection keeps applying events.
+    const write = this.#copy(this.key, snapshot, this.#deletionEpoch)
     if (!(await isOutdated(session, made, undefined))) {
       if (await write()) this.#unsaved -= count
     } else if (isNeeded) {
-      // What was deleted stays in the state of the projection, but never in a saved one.
+      // Deleted events stay in the running state, but must never be saved, so a clean state is loaded instead.
       const { deletionEpoch } = session.native
-      const state = await this.#load(this.#open, this.#fold, this.#input, {}, false)
+      const state = await this.#load(this.#context, this.#fold, this.#input, {}, false)
       await this.#copy(this.key, state, deletionEpoch)()
     }
   }
 
-  /** Copies a state, and returns a function that saves the copy. That returns false if a newer copy is needed. */
+  /**
+   * Serialises a state, and returns a function that saves it. That function returns false if a deletion has outdated
+   * the copy.
+   */
   #copy(
     plainKey: StateKey,
-    current: StateAtOffset<S>,
+    snapshot: StateAtOffset<S>,
     deletionEpoch: number,
   ): () => Promise<boolean> {
-    const { keys } = current
+    const { keys } = snapshot
     if (hasErased(keys)) return async () => true
     const key = keys ? encryptedKeyOf(plainKey) : plainKey
     const startedAt = now()
     let copy: CopiedState
     try {
-      copy = copyState(this.#open, this.#fold, this.#input, current, deletionEpoch)
+      copy = copyState(this.#context, this.#fold, this.#input, snapshot, deletionEpoch)
       if (keys !== undefined) copy = encryptState(key, copy, keys)
-      if (copy.state.length > MAX_BYTES) throw new Error('one has more than 512 MiB')
+      if (copy.state.length > MAX_BYTES) throw new Error('one is larger than 512 MiB')
     } catch (error) {
       warnUnsaved(this.fold, error as Error)
       throw error
     } finally {
-      this.#savedAt = this.#open.time.now()
-      this.#restsUntil = now() + (now() - startedAt) * REST
+      this.#savedAt = this.#context.time.now()
+      this.#cooldownUntil = now() + (now() - startedAt) * COOLDOWN_FACTOR
     }
     return async () => {
-      const isValid = await this.#open.writer.call(SAVE_MODEL, { key, copy })
-      this.#open.recentStates.delete(key)
+      const isValid = await this.#context.writer.call(SAVE_MODEL, { key, copy })
+      this.#context.recentStates.delete(key)
       return isValid !== false
     }
   }

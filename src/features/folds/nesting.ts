@@ -1,32 +1,33 @@
-// Detects a decision that is nested in a decision on the same thing. The outer one would wait for the inner, find its state
-// outdated, and begin again.
+// Detects an `execute()` that is called from the `decide` of another one on the same input. The inner command would
+// append, the outer one would then conflict and decide again, and so on until it ran out of attempts.
 import { invalidArgument } from '../../base/errors.js'
 import { isThenable } from '../../base/thenable.js'
 import type { DecisionLocks } from '../../log/decision-locks.js'
 
-/** A decision that is being made. */
+/** A call of `decide` that is in progress. */
 export interface PendingDecision {
   readonly decisionLocks: DecisionLocks
   readonly key: string
-  /** The decision that asked for this one. */
+  /** The decision whose `decide` started this command. */
   readonly within: PendingDecision | undefined
-  /** Whether it is made again, because its state was outdated. */
-  readonly isAgain: boolean
+  /** Whether this is a retry after the state turned out to be outdated. */
+  readonly isRetry: boolean
   isDone: boolean
 }
 
-/** Set only while a decision runs without a pause, so whoever sees it was called by this decision. */
-let present: PendingDecision | undefined
+/** Set only during the synchronous part of `decide`, so any code that sees it was called from that decision. */
+let current: PendingDecision | undefined
 
-export function presentDecision(): PendingDecision | undefined {
-  return present
+export function currentDecision(): PendingDecision | undefined {
+  return current
 }
 
+/** Calls `decide` with `one` as the current decision, and marks it as done when `decide` has settled. */
 export function decideAs<T>(one: PendingDecision, decide: () => T | Promise<T>): T | Promise<T> {
-  const before = present
+  const before = current
   let isPending = false
   try {
-    present = one
+    current = one
     const decision = decide()
     if (!isThenable(decision)) return decision
     isPending = true
@@ -34,14 +35,14 @@ export function decideAs<T>(one: PendingDecision, decide: () => T | Promise<T>):
       one.isDone = true
     })
   } finally {
-    present = before
+    current = before
     one.isDone = !isPending
   }
 }
 
 /**
- * Refuses a decision that got the lock although one that asked for it, on the same thing, still waits, and has been outdated
- * before.
+ * Rejects a command that holds the lock while an enclosing decision on the same input is still pending and is already a
+ * retry.
  */
 export function refuseNested(
   within: PendingDecision | undefined,
@@ -49,11 +50,11 @@ export function refuseNested(
   key: string,
 ): void {
   for (let one = within; one !== undefined; one = one.within) {
-    if (one.isDone || !one.isAgain || one.decisionLocks !== decisionLocks || one.key !== key)
+    if (one.isDone || !one.isRetry || one.decisionLocks !== decisionLocks || one.key !== key)
       continue
     throw invalidArgument(
       'execute()',
-      'was called within `decide` of another execute() on the same events, which has to decide again each time: return all events from one `decide`, or call one after the other',
+      'was called within `decide` of another execute() on the same events, which then has to decide again each time: return all events from one `decide`, or call one after the other',
     )
   }
 }

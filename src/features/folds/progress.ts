@@ -1,4 +1,4 @@
-// Progress of a projection that catches up.
+// Reports the progress of a projection while it catches up.
 import { now } from '../../base/platform.js'
 import type { ProjectOptions } from '../../types/index.js'
 
@@ -6,12 +6,12 @@ const PROGRESS_MS = 100
 
 export type OnProgress = NonNullable<ProjectOptions['onProgress']>
 
-/** Reports how many of the events that were there at the beginning have been applied. */
+/** Reports how far a projection has come towards the head that the log had when it started. */
 export class CatchingUp {
   readonly #head: number
   readonly #onProgress: OnProgress
   #events = 0
-  #toldAt = now()
+  #reportedAt = now()
   #isDone = false
 
   constructor(head: number, onProgress: OnProgress) {
@@ -24,8 +24,8 @@ export class CatchingUp {
     this.#events += events
     this.#isDone = upTo >= this.#head
     const time = now()
-    if (!this.#isDone && time - this.#toldAt < PROGRESS_MS) return
-    this.#toldAt = time
+    if (!this.#isDone && time - this.#reportedAt < PROGRESS_MS) return
+    this.#reportedAt = time
     const share = this.#isDone ? 1 : (upTo + 1) / (this.#head + 1)
     this.#onProgress({ events: this.#events, share })
   }

@@ -1,4 +1,5 @@
-// Projections: states that follow the log in this process.
+// Implements `project()`: a state in this process's memory that follows the log. Saving it is the job of
+// projection-state.ts.
 import { inspect } from 'node:util'
 import {
   closed,
@@ -28,25 +29,28 @@ import type {
 import { hasErased, refreshKeys, type StateKeys, withKeysOf } from './encrypted-states.js'
 import { applyEvents, checkFold } from './fold.js'
 import { type MatchInput, matchInputOf, type StateAtOffset } from './input.js'
-import { ModelState } from './model-state.js'
+import { ProjectionState } from './model-state.js'
 import { CatchingUp, type OnProgress } from './progress.js'
 
 const RETRY_MS = 500
 
-/** Somebody who waits until the state contains everything up to a position. */
+/** A caller that waits until the state includes all events up to a position. */
 interface Waiter<S> {
   readonly position: number
   resolve(state: S | PromiseLike<never>): void
 }
 
-/** The answer of upTo() once the projection has stopped. Without a failure each caller gets an error of its own. */
-interface End {
+/**
+ * Why a projection stopped. `error` returns what `upTo()` rejects with, which after a normal close is a new error for
+ * each caller.
+ */
+interface StopReason {
   readonly error: () => unknown
   readonly isFailure: boolean
 }
 
 export function project<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   over: unknown,
   options: unknown,
@@ -58,52 +62,57 @@ export function project<S, E extends EventType>(
   const onProgress: OnProgress | undefined = progressListener(given.onProgress)
   const signal = optionalSignal(given.signal)
   const partial = boolean(given.partial ?? false, 'options.partial')
-  open.session.refuseIfClosed()
-  const input = matchInputOf<E>(open, filters, checked)
-  return new FoldProjection(open, checked, input, { signal, partial, onProgress })
+  context.session.refuseIfClosed()
+  const input = matchInputOf<E>(context, filters, checked)
+  return new FoldProjection(context, checked, input, { signal, partial, onProgress })
 }
 
 class FoldProjection<S, E extends EventType> implements Projection<S> {
   readonly stopped: Promise<void>
-  readonly #open: StoreContext
+  readonly #context: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
-  readonly #saved: ModelState<S, E>
+  readonly #saved: ProjectionState<S, E>
   #follower: Follower<E> | undefined
   #state: S
   #keys: StateKeys
-  /** Set while the state is made again after an erasure. No events are applied meanwhile. */
-  #remaking: Promise<void> | undefined
+  /** Set while the state is being rebuilt, as after an erasure. No events are applied meanwhile. */
+  #rebuilding: Promise<void> | undefined
   #position = -1
-  /** False while events are applied, and for ever if that has failed: the state may contain a part of an event. */
-  #isWhole = true
+  /** False while events are being applied, and permanently if that fails, because an event may be half applied. */
+  #isConsistent = true
   #isLive = false
   #isClosed = false
-  #end: End | undefined
+  #end: StopReason | undefined
   readonly #waiting = new Set<Waiter<S>>()
   readonly #unregister: () => void
-  /** Applies events in the async context in which the projection was made. */
+  /** Applies events in the async context in which the projection was created. */
   readonly #apply = inPresentContext(applyEvents<S, E>)
 
-  constructor(open: StoreContext, fold: Fold<S, E>, input: MatchInput<E>, options: ProjectOptions) {
-    this.#open = open
+  constructor(
+    context: StoreContext,
+    fold: Fold<S, E>,
+    input: MatchInput<E>,
+    options: ProjectOptions,
+  ) {
+    this.#context = context
     this.#fold = fold
     this.#input = input
     this.#state = fold.initial()
-    this.#unregister = open.shutdown.add('projections', () => this.close())
+    this.#unregister = context.shutdown.add('projections', () => this.close())
     const progressing = {
       position: () => this.#position,
-      present: () => this.#present(),
+      current: () => this.#current(),
       reach: (position: number) => this.#reach(position, false),
     }
-    this.#saved = new ModelState(open, fold, input, progressing, options.partial === true)
+    this.#saved = new ProjectionState(context, fold, input, progressing, options.partial === true)
     this.stopped = this.#run(options)
-    // The state and upTo() report the error too, so it must not count as an unhandled rejection.
+    // `state` and `upTo()` report the error too, so it must not count as an unhandled rejection.
     this.stopped.catch(() => {})
   }
 
   get state(): S {
-    // After an error the state may contain a part of an event.
+    // After a failure, an event may be half applied.
     if (this.#end?.isFailure) throw this.#end.error()
     return this.#state
   }
@@ -123,29 +132,30 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   async upTo(position?: number): Promise<S> {
     const upTo =
       position === undefined
-        ? await readHead(this.#open.session)
+        ? await readHead(this.#context.session)
         : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
-    // No event is waited for, but retention rules have to know of the read model.
+    // There is no event to wait for, but the projection must be registered with the retention rules before this
+    // resolves.
     if (upTo < 0) await this.#saved.begun
     if (this.#keys !== undefined && this.#end === undefined)
-      await refreshKeys(this.#open.session.keys, this.#keys)
+      await refreshKeys(this.#context.session.keys, this.#keys)
     return await this.#reach(upTo, true)
   }
 
-  /** Waits for a position, and keeps the process alive for that if it `isAsked` for. */
-  async #reach(upTo: number, isAsked: boolean): Promise<S> {
-    while (this.#remaking !== undefined) await this.#remaking
+  /** Waits until the state includes a position. With `keepsAlive`, the wait keeps the process alive. */
+  async #reach(upTo: number, keepsAlive: boolean): Promise<S> {
+    while (this.#rebuilding !== undefined) await this.#rebuilding
     if (this.#position >= upTo) return this.state
     if (this.#end !== undefined) throw withCallerStack(this.#end.error(), this.upTo)
     return await new Promise<S>((resolve) => {
       this.#waiting.add({ position: upTo, resolve })
-      if (isAsked) this.#follower?.ref()
+      if (keepsAlive) this.#follower?.ref()
       this.#follower?.hurry(true)
     })
   }
 
-  #present(): StateAtOffset<S> {
-    if (!this.#isWhole) throw new Error('apply() has failed')
+  #current(): StateAtOffset<S> {
+    if (!this.#isConsistent) throw new Error('apply() failed')
     return { state: this.#state, offset: this.#position, keys: this.#keys }
   }
 
@@ -183,57 +193,60 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     if (end.isFailure) throw end.error()
   }
 
-  async #follow({ signal, onProgress, partial = false }: ProjectOptions): Promise<End> {
-    const { session } = this.#open
+  async #follow({ signal, onProgress, partial = false }: ProjectOptions): Promise<StopReason> {
+    const { session } = this.#context
     const stopListening = session.keys?.onErased((key) => {
-      if (this.#keys?.has(key)) this.#remakeSoon(partial)
+      if (this.#keys?.has(key)) this.#startRebuild(partial)
     })
     let stopWatchingLimits: (() => void) | undefined
     try {
       const follower = await this.#begin(signal)
-      stopWatchingLimits = this.#open.onLimitsChanged?.(() => this.#remakeSoon(partial))
-      if (hasErased(this.#keys)) this.#remakeSoon(partial)
+      stopWatchingLimits = this.#context.onLimitsChanged?.(() => this.#startRebuild(partial))
+      if (hasErased(this.#keys)) this.#startRebuild(partial)
       const progress = onProgress && new CatchingUp(await readHead(session), onProgress)
       for (let batch = await follower.next(); batch !== undefined; batch = await follower.next()) {
-        while (this.#remaking !== undefined) await this.#remaking
-        this.#take(batch)
+        while (this.#rebuilding !== undefined) await this.#rebuilding
+        this.#applyBatch(batch)
         progress?.tell(batch.events.length, batch.upTo)
         this.#saved.add(batch.events.length)
       }
-      await this.#remaking
-      const isStoreClosed = session.closed || this.#open.shutdown.isClosing
+      await this.#rebuilding
+      const isStoreClosed = session.closed || this.#context.shutdown.isClosing
       return { error: isStoreClosed ? closed : projectionClosed, isFailure: false }
     } catch (error) {
-      return { error: () => error, isFailure: !this.#isWhole || signal?.aborted !== true }
+      return { error: () => error, isFailure: !this.#isConsistent || signal?.aborted !== true }
     } finally {
       stopListening?.()
       stopWatchingLimits?.()
     }
   }
 
-  /** Replaces a state that has payloads of an erased subject, or was made under another token's limits. If that fails, the projection does. */
-  #remakeSoon(partial: boolean): void {
-    const remake = async (): Promise<void> => {
+  /**
+   * Rebuilds a state that contains an erased subject's data, or was built under another token's limits. If the rebuild
+   * fails, the projection fails.
+   */
+  #startRebuild(partial: boolean): void {
+    const rebuild = async (): Promise<void> => {
       for (;;) {
         try {
-          const { state, offset, keys } = await this.#saved.remake(partial)
+          const { state, offset, keys } = await this.#saved.rebuild(partial)
           ;[this.#state, this.#position, this.#keys] = [state, offset, keys]
           if (!hasErased(keys)) break
         } catch (error) {
-          // Its follower would outlast an outage too.
+          // Outages are retried, as they are while following the log.
           if (!(isWriterUnavailable(error) || isBucketUnavailable(error)) || this.#isClosed)
             throw error
           await wait(RETRY_MS)
         }
       }
-      this.#remaking = undefined
+      this.#rebuilding = undefined
     }
-    if (this.#remaking !== undefined) return
-    this.#remaking = remake()
-    this.#remaking.catch(() => this.#follower?.close())
+    if (this.#rebuilding !== undefined) return
+    this.#rebuilding = rebuild()
+    this.#rebuilding.catch(() => this.#follower?.close())
   }
 
-  /** Takes the saved state, if there is one, and follows the log from there. */
+  /** Starts from the saved state, if there is one, and follows the log from there. */
   async #begin(signal: AbortSignal | undefined): Promise<Follower<E>> {
     const saved = await this.#saved.begun
     if (saved !== undefined) {
@@ -241,28 +254,28 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       this.#position = saved.offset
       this.#keys = saved.keys
     }
-    const { session } = this.#open
+    const { session } = this.#context
     const { decrypt } = this.#fold
     const follower = new Follower<E>(session, this.#input.filters, this.#position, signal, decrypt)
     this.#follower = follower
     if (this.#isClosed) follower.close()
-    // Only those who wait for a state keep the process alive.
+    // A projection keeps the process alive only while a caller is waiting for it.
     if (this.#waiting.size === 0) follower.unref()
     follower.hurry(this.#waiting.size > 0)
     return follower
   }
 
-  #take(batch: FollowedBatch<E>): void {
-    // A state that was made again may be ahead of the follower.
+  #applyBatch(batch: FollowedBatch<E>): void {
+    // A rebuilt state may be ahead of the follower.
     const isNew = ({ position }: RecordedEvent<E>): boolean => position > this.#position
     const wanted = withoutSystemEvents(batch.events, this.#input.filters)
     const [first] = wanted
     const events = first === undefined || isNew(first) ? wanted : wanted.filter(isNew)
     const upTo = Math.max(batch.upTo, this.#position)
-    this.#isWhole = false
+    this.#isConsistent = false
     if (this.#input.hasPlaintext) this.#keys = withKeysOf(events, this.#keys)
     this.#state = this.#apply(this.#fold, this.#state, events)
-    this.#isWhole = true
+    this.#isConsistent = true
     this.#position = upTo
     this.#isLive = batch.live
     for (const waiter of this.#waiting) {
@@ -276,7 +289,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     }
   }
 
-  #stop(end: End): void {
+  #stop(end: StopReason): void {
     this.#unregister()
     this.#end = end
     this.#isLive = false

@@ -1,5 +1,8 @@
-// Read models are kept complete: before a retention rule hides events, each state that project() makes of them has them, and is
-// saved if it has a name. A rule spares the events that a state still lacks.
+// Keeps projections complete although retention rules expire events. This runs in the process that writes the store.
+//
+// Before a rule expires events, every running projection is asked to apply them, and to save its state if it has a
+// name. Events that a projection still lacks are spared until a later run. A record for each named projection
+// (state-records.ts) lets this work across restarts, and shows when a projection can no longer be complete.
 
 import { modelHistoryHidden, type TetralogError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -15,17 +18,19 @@ import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state
 import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
-import type { ModelStart } from './calls.js'
+import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
-import type { RunningModel } from './running-model.js'
-import { DAY_MS, type StateRecord, StateRecords, WAITING_MS } from './state-records.js'
+import type { RunningProjection } from './running-model.js'
+import { DAY_MS, MAX_IDLE_MS, type StateRecord, StateRecords } from './state-records.js'
 
-/** A read model that has been idle for less is probably about to start. */
+/** A projection that has been idle for less than this is probably restarting, so waiting for it causes no warning. */
 const RESTART_MS = 3_600_000
-/** The longest time for which a node leaves its journal, so that its read models get events before a rule hides them. */
-const REACHING_MS = 30_000
-const PAUSE_MS = 10
-const NOTING_MS = 500
+/**
+ * The longest time that a node stops applying its journal, so that its projections can apply events before they expire.
+ */
+const MAX_CATCH_UP_MS = 30_000
+const POLL_MS = 10
+const RECORD_TIMEOUT_MS = 500
 
 export class ReadModels {
   readonly records: StateRecords
@@ -34,12 +39,12 @@ export class ReadModels {
   readonly #state: StateLog
   readonly #info: StoreInfo
   readonly #time: Time
-  readonly #running = new Set<RunningModel>()
-  /** Why read models have stopped. */
+  readonly #running = new Set<RunningProjection>()
+  /** The errors with which projections have stopped. */
   readonly #errors = new Map<StateKey, string>()
   readonly #warned = new Set<string>()
   readonly #openedAt: number
-  /** Beginnings of read models, and events that are being hidden, one after the other. */
+  /** Serialises the starts of projections with the expiry of events. */
   readonly #mutex = new Mutex()
   readonly #saving = new Mutex()
 
@@ -53,44 +58,51 @@ export class ReadModels {
     this.encryptedSnapshots = new EncryptedSnapshots({ session, state })
   }
 
-  /** Adds a read model that runs. Returns a function that takes it out, with what has stopped it. */
-  add(model: RunningModel): (error: string | undefined) => void {
-    this.#running.add(model)
+  /**
+   * Registers a running projection. Returns a function that unregisters it, and takes the error that stopped it, if
+   * any.
+   */
+  add(projection: RunningProjection): (error: string | undefined) => void {
+    this.#running.add(projection)
     return (error) => {
-      this.#running.delete(model)
-      if (model.key === undefined) return
-      if (error === undefined) this.#errors.delete(model.key)
-      else this.#errors.set(model.key, error)
+      this.#running.delete(projection)
+      if (projection.key === undefined) return
+      if (error === undefined) this.#errors.delete(projection.key)
+      else this.#errors.set(projection.key, error)
     }
   }
 
-  /** Lets all that run pass the deletions so far. */
+  /** Advances running projections to the current deletion epoch. */
   async renew(): Promise<void> {
-    await Promise.all([...this.#running].map((model) => model.ask({ to: 'renew' })))
+    await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'renew' })))
   }
 
-  /** Lets all that run have the events so far, because another node's rule is about to hide some. */
+  /** Waits for running projections to reach the head, because another node's rule is about to expire events. */
   async reachEnd(): Promise<void> {
-    const [position, until] = [this.#session.native.newest(), now() + REACHING_MS]
-    const reach = async (model: RunningModel): Promise<void> => {
-      while (this.#running.has(model) && (await model.ask({ to: 'pass', position })) === '') {
-        if (now() >= until) return void (await model.ask({ to: 'lack' }))
-        await wait(PAUSE_MS)
+    const [position, until] = [this.#session.native.newest(), now() + MAX_CATCH_UP_MS]
+    const reach = async (projection: RunningProjection): Promise<void> => {
+      while (
+        this.#running.has(projection) &&
+        (await projection.ask({ to: 'pass', position })) === ''
+      ) {
+        if (now() >= until) return void (await projection.ask({ to: 'lack' }))
+        await wait(POLL_MS)
       }
     }
     await Promise.all([...this.#running].map(reach))
   }
 
-  /** Saves one state after the other, because a large one has several parts. */
+  /** Serialises saves, because a large state is written as several values. */
   whileSaving(save: () => Promise<void>): Promise<void> {
     return this.#saving.run(save)
   }
 
   /**
-   * Notes that a read model goes on from its saved state, up to a position, or from the first event: -1. Rejects if that
-   * would leave something out without a word, unless the state may be partial.
+   * Records that a projection starts after `position`, which is that of its saved state, or -1. Rejects if it would
+   * silently lack expired events, unless `partial` is set. Returns the position of a newer saved state that the caller
+   * has not seen, if there is one.
    */
-  async begin(start: ModelStart): Promise<number | undefined> {
+  async begin(start: ProjectionStart): Promise<number | undefined> {
     const { key, name, filters, position, partial, seen = Number.POSITIVE_INFINITY } = start
     if (this.#info.readOnly) {
       const loss = await this.lossOf(key, position >= 0)
@@ -98,7 +110,7 @@ export class ReadModels {
       await this.#warnOfMissing(start)
       return undefined
     }
-    // Only a state that the caller has read and cannot use sets the saved position back.
+    // The recorded position moves back only if the caller has read the saved state and cannot use it.
     const isUnseen = (record: StateRecord | undefined): boolean =>
       (record?.model?.position ?? -1) > Math.max(position, seen)
     return this.#mutex.run(async () => {
@@ -116,28 +128,29 @@ export class ReadModels {
         const model = { filters, position, parts, ...(position >= 0 && hidden && { hidden }) }
         return { name, usedAt, model }
       })
-      // Rules spare the events of one that has no record.
+      // A failure is harmless, because rules also spare the events of a running projection that has no record.
       const settled = noted.then(() => this.#dropErased(key)).catch(() => {})
-      // Reads do not wait for a journal that is unavailable.
-      await (this.#info.isNode ? within(NOTING_MS, settled, undefined) : settled)
+      // Reading must not block on an unavailable journal.
+      await (this.#info.isNode ? within(RECORD_TIMEOUT_MS, settled, undefined) : settled)
       return undefined
     })
   }
 
-  /** A read model that has begun again needs no record under its hashed key. */
+  /** Removes the record under a projection's hashed key, which is obsolete once it has started again. */
   async #dropErased(key: StateKey): Promise<void> {
-    if ((await this.#erased(key)) !== undefined) await this.records.remove(hashedKeyOf(key))
+    if ((await this.#erasedRecord(key)) !== undefined) await this.records.remove(hashedKeyOf(key))
   }
 
-  /** Returns the record that is left of a read model whose filters were erased. */
-  async #erased(key: StateKey): Promise<StateRecord | undefined> {
+  /** Returns the record that remains under a hashed key after a compaction erased terms of a projection's filters. */
+  async #erasedRecord(key: StateKey): Promise<StateRecord | undefined> {
     if (this.#session.native.deletionEpoch === 0) return undefined
     return this.records.read(hashedKeyOf(key)).catch(() => undefined)
   }
 
   /**
-   * Removes the read models whose filters have terms that only deleted events had, and the names of gone entities from the records
-   * of the others. One that runs, or alone has expired events, keeps its filters.
+   * Removes the projections whose filters contain terms that only deleted events had. A projection is kept if it is
+   * running, or if its saved state is the only record of expired events. The names of entities that no longer exist are
+   * removed from the remaining records.
    */
   eraseTerms(terms: FilterTerms): Promise<void> {
     return this.#mutex.run(async () => {
@@ -146,7 +159,7 @@ export class ReadModels {
         if (model === undefined) continue
         const erased = await terms.erased(model.filters)
         const isNeeded = async () =>
-          this.#runs(key) ||
+          this.#isRunning(key) ||
           (model.hidden !== undefined && (await this.#state.get('snapshot', key)) !== undefined)
         if (erased.length > 0 && !(await isNeeded())) {
           await this.records.erase(key, record, widenedPast(model.filters, erased))
@@ -159,7 +172,7 @@ export class ReadModels {
     })
   }
 
-  /** The name of an expired event's entity serves only the message of an error. */
+  /** Removes the name of an entity that no longer exists from a record, which needs it only for an error message. */
   async #eraseEntity(key: StateKey, member: 'hidden' | 'missing', entity: string): Promise<void> {
     if (entity === '' || (await readVersion(this.#session, entity)) >= 0) return
     await this.records.update(key, (record) => {
@@ -169,12 +182,12 @@ export class ReadModels {
     })
   }
 
-  /** Removes the states of read models that were many and do not run. */
+  /** Removes the states of idle projections where one fold has too many. */
   removeExcess(): Promise<void> {
-    return this.#mutex.run(() => this.records.removeExcess((key) => this.#runs(key)))
+    return this.#mutex.run(() => this.records.removeExcess((key) => this.#isRunning(key)))
   }
 
-  /** Whether a value is a part of a state that was replaced, which a process has left when it ended. */
+  /** Whether a value is a leftover part of a replaced state, as when a process ended during a save. */
   async isLeftOver(name: string): Promise<boolean> {
     const key = keyOfPart(name)
     if (key === undefined) return false
@@ -182,41 +195,52 @@ export class ReadModels {
     return parts === undefined || !isPartOf(key, parts, name)
   }
 
-  /** Hides the events that a rule has found, but for those that a read model or an encrypted snapshot needs. Returns their number. */
+  /**
+   * Expires the events that a rule has found, except those that a projection or an encrypted snapshot needs. Returns
+   * how many expired.
+   */
   hide(rule: string, expiry: NativeExpiry): Promise<number> {
     return this.#mutex.run(async () => {
       const records = await this.records.all()
       await this.#prepare(rule, expiry, records)
       return this.encryptedSnapshots.spareAndHide(rule, expiry, async () => {
-        // Looked up last, because events may have been spared for others.
-        for (const [key, record] of [...records]) await this.#noteHidden(key, record, expiry)
+        // Recorded last, because only now is it known which events are spared.
+        for (const [key, record] of [...records]) await this.#recordExpiry(key, record, expiry)
         return expiry.hide()
       })
     })
   }
 
+  /** Asks each projection to apply and save the events that are due to expire, and spares those that it still lacks. */
   async #prepare(
     rule: string,
     expiry: NativeExpiry,
     records: ReadonlyMap<StateKey, StateRecord>,
   ): Promise<void> {
-    await Promise.all([...this.#running].map((model) => model.ask({ to: 'tell' })))
-    for (const model of this.#running) {
-      const { key, filters, hasBegun } = model
-      // A full disk may have kept one from getting its record.
+    await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'tell' })))
+    for (const projection of this.#running) {
+      const { key, filters, hasBegun } = projection
+      // A running projection may lack its record, for example because the disk was full.
       const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
-      // The record says where one of them is. Another one of its name may be behind.
-      if (isRecorded && ![...this.#running].some((other) => other !== model && other.key === key))
+      // The next loop handles recorded projections. But a record tracks only one instance, and another with the same
+      // key may lag.
+      if (
+        isRecorded &&
+        ![...this.#running].some((other) => other !== projection && other.key === key)
+      )
         continue
-      const lacking = await newest(expiry, filters, { after: hasBegun ? model.position : -1 })
+      const lacking = await newest(expiry, filters, { after: hasBegun ? projection.position : -1 })
       if (lacking === undefined) continue
-      const why = await model.ask({ to: isRecorded ? 'reach' : 'keep', position: lacking.position })
-      if (why !== undefined) await spare(expiry, filters, hasBegun ? model.position : -1)
+      const why = await projection.ask({
+        to: isRecorded ? 'reach' : 'keep',
+        position: lacking.position,
+      })
+      if (why !== undefined) await spare(expiry, filters, hasBegun ? projection.position : -1)
     }
     for (const [key, { name, model }] of [...records]) {
       const lacking = model && (await newest(expiry, model.filters, { after: model.position }))
       if (lacking === undefined) continue
-      const why = (await this.#bringUp(key, lacking.position)) ?? ''
+      const why = (await this.#catchUpAndSave(key, lacking.position)) ?? ''
       const present = records.get(key)
       if (present?.model === undefined || this.#isAbandoned(key, present)) continue
       const { filters, position } = present.model
@@ -226,40 +250,46 @@ export class ReadModels {
     }
   }
 
-  /** Lets the state of a read model have everything up to a position. Says why it has not; '' if that will pass. */
-  async #bringUp(key: StateKey, position: number): Promise<string | undefined> {
+  /**
+   * Asks a projection to catch up to a position and save its state. Returns undefined on success, '' for a temporary
+   * obstacle, and otherwise the reason.
+   */
+  async #catchUpAndSave(key: StateKey, position: number): Promise<string | undefined> {
     let why = this.#errors.get(key)
-    const running = [...this.#running].filter((model) => model.key === key)
-    for (const model of running) {
-      why = await model.ask({ to: 'keep', position })
+    const running = [...this.#running].filter((projection) => projection.key === key)
+    for (const projection of running) {
+      why = await projection.ask({ to: 'keep', position })
       if (why === undefined) return undefined
     }
     if (why !== undefined) return why
     const { usedAt = 0 } = (await this.records.all()).get(key) ?? {}
-    // One that runs on another node says so once a day.
+    // A projection that runs on another node updates its record only once a day.
     const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
     const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
     return isStarting
       ? ''
-      : `it does not run. After ${WAITING_MS / DAY_MS} days the rule stops waiting`
+      : `it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`
   }
 
   #isAbandoned(key: StateKey, { usedAt }: StateRecord): boolean {
-    return !this.#runs(key) && this.#time.now() - usedAt >= WAITING_MS
+    return !this.#isRunning(key) && this.#time.now() - usedAt >= MAX_IDLE_MS
   }
 
-  #runs(key: StateKey): boolean {
-    return [...this.#running].some((model) => model.key === key)
+  #isRunning(key: StateKey): boolean {
+    return [...this.#running].some((projection) => projection.key === key)
   }
 
-  /** Notes which of the events that are about to be hidden a saved state has, and which ones no state has. */
-  async #noteHidden(key: StateKey, record: StateRecord, expiry: NativeExpiry): Promise<void> {
+  /**
+   * Records which of the expiring events are in a projection's saved state (`hidden`), and which are in none
+   * (`missing`).
+   */
+  async #recordExpiry(key: StateKey, record: StateRecord, expiry: NativeExpiry): Promise<void> {
     const { model } = record
     if (model === undefined) return
     const { filters, position } = model
     const hidden = model.hidden ?? (await newest(expiry, filters, { asOf: position }))
     const missing = (await newest(expiry, filters, { after: position })) ?? model.missing
-    const usedAt = this.#runs(key) ? this.#time.now() : record.usedAt
+    const usedAt = this.#isRunning(key) ? this.#time.now() : record.usedAt
     const isSame = hidden === model.hidden && missing === model.missing
     if (isSame && usedAt - record.usedAt < DAY_MS) return
     await this.records.update(key, (present) => {
@@ -268,24 +298,27 @@ export class ReadModels {
     })
   }
 
-  /** Returns the error for a state over a query that cannot be made again, because rules have hidden events that it had. */
+  /** Returns the error for a query's state that cannot be rebuilt, because events that it needs have expired. */
   async lossOf(key: StateKey, hasState: boolean): Promise<TetralogError | undefined> {
     if (!this.#session.native.hasExpired) return undefined
     const record = this.#info.readOnly
       ? await this.records.read(key).catch(() => undefined)
       : (await this.records.all()).get(key)
-    const known = record?.model === undefined ? await this.#erased(key) : record
+    const known = record?.model === undefined ? await this.#erasedRecord(key) : record
     const { hidden, missing } = known?.model ?? {}
     const event = missing ?? (hasState ? undefined : hidden)
     if (known === undefined || event === undefined) return undefined
-    // A process may have ended between the note and the hiding.
-    const isThere =
+    // The record is written before the events expire, and the process may have ended in between.
+    const isVisible =
       event.position >= 0 && (await readEvent(this.#session, event.position)) !== undefined
-    return isThere ? undefined : modelHistoryHidden(known.name, event.entity, event.version)
+    return isVisible ? undefined : modelHistoryHidden(known.name, event.entity, event.version)
   }
 
-  /** Warns if a read model may have had what rules have hidden, and its saved state may not. One that is new never had it. */
-  async #warnOfMissing({ key, name, filters, position }: ModelStart): Promise<void> {
+  /**
+   * Warns if a projection may have lost expired events together with its saved state. A new projection never had them,
+   * so it gets no warning.
+   */
+  async #warnOfMissing({ key, name, filters, position }: ProjectionStart): Promise<void> {
     const { native } = this.#session
     if (!native.hasExpired) return
     const whyNoState = () =>
@@ -294,28 +327,28 @@ export class ReadModels {
         (error: TetralogError) => error.code === 'ERR_STATE_LOST' && 'state/ was lost',
       )
     const why =
-      (await this.#erased(key)) !== undefined
-        ? 'a compaction has removed its state together with the deleted events that its filter names'
+      (await this.#erasedRecord(key)) !== undefined
+        ? 'a compaction removed its state together with the deleted events that its filter names'
         : position < 0 && (await whyNoState())
     if (why === false || !(await native.mayHaveExpired(querySpec(filters, {}, undefined)))) return
     warn(
       'TETRALOG_READ_MODEL_PARTIAL',
-      `The read model '${name}' lacks events that retention rules have hidden, because ${why}.`,
+      `The projection '${name}' lacks events that retention rules have hidden, because ${why}.`,
     )
   }
 
-  #warn(rule: string, model: string, why: string): void {
-    const key = `${rule}\0${model}\0${why}`
+  #warn(rule: string, projection: string, why: string): void {
+    const key = `${rule}\0${projection}\0${why}`
     if (this.#warned.has(key)) return
     this.#warned.add(key)
     warn(
       'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${rule}' waits with events that the read model '${model}' needs, because ${why.replace(/\.$/, '')}.`,
+      `The retention rule '${rule}' waits to expire events that the projection '${projection}' needs, because ${why.replace(/\.$/, '')}.`,
     )
   }
 }
 
-/** Returns the newest event that is about to be hidden and that a read model is about. */
+/** Returns the newest event that is due to expire and matches a projection's filters. */
 async function newest(
   expiry: NativeExpiry,
   filters: readonly CheckedFilter[],

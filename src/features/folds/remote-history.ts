@@ -1,6 +1,8 @@
-// Asks a server for all that a load needs, in one round trip. The loads of one tick travel together.
+// Fetches everything that a load needs from a server in one round trip. Loads that start in the same tick share one
+// call.
 //
-// An answer only saves time. Whatever it lacks, the client finds out with ordinary calls, which also report any error.
+// This is only an optimisation. The client gets whatever the response lacks with ordinary calls, which also report any
+// error.
 
 import { fromData, toData } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
@@ -9,10 +11,10 @@ import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import type { CallDeclaration, Writer } from '../../log/writer.js'
-import type { FoundState, WantedState } from './history.js'
+import type { ValidSnapshot, WantedState } from './history.js'
 import type { InputRange } from './input.js'
 
-/** With several groups under way, client and server work at the same time. */
+/** The maximum number of loads in one call. Several small calls in flight let client and server work in parallel. */
 export const MAX_HISTORIES = 16
 
 export interface HistoryRequest {
@@ -26,21 +28,21 @@ export interface HistoryRequest {
   asOf?: number
   /** The idempotency key of a command. */
   idempotencyKey?: Uint8Array
-  /** Whether the command would rather queue for the lock, if it has rivals. */
+  /** Set if the command would rather queue for the shared lock than load, should its input be contended. */
   yields?: true
 }
 
 export interface History {
-  readonly states: readonly (FoundState | null)[]
+  readonly states: readonly (ValidSnapshot | null)[]
   /** The events after the newest of these states. */
   readonly range: InputRange
-  /** Their first batch, if the server had it at once. */
+  /** The first batch of those events, if the server could read it without waiting. */
   readonly batch: Uint8Array | undefined
-  /** Whether the batch has all of them, none is hidden that the state needs, and the idempotency key is unused. */
+  /** Whether the batch has all the events, none that the state needs has expired, and the idempotency key is unused. */
   readonly isComplete: boolean
 }
 
-/** A history as it travels. Its byte strings are given by their lengths, and 0 means none. */
+/** A history on the wire. Byte strings are sent separately and represented by their lengths, where 0 means none. */
 export type PackedHistory = readonly [
   states: readonly (readonly [offset: number, savedBytes: number] | null)[],
   range: InputRange,
@@ -48,16 +50,16 @@ export type PackedHistory = readonly [
   isComplete: boolean,
 ]
 
-/** The answer for a command that yields to its rivals. */
+/** The response to a request with `yields` whose input is contended. */
 export const CONTENDED = 'contended'
 
-/** An answer for each request, or null, and then all byte strings in their order. */
+/** A result or null for each request, followed by all byte strings concatenated in order. */
 export type HistoryAnswers<Bytes = Uint8Array> = readonly [
   answers: readonly (PackedHistory | typeof CONTENDED | null)[],
   bytes: Bytes,
 ]
 
-/** The server's own thread answers it, like other reads. */
+/** Like other reads, this call is answered on the server's own thread. */
 export const HISTORIES: CallDeclaration<readonly HistoryRequest[], HistoryAnswers> = {
   name: 'histories',
   action: 'Reading',
@@ -65,23 +67,26 @@ export const HISTORIES: CallDeclaration<readonly HistoryRequest[], HistoryAnswer
   since: 3,
 }
 
-/** Errors of a group as such. The server may be an older one. */
-const OF_GROUP = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+/**
+ * Errors of the combined call, rather than of any load, as from a server of an older release. The loads fall back to
+ * ordinary calls.
+ */
+const FALLBACK_CODES = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
 
-type Answer = History | typeof CONTENDED | undefined
+type HistoryResult = History | typeof CONTENDED | undefined
 
-interface Waiting {
+interface PendingLoad {
   readonly request: HistoryRequest
-  resolve(answer: Answer): void
+  resolve(answer: HistoryResult): void
   reject(error: unknown): void
 }
 
-const groupsOf = new WeakMap<Session, TickGroups<Waiting>>()
+const groupsOf = new WeakMap<Session, TickGroups<PendingLoad>>()
 
 export function askServer(
   { session, writer }: StoreContext,
   request: HistoryRequest,
-): Promise<Answer> {
+): Promise<HistoryResult> {
   return new Promise((resolve, reject) => {
     const groups = groupsOf.get(session) ?? newGroups(session, writer)
     const waiting = { request, resolve, reject }
@@ -90,29 +95,29 @@ export function askServer(
   })
 }
 
-function newGroups(session: Session, writer: Writer): TickGroups<Waiting> {
-  const groups = new TickGroups<Waiting>(MAX_HISTORIES, (group) => send(writer, group))
+function newGroups(session: Session, writer: Writer): TickGroups<PendingLoad> {
+  const groups = new TickGroups<PendingLoad>(MAX_HISTORIES, (group) => send(writer, group))
   groupsOf.set(session, groups)
   return groups
 }
 
-function send(writer: Writer, group: readonly Waiting[]): void {
+function send(writer: Writer, group: readonly PendingLoad[]): void {
   const requests = group.map(({ request }) => request)
   writer.call(HISTORIES, requests).then(
-    (answers) => handOut(writer, group, answers),
+    (answers) => distribute(writer, group, answers),
     (error: unknown) => {
-      const isOfGroup = OF_GROUP.some((code) => hasCode(error, code))
+      const fallsBack = FALLBACK_CODES.some((code) => hasCode(error, code))
       for (const { resolve, reject } of group)
-        if (isOfGroup) resolve(undefined)
-        // Each gets an error of its own, because a command may note in it that its events are stored.
+        if (fallsBack) resolve(undefined)
+        // Each load gets its own copy, because a command may mark the error as having written its events.
         else reject(fromData(toData(error)))
     },
   )
 }
 
-function handOut(
+function distribute(
   writer: Writer,
-  group: readonly Waiting[],
+  group: readonly PendingLoad[],
   [answers, bytes]: HistoryAnswers,
 ): void {
   let end = 0
@@ -120,7 +125,7 @@ function handOut(
     end += length
     return bytes.subarray(end - length, end)
   }
-  const stateOf = ([offset, length]: readonly [number, number]): FoundState => {
+  const stateOf = ([offset, length]: readonly [number, number]): ValidSnapshot => {
     if (length === 0) return { offset }
     writer.noteValuesRead?.()
     return { offset, saved: next(length) }

@@ -1,53 +1,60 @@
-// A read model that runs, as the writer knows it. It may run in another process, so it is asked for all that changes.
+// The writer's handle on a running projection. The projection may be in another process, so the writer learns its
+// progress by sending requests.
 
 import { aborted } from '../../base/loop/abort.js'
 import { within } from '../../base/loop/time.js'
 import { type CheckedFilter, checkFilters } from '../../log/read/filter.js'
 import type { StateKey } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
-import type { ModelDescription } from './calls.js'
+import type { ProjectionDescription } from './calls.js'
 import type { FoldContext } from './context.js'
 
-/** The writer waits this long for an answer. A rule then spares the events until the next time. */
-const SOON_MS = 5000
+/** How long the writer waits for a reply. Without one, a rule spares the projection's events until its next run. */
+const REPLY_TIMEOUT_MS = 5000
 
-export type ModelRequest =
+/** What the writer asks of a projection. `tell` asks only for its position. The values of `to` are sent over RPC. */
+export type ProjectionRequest =
   | { readonly to: 'tell' }
-  /** Passes the deletions so far, before a compaction removes the events by which that could be determined. */
+  /** Advance to the current deletion epoch, before a compaction purges the events that are needed to check that. */
   | { readonly to: 'renew' }
-  /** Applies everything up to a position, and with `keep` saves the state too. */
+  /** Apply all events up to a position. With `keep`, also save the state. */
   | { readonly to: 'reach' | 'keep'; readonly position: number }
-  /** The same as `reach`, before a node applies another one's rule. One that has not begun begins after that. */
+  /** Like `reach`, before a node applies another node's rule. A projection that is still starting repeats its start. */
   | { readonly to: 'pass'; readonly position: number }
-  /** Says that it was too slow for that, so that its state may lack events. */
+  /** Reports that the projection did not catch up in time for `pass`, so its state may lack events. */
   | { readonly to: 'lack' }
 
-export interface ModelReply {
-  /** Everything that matches up to here is in the state. */
+export interface ProjectionReply {
+  /** The state includes all matching events up to this position. */
   readonly position: number
-  /** Whether it has gone on from its saved state, if there was one. */
+  /** Whether the projection has finished starting, which includes loading its saved state. */
   readonly hasBegun: boolean
-  /** Why it has not done what was asked; '' if that will pass. */
+  /** Why the request was not fulfilled, or '' for a temporary obstacle. Undefined on success. */
   readonly why?: string | undefined
 }
 
-export class RunningModel {
+export class RunningProjection {
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
-  /** What it has said last. */
+  /** The position in its last reply. */
   position = -1
   hasBegun = false
-  readonly #call: Call<ModelRequest, ModelReply>
+  readonly #call: Call<ProjectionRequest, ProjectionReply>
 
-  constructor({ key, filters }: ModelDescription, call: Call<ModelRequest, ModelReply>) {
+  constructor(
+    { key, filters }: ProjectionDescription,
+    call: Call<ProjectionRequest, ProjectionReply>,
+  ) {
     this.key = key
     this.filters = checkFilters(filters, 'over')
     this.#call = call
   }
 
-  /** Says why the model has not done what was asked; '' if that will pass. */
-  async ask(request: ModelRequest): Promise<string | undefined> {
-    const answer = await within(SOON_MS, this.#call.ask?.(request), undefined).catch(
+  /**
+   * Sends a request. Returns undefined on success, '' for a timeout or a temporary obstacle, and otherwise the reason.
+   */
+  async ask(request: ProjectionRequest): Promise<string | undefined> {
+    const answer = await within(REPLY_TIMEOUT_MS, this.#call.ask?.(request), undefined).catch(
       () => undefined,
     )
     if (answer === undefined) return ''
@@ -57,13 +64,13 @@ export class RunningModel {
   }
 }
 
-/** Lets rules know of a read model until the call is stopped. A reason that is text says what has broken it. */
+/** Keeps a projection registered until its call is aborted. An abort reason that is a string describes its failure. */
 export async function runModel(
   { models }: FoldContext,
-  described: ModelDescription,
-  call: Call<ModelRequest, ModelReply>,
+  described: ProjectionDescription,
+  call: Call<ProjectionRequest, ProjectionReply>,
 ): Promise<void> {
-  const unregister = models.add(new RunningModel(described, call))
+  const unregister = models.add(new RunningProjection(described, call))
   await aborted(call.signal)
   const reason: unknown = call.signal?.reason
   unregister(typeof reason === 'string' ? reason : undefined)

@@ -1,4 +1,5 @@
-// Saves the states of folds where the store is written. Several processes may save states of one fold, in any order.
+// The writer's handlers that save the states of folds. Several processes may save states of one fold, in any order, so
+// each save is checked against what is already stored.
 
 import {
   decodeHead,
@@ -14,52 +15,52 @@ import type { ValueSetter } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
 import { isEncryptedSnapshot } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
-import type { EncodedState, ModelCopy } from './calls.js'
+import type { EncodedState, ProjectionCopy } from './calls.js'
 import type { FoldContext } from './context.js'
 
-/** Saves a state that `load()` or `execute()` has made. */
+/** Saves a state that `load()` or `execute()` computed. */
 export async function saveState(
-  open: FoldContext,
+  context: FoldContext,
   { key, fold, bytes, restsOn }: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
-  const head = isOverRpc || open.state.hasRivals ? decodeHead(bytes) : undefined
-  // It may arrive after a compaction, and must not bring deleted data back to the files.
-  if (head !== undefined && (await isOutdated(open.session, head, entityOfState(key)))) return
-  const unless = head && ((saved: Uint8Array) => isAhead(open, key, saved, head))
+  const head = isOverRpc || context.state.hasRivals ? decodeHead(bytes) : undefined
+  // The state may arrive after a compaction, and must not bring deleted data back into the files.
+  if (head !== undefined && (await isOutdated(context.session, head, entityOfState(key)))) return
+  const unless = head && ((saved: Uint8Array) => isAhead(context, key, saved, head))
   if (isEncryptedSnapshot(key)) {
     const own = head ?? decodeHead(bytes)
     if (own === undefined) return
-    return open.models.encryptedSnapshots.save(key, own, unless, (state, condition) =>
-      saveEncoded({ state, path: open.path }, key, bytes, restsOn, condition),
+    return context.models.encryptedSnapshots.save(key, own, unless, (state, condition) =>
+      saveEncoded({ state, path: context.path }, key, bytes, restsOn, condition),
     )
   }
-  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(open, key, bytes, restsOn, unless)
-  const { records } = open.models
-  // A read model takes care of its own state, and rules rely on how new that is.
+  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(context, key, bytes, restsOn, unless)
+  const { records } = context.models
+  // A projection saves its own state, and retention rules rely on its recorded position, so a load must not replace it.
   if ((await records.all()).get(plainKeyOf(key))?.model !== undefined) return
   await Promise.all([
-    saveEncoded(open, key, bytes, restsOn, unless),
-    records.notePassing(plainKeyOf(key), fold),
+    saveEncoded(context, key, bytes, restsOn, unless),
+    records.noteCached(plainKeyOf(key), fold),
   ])
 }
 
-/** Saves the state of a read model. Returns false if deletions may have outdated it since it was copied. */
+/** Saves a projection's state. Returns false if deletions may have outdated it since it was serialised. */
 export async function saveModel(
-  open: FoldContext,
-  { key, copy }: ModelCopy,
+  context: FoldContext,
+  { key, copy }: ProjectionCopy,
   { isOverRpc }: Call,
 ): Promise<boolean> {
-  const { session, cluster } = open
+  const { session, cluster } = context
   let isValid = true
-  await whileSaving(open, key, async (state) => {
+  await whileSaving(context, key, async (state) => {
     const { deletionEpoch } = session.native
     isValid = !(await isOutdated(session, copy.head, undefined))
     if (!isValid) return
-    // A compaction may have renewed the state that this one replaces, and be about to purge.
+    // Save with the current epoch: a compaction may already have renewed the previous state, and be about to purge.
     const renewed = { ...copy, head: { ...copy.head, forgettings: deletionEpoch } }
     await saveUnlessAhead(
-      open,
+      context,
       state,
       { key, copy: renewed },
       cluster !== undefined || isOverRpc === true,
@@ -68,15 +69,15 @@ export async function saveModel(
   return isValid
 }
 
-/** Waits for the states that read models are saving, on any node. Later ones get the current deletion epoch. */
-export async function finishSaves(open: FoldContext): Promise<void> {
-  const records = await open.models.records.all()
+/** Waits for the projections' saves that are in progress on any node. Later saves get the current deletion epoch. */
+export async function finishSaves(context: FoldContext): Promise<void> {
+  const records = await context.models.records.all()
   for (const [key, { model }] of [...records]) {
-    if (model !== undefined) await whileSaving(open, key, async () => {})
+    if (model !== undefined) await whileSaving(context, key, async () => {})
   }
 }
 
-/** Excludes other saves of a state, because its parts and its record are several values. */
+/** Runs `save` while no other save is in progress, because a state's parts and its record are separate values. */
 function whileSaving(
   { models, cluster, state }: FoldContext,
   key: StateKey,
@@ -90,28 +91,31 @@ function whileSaving(
 }
 
 async function saveUnlessAhead(
-  open: FoldContext,
+  context: FoldContext,
   state: ValueSetter,
-  { key, copy }: ModelCopy,
+  { key, copy }: ProjectionCopy,
   hasOthers: boolean,
 ): Promise<void> {
-  const { models, path } = open
+  const { models, path } = context
   const { version: position } = copy.head
-  // Another projection of the same fold and events may be further.
+  // Another instance of the same projection may have saved a later state.
   const model = (await models.records.all()).get(key)?.model
   if (model !== undefined && model.position > position) return
   if (hasOthers) {
-    await open.state.settled()
-    const saved = await open.state.get('snapshot', key).catch(() => undefined)
-    if (saved !== undefined && (await isAhead(open, key, saved, copy.head))) return
+    await context.state.settled()
+    const saved = await context.state.get('snapshot', key).catch(() => undefined)
+    if (saved !== undefined && (await isAhead(context, key, saved, copy.head))) return
   }
   const before = model === undefined ? await models.records.parts(key) : model.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
-  open.recentStates.delete(key)
+  context.recentStates.delete(key)
   await models.records.noteSaved(key, position, parts)
 }
 
-/** Whether the saved state is of a higher revision than a new one, or goes further. */
+/**
+ * Whether the stored state has a higher revision than the new one, or has the same revision, is valid and covers more
+ * events.
+ */
 async function isAhead(
   { session }: FoldContext,
   key: StateKey,

@@ -1,5 +1,5 @@
-// Snapshots of folds, which are used in place of the events that they contain. They only save time, so no call fails
-// because of them.
+// Finds, validates and saves the snapshots from which folds continue instead of replaying every event. Snapshots are a
+// cache, so a failure to read or save one never fails a call.
 
 import { warn } from '../../base/warnings.js'
 import type { DataKey } from '../../log/codec/envelope.js'
@@ -18,53 +18,58 @@ import {
 import type { NativeStore } from '../../native/binding.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { SAVE_STATE } from './calls.js'
-import { copied } from './copying.js'
+import { serialiseState } from './copying.js'
 import { decryptState, encryptState, hasErased, refreshKeys } from './encrypted-states.js'
-import { doubtAbout, fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
-import { type FoundState, findStates, type WantedState } from './history.js'
+import { fingerprintOf, mismatchOf, OTHER_FUNCTIONS } from './fingerprint.js'
+import { findStates, type ValidSnapshot, type WantedState } from './history.js'
 import { type Bounds, type FoldInput, MatchInput, type StateAtOffset } from './input.js'
 
-const REVISION = 1
-export const EVERY_EVENTS = 200
-/** Number of events after which a state is kept in memory. Applying fewer takes no longer than copying it. */
+const DEFAULT_REVISION = 1
+export const DEFAULT_SNAPSHOT_EVERY = 200
+/**
+ * A state is cached in memory once this many events were applied. Replaying fewer is no slower than copying the state.
+ */
 const RECENT_EVENTS = 50
-/** The largest state that is saved beside a call, which copying holds up. */
+/** The largest state that `load()` and `execute()` save, because serialising it delays the call. */
 const MAX_BYTES = 8 << 20
 const MAX_UNSAVABLE = 1000
 
-/** States that could not be saved, so that they are not copied each time. */
+/** States that could not be saved, which are remembered so that they are not serialised again on every load. */
 const unsavable = new Set<StateKey>()
 const warned = new Set<string>()
 
 export interface Snapshot<S> extends StateAtOffset<S> {
-  /** Number of events in it that no saved state has. */
+  /** How many of its events are not yet in any saved state. */
   readonly unsaved: number
 }
 
-/** A snapshot to look for, with the state that this process has under its name. */
+/** A snapshot to look up, with the state that this process has cached under its key. */
 export interface Candidate {
   readonly wanted: WantedState
   readonly isEncrypted: boolean
   readonly recent: RecentState | undefined
 }
 
-/** Returns the snapshots that a fold may have: one without decrypted payloads, and perhaps one with them. */
+/**
+ * Returns the snapshots that a fold may have: a plain one, and an encrypted one if the fold sees decrypted payloads.
+ */
 export function candidatesOf<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   { name }: Fold<S, E>,
   input: FoldInput<E>,
 ): Candidate[] {
   if (name === undefined) return []
   const key = input.stateKey(name)
-  const plain = candidateOf(open, key, false)
-  return input.hasPlaintext ? [plain, candidateOf(open, encryptedKeyOf(key), true)] : [plain]
+  const plain = candidateOf(context, key, false)
+  return input.hasPlaintext ? [plain, candidateOf(context, encryptedKeyOf(key), true)] : [plain]
 }
 
-function candidateOf(open: StoreContext, key: StateKey, isEncrypted: boolean): Candidate {
-  const recent = open.recentStates.get(key)
-  // Before a rule hides events, the state may be saved with them, perhaps by another process.
-  const mayBeSaved = recent === undefined || recent.expiries !== open.session.native.expiries
-  // An erasure can take an encrypted state at any moment, so it must not stand in for events that have expired since.
+function candidateOf(context: StoreContext, key: StateKey, isEncrypted: boolean): Candidate {
+  const recent = context.recentStates.get(key)
+  // Before a rule expires events, a newer state that covers them may have been saved, perhaps by another process.
+  const mayBeSaved = recent === undefined || recent.expiries !== context.session.native.expiries
+  // An erasure can destroy an encrypted state at any moment, so a cached one must not cover for events that have since
+  // expired.
   if (recent === undefined || (isEncrypted && mayBeSaved))
     return { wanted: { key, mayBeSaved }, isEncrypted, recent: undefined }
   const { version, forgettings = 0, facts, filters } = recent.head
@@ -72,23 +77,23 @@ function candidateOf(open: StoreContext, key: StateKey, isEncrypted: boolean): C
   return { wanted: { key, recent: origin, mayBeSaved }, isEncrypted, recent }
 }
 
-/** Makes snapshots of what was found for some candidates, as far as the fold can use them. */
+/** Decodes what was found for each candidate. The result is undefined where the fold cannot use it. */
 export async function snapshotsFrom<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   candidates: readonly Candidate[],
-  found: readonly (FoundState | null)[],
+  found: readonly (ValidSnapshot | null)[],
 ): Promise<(Snapshot<S> | undefined)[]> {
   const snapshots: (Snapshot<S> | undefined)[] = []
   for (const [nth, candidate] of candidates.entries()) {
     const { saved: bytes } = found[nth] ?? {}
     const { recent } = candidate
     const saved = bytes
-      ? await decoded(open, candidate, bytes).catch(() => undefined)
+      ? await decoded(context, candidate, bytes).catch(() => undefined)
       : found[nth] && recent && { ...stateOf(recent), keys: recent.keys }
     const unsaved = bytes ? 0 : (recent?.unsaved ?? 0)
-    snapshots.push(saved ? await usable(open, fold, input, saved, unsaved) : undefined)
+    snapshots.push(saved ? await usable(context, fold, input, saved, unsaved) : undefined)
   }
   return snapshots
 }
@@ -109,17 +114,17 @@ async function decoded(
 }
 
 async function usable<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   saved: StateWithKeys,
   unsaved: number,
 ): Promise<Snapshot<S> | undefined> {
   const { version: offset, keys } = saved
-  if (keys !== undefined) await refreshKeys(open.session.keys, keys)
-  const state = isOwn(open, fold, input, saved)
+  if (keys !== undefined) await refreshKeys(context.session.keys, keys)
+  const state = isOwn(context, fold, input, saved)
     ? (saved.state as S)
-    : await stateOfToday(open, fold, input, saved)
+    : await stateForRevision(context, fold, input, saved)
   if (state === undefined || hasErased(keys)) return undefined
   return { state, offset, unsaved, keys: keys && new Set(keys) }
 }
@@ -130,109 +135,120 @@ export function newer<S>([one, other]: readonly (Snapshot<S> | undefined)[]):
   return (other?.offset ?? -2) > (one?.offset ?? -2) ? other : one
 }
 
-/** Returns a fold's newest snapshot without decrypted payloads, and the newest with them. Neither has an event after `asOf`. */
+/** Returns a fold's newest plain snapshot and its newest encrypted one. Neither includes an event after `asOf`. */
 export async function snapshotsOf<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   bounds: Bounds,
 ): Promise<(Snapshot<S> | undefined)[]> {
-  const candidates = candidatesOf(open, fold, input)
+  const candidates = candidatesOf(context, fold, input)
   const wanted = candidates.map((one) => one.wanted)
-  return snapshotsFrom(open, fold, input, candidates, await findStates(open, input, wanted, bounds))
+  return snapshotsFrom(
+    context,
+    fold,
+    input,
+    candidates,
+    await findStates(context, input, wanted, bounds),
+  )
 }
 
-/** Returns the newest snapshot of a fold in the state log, whatever was made in this process. */
+/** Returns a fold's newest snapshot from the state log, and discards the states cached in this process. */
 export async function savedSnapshot<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   bounds: Bounds,
 ): Promise<Snapshot<S> | undefined> {
-  for (const { wanted } of candidatesOf(open, fold, input)) open.recentStates.delete(wanted.key)
-  return newer(await snapshotsOf(open, fold, input, bounds))
+  for (const { wanted } of candidatesOf(context, fold, input))
+    context.recentStates.delete(wanted.key)
+  return newer(await snapshotsOf(context, fold, input, bounds))
 }
 
-/** Whether a fold has made a state in this process. */
+/** Whether this same fold object produced the state in this process, so that it needs no further checks. */
 function isOwn<S, E extends EventType>(
   { session }: StoreContext,
   fold: Fold<S, E>,
   { facts }: FoldInput<E>,
   saved: SavedState,
 ): boolean {
-  const isSame = saved.facts === facts && saved.revision === (fold.revision ?? REVISION)
+  const isSame = saved.facts === facts && saved.revision === (fold.revision ?? DEFAULT_REVISION)
   return isSame && saved.madeBy === fingerprintOf(fold, session.hasUpcast)
 }
 
-/** Returns a saved state, which `upgrade` may have to change, or `undefined` if it cannot be used. */
-async function stateOfToday<S, E extends EventType>(
-  open: StoreContext,
+/**
+ * Returns a saved state for the fold's current revision, upgraded if necessary, or undefined if the fold cannot use it.
+ */
+async function stateForRevision<S, E extends EventType>(
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { state, revision, facts, madeBy }: SavedState,
 ): Promise<S | undefined> {
-  const today = fold.revision ?? REVISION
-  if (revision !== today) return revision < today ? fold.upgrade?.(state, revision) : undefined
-  // Whoever saves a snapshot under the name of a fold says what it is.
+  const currentRevision = fold.revision ?? DEFAULT_REVISION
+  if (revision !== currentRevision)
+    return revision < currentRevision ? fold.upgrade?.(state, revision) : undefined
+  // A snapshot that the application saved under the fold's name is trusted.
   if (madeBy === 'program') return state as S
-  const isAbout = (fact: string): boolean => facts === undefined || facts.includes(fact)
-  const hasAll = input.facts === undefined ? facts === undefined : input.facts.every(isAbout)
+  const hasFact = (fact: string): boolean => facts === undefined || facts.includes(fact)
+  const hasAll = input.facts === undefined ? facts === undefined : input.facts.every(hasFact)
   if (!hasAll) return undefined
   const hasMore = facts?.length !== input.facts?.length
-  const doubt =
-    doubtAbout(madeBy, fingerprintOf(fold, open.session.hasUpcast)) ??
-    (hasMore ? 'the fold was about other facts then' : undefined)
-  if (doubt === undefined) return state as S
-  // The events are the source of truth, unless some are gone for good.
-  const isLast = (await input.hiddenAfter(-1, {}, fold.name)) !== undefined
-  warnOfDoubt(fold.name ?? '', doubt, isLast)
-  return isLast ? (state as S) : undefined
+  const mismatch =
+    mismatchOf(madeBy, fingerprintOf(fold, context.session.hasUpcast)) ??
+    (hasMore ? 'the fold listed other facts when it was saved' : undefined)
+  if (mismatch === undefined) return state as S
+  // A doubtful state is rebuilt from the events, unless some of them are gone for good.
+  const isIrreplaceable = (await input.hiddenAfter(-1, {}, fold.name)) !== undefined
+  warnOfMismatch(fold.name ?? '', mismatch, isIrreplaceable)
+  return isIrreplaceable ? (state as S) : undefined
 }
 
-/** Whether a state is to be saved when a number of events were applied since the last one. */
+/** Whether enough events were applied since the last save to save the state again. */
 export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number): boolean {
-  return fold.name !== undefined && events >= (fold.snapshotEvery ?? EVERY_EVENTS)
+  return fold.name !== undefined && events >= (fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY)
 }
 
-/** A state that was made from a snapshot and some events. */
+/** A state that was computed from a snapshot and the events after it. */
 export interface FoldedState<S> extends StateAtOffset<S> {
-  /** Number of these events. */
+  /** The number of events applied after the snapshot. */
   readonly count: number
   /** The position of the newest event that it depends on. */
   readonly position: number
 }
 
-/** How often events were hidden by people and by rules when a state was made. */
-export type Seen = Pick<NativeStore, 'deletionEpoch' | 'expiries'>
+/** The counters of deletions and of expiries, as they were when a load began. */
+export type HidingCounters = Pick<NativeStore, 'deletionEpoch' | 'expiries'>
 
-/** Keeps a state, if it was made of enough events. Nobody has changed it yet. */
+/** Caches or saves a state if enough events were applied. It must be called before the caller can mutate the state. */
 export function keepState<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   made: FoldedState<S>,
   unsavedBefore: number,
-  seen: Seen,
+  seen: HidingCounters,
 ): void {
   const { deletionEpoch, expiries } = seen
   const unsaved = unsavedBefore + made.count
   const isSaved = isDue(fold, unsaved)
   if (fold.name === undefined || made.count === 0) return
   if (!isSaved && made.count < RECENT_EVENTS) return
-  const { native } = open.session
-  // Events that were deleted since must not come back to the files, and what a rule has hidden may be missing.
+  const { native } = context.session
+  // If events were deleted during the load, the state must not bring them back into the files. If some expired, it may
+  // lack them.
   if (native.deletionEpoch !== deletionEpoch || native.expiries !== expiries) return
   const { keys } = made
   const key = keys ? encryptedKeyOf(input.stateKey(fold.name)) : input.stateKey(fold.name)
   if (unsavable.has(key) || hasErased(keys)) return
   try {
-    const copy = copyState(open, fold, input, made, deletionEpoch)
-    const mustSave = isSaved && open.maySaveState && !open.info.readOnly
+    const copy = copyState(context, fold, input, made, deletionEpoch)
+    const mustSave = isSaved && context.maySaveState && !context.info.readOnly
     const { head, state } = mustSave && keys ? encryptState(key, copy, keys) : copy
-    if (state.length > MAX_BYTES) throw new Error('one has more than 8 MiB')
+    if (state.length > MAX_BYTES) throw new Error('one is larger than 8 MiB')
     const recent = { ...copy, unsaved: isSaved ? 0 : unsaved, expiries, keys: keys && [...keys] }
-    open.recentStates.set(key, recent)
-    if (mustSave) save(open, key, fold.name, withHead(head, state), made.position)
+    context.recentStates.set(key, recent)
+    if (mustSave) save(context, key, fold.name, withHead(head, state), made.position)
   } catch (error) {
     if (unsavable.size === MAX_UNSAVABLE) unsavable.clear()
     unsavable.add(key)
@@ -248,20 +264,23 @@ export function warnUnsaved(fold: string, { message }: Error): void {
   warnOnce('TETRALOG_NO_SNAPSHOT', fold, text)
 }
 
-/** Saves a state in the background. If that fails, the next one comes after as many events. */
+/**
+ * Saves a state in the background. A failure is ignored, and the next attempt comes after another `snapshotEvery`
+ * events.
+ */
 function save(
-  open: StoreContext,
+  context: StoreContext,
   key: StateKey,
   fold: string,
   bytes: Uint8Array,
   restsOn: number,
 ): void {
-  const saved = open.writer.call(SAVE_STATE, { key, fold, bytes, restsOn })
-  const unregister = open.shutdown.add('projections', () => saved)
+  const saved = context.writer.call(SAVE_STATE, { key, fold, bytes, restsOn })
+  const unregister = context.shutdown.add('projections', () => saved)
   saved.then(unregister, unregister)
 }
 
-/** Copies a state as it is saved. Throws an error that says why it cannot be, or would come back as another one. */
+/** Serialises a state with its header. Throws an error that says why, if it cannot be serialised faithfully. */
 export function copyState<S, E extends EventType>(
   { time, session }: StoreContext,
   fold: Fold<S, E>,
@@ -269,7 +288,7 @@ export function copyState<S, E extends EventType>(
   { state, offset }: StateAtOffset<S>,
   deletionEpoch: number,
 ): CopiedState {
-  const { name = '', revision = REVISION } = fold
+  const { name = '', revision = DEFAULT_REVISION } = fold
   const head = {
     name,
     revision,
@@ -280,20 +299,20 @@ export function copyState<S, E extends EventType>(
     ...(input.facts && { facts: input.facts }),
     ...(input instanceof MatchInput && { filters: input.filters }),
   }
-  return { head, state: copied(state) }
+  return { head, state: serialiseState(state) }
 }
 
-/** Warns once that a state is not taken as it is, or that it has to be. */
-export function warnOfDoubt(fold: string, doubt: string, isUsed: boolean): void {
+/** Warns once that a doubtful state was rebuilt, or had to be used anyway. */
+export function warnOfMismatch(fold: string, mismatch: string, isUsed: boolean): void {
   const advice = isUsed
-    ? 'It is used anyway, because retention rules have hidden events that only it has: raise the revision of the fold, and give it an upgrade'
+    ? 'It is used anyway, because retention rules have hidden events that only it has: raise the revision of the fold, and add an upgrade function'
     : 'It is rebuilt from the events: give each fold a name of its own, and raise the revision of one that has changed'
-  // Changes of a release are corrected by rebuilding the state, but two folds would go on doing so.
-  if (isUsed || doubt === OTHER_FUNCTIONS) {
+  // A changed fold is fixed by one rebuild, and needs no warning. Two folds that share a name would keep rebuilding.
+  if (isUsed || mismatch === OTHER_FUNCTIONS) {
     warnOnce(
       'TETRALOG_FOLD_CHANGED',
       fold,
-      `A saved state of the fold '${fold}' may be wrong, because ${doubt}. ${advice}.`,
+      `A saved state of the fold '${fold}' may be wrong, because ${mismatch}. ${advice}.`,
     )
   }
 }

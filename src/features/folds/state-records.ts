@@ -1,5 +1,5 @@
-// A record of each saved state over a query. It is stored beside the states, because these may be large, and shows what was
-// lost when one of them is gone.
+// Keeps a small record for each saved state of a query. The states themselves may be large, so retention rules consult
+// the records instead. A record also shows what was lost if its state is gone.
 
 import type { Time } from '../../base/loop/time.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
@@ -21,15 +21,18 @@ import {
 } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
 
-/** States of a fold over queries that change with each call: this many stay. */
-const MAX_PASSING = 64
+/**
+ * How many query states are kept for each fold. Without a limit, queries that differ on every call would fill the state
+ * log.
+ */
+const MAX_QUERY_STATES = 64
 export const DAY_MS = 24 * 3_600_000
-/** Rules wait this long for a read model that does not run. */
-export const WAITING_MS = 7 * DAY_MS
+/** How long retention rules wait for a projection that is not running. */
+export const MAX_IDLE_MS = 7 * DAY_MS
 
-/** An event that retention rules have hidden. */
+/** An event that has expired. */
 export interface HiddenEvent {
-  /** -1 if nobody knows. */
+  /** -1 if it is unknown. */
   readonly position: number
   readonly entity: string
   readonly version: number
@@ -38,28 +41,31 @@ export interface HiddenEvent {
 export interface StateRecord {
   /** The name of the fold. */
   readonly name: string
-  /** When the state was last used, in milliseconds since 1970. Up to a day behind while a read model runs. */
+  /** When the state was last used, in milliseconds since 1970. For a running projection it may be up to a day old. */
   readonly usedAt: number
-  /** Set for a read model, of which `project()` takes care. Others save time, and may go at any moment. */
-  readonly model?: ModelRecord
-  /** Set under a hashed key, for a read model whose state was removed because terms of its filters were erased. */
+  /** Set for a projection (`model` is its stored name). Other states are only a cache, and may be removed at any time. */
+  readonly model?: ProjectionRecord
+  /**
+   * Set in a record under a hashed key, which remains when a projection's state is removed to erase terms of its
+   * filters.
+   */
   readonly isErased?: true
 }
 
-export interface ModelRecord {
-  /** The events that it is about. */
+export interface ProjectionRecord {
+  /** The filters of the projection's events. */
   readonly filters: readonly CheckedFilter[]
-  /** Everything that matches up to here is in the saved state. */
+  /** The saved state includes all matching events up to this position. */
   readonly position: number
-  /** One of the events in the saved state that retention rules have hidden. */
+  /** One of the expired events that the saved state includes. */
   readonly hidden?: HiddenEvent
-  /** The newest event that retention rules have hidden although no state had it. */
+  /** The newest event that expired before any saved state included it. */
   readonly missing?: HiddenEvent
-  /** The values that the saved state was divided into. */
+  /** The values that a large state was split into. */
   readonly parts?: Parts | undefined
 }
 
-/** The name of a record that says that the states of older versions have theirs. */
+/** The name of a marker which says that the states saved by older releases have been given records. */
 const ALL_RECORDED = ''
 
 export class StateRecords {
@@ -67,8 +73,8 @@ export class StateRecords {
   readonly #state: StateLog
   readonly #time: Time
   #records: Promise<Map<StateKey, StateRecord>> | undefined
-  /** Whether it is noted that all states have records. */
-  #isNoted = false
+  /** Whether the marker `ALL_RECORDED` is stored. */
+  #hasMarker = false
 
   constructor(session: Session, state: StateLog, time: Time) {
     this.#session = session
@@ -76,7 +82,7 @@ export class StateRecords {
     this.#time = time
   }
 
-  /** Returns all records. Only the process that writes the store may ask for them, because only it changes them. */
+  /** Returns all records. They are cached, so only the process that writes the store may call this. */
   all(): Promise<ReadonlyMap<StateKey, StateRecord>> {
     return this.#load()
   }
@@ -87,7 +93,7 @@ export class StateRecords {
     return bytes && (decodeRecord(bytes) as StateRecord)
   }
 
-  /** Changes a record. `change` gets the one of now, and returns the next one. */
+  /** Updates a record. `change` receives the current record, and returns the new one, or undefined to leave it. */
   async update(
     key: StateKey,
     change: (record: StateRecord | undefined) => StateRecord | undefined,
@@ -99,10 +105,10 @@ export class StateRecords {
     if (next === undefined || next === record) return
     records.set(key, next)
     try {
-      const noted = this.#note()
+      const noted = this.#writeMarker()
       await Promise.all([noted, this.#state.set('model', key, encodeRecord(next), -1)])
     } catch (error) {
-      // What is noted must be on the disk. It is tried again with the next change.
+      // The cache must not claim more than the disk has. The next update tries again.
       if (records.get(key) === next) {
         if (record === undefined) records.delete(key)
         else records.set(key, record)
@@ -111,7 +117,7 @@ export class StateRecords {
     }
   }
 
-  /** Changes a record that other nodes change too. */
+  /** Updates a record atomically in the state log, because other nodes may change it too. */
   async #updateStored(
     records: Map<StateKey, StateRecord>,
     key: StateKey,
@@ -124,17 +130,19 @@ export class StateRecords {
     })
     if (bytes === undefined) return
     records.set(key, decodeRecord(bytes) as StateRecord)
-    await this.#note()
+    await this.#writeMarker()
   }
 
-  /** Notes with the first record that all states have one, so that a store without any stays as it is. */
-  async #note(): Promise<void> {
-    if (this.#isNoted) return
-    this.#isNoted = true
+  /**
+   * Stores the marker `ALL_RECORDED`. It is written with the first record, so that a store without any is not modified.
+   */
+  async #writeMarker(): Promise<void> {
+    if (this.#hasMarker) return
+    this.#hasMarker = true
     await this.#state.set('model', ALL_RECORDED, encodeRecord({}), -1)
   }
 
-  /** Notes that a read model is in use, about once a day. */
+  /** Records that a projection is in use. It writes at most once a day. */
   touch(key: StateKey): Promise<void> {
     const usedAt = this.#time.now()
     return this.update(key, (record) =>
@@ -142,7 +150,7 @@ export class StateRecords {
     )
   }
 
-  /** Notes that the state of a read model was saved with everything up to a position. */
+  /** Records that a projection's state was saved up to a position. */
   noteSaved(key: StateKey, position: number, parts: Parts | undefined): Promise<void> {
     const usedAt = this.#time.now()
     return this.update(
@@ -152,12 +160,12 @@ export class StateRecords {
     )
   }
 
-  /** Notes that `load()` or `execute()` has saved a state, and removes older ones if the fold has many. */
-  async notePassing(key: StateKey, name: string): Promise<void> {
+  /** Records that `load()` or `execute()` saved a state, and removes the fold's oldest ones if it has too many. */
+  async noteCached(key: StateKey, name: string): Promise<void> {
     const records = await this.#load()
     const known = records.get(key)
     if (known?.model !== undefined) return
-    // The newest come last.
+    // Reinserting keeps the map ordered from least to most recently used.
     records.delete(key)
     const record = { name, usedAt: this.#time.now() }
     if (known !== undefined) {
@@ -165,36 +173,36 @@ export class StateRecords {
       return
     }
     await this.update(key, () => record)
-    // Counted afterwards, because several may be noted at once.
-    const passing = [...records].filter(([, one]) => one.name === name && one.model === undefined)
-    await Promise.all(passing.slice(0, -MAX_PASSING).map(([one]) => this.remove(one)))
+    // Counted after the update, because several states may be recorded concurrently.
+    const cached = [...records].filter(([, one]) => one.name === name && one.model === undefined)
+    await Promise.all(cached.slice(0, -MAX_QUERY_STATES).map(([one]) => this.remove(one)))
   }
 
   /**
-   * Removes the states of read models that do not run, if a fold has many. Those that alone have what rules have hidden stay
-   * as long as rules would wait for them.
+   * Removes the states of idle projections where a fold has too many. A state that is the only record of expired events
+   * is kept for as long as retention rules would wait for it.
    */
-  async removeExcess(runs: (key: StateKey) => boolean): Promise<void> {
-    const idle = [...(await this.#load())].filter(([key]) => !runs(key))
+  async removeExcess(isRunning: (key: StateKey) => boolean): Promise<void> {
+    const idle = [...(await this.#load())].filter(([key]) => !isRunning(key))
     idle.sort(([, one], [, other]) => other.usedAt - one.usedAt)
     const counts = new Map<string, number>()
     const isExcess = ([, { name, usedAt, model }]: (typeof idle)[number]): boolean => {
       const count = (counts.get(name) ?? 0) + 1
       counts.set(name, count)
-      const isNeeded = model?.hidden !== undefined && usedAt + WAITING_MS > this.#time.now()
-      return count > MAX_PASSING && !isNeeded
+      const isNeeded = model?.hidden !== undefined && usedAt + MAX_IDLE_MS > this.#time.now()
+      return count > MAX_QUERY_STATES && !isNeeded
     }
     await Promise.all(idle.filter(isExcess).map(([key]) => this.remove(key)))
   }
 
-  /** Removes a state of `load()` or `execute()`, unless a read model has begun to use it. */
+  /** Removes a state of `load()` or `execute()`, unless a projection has started to use it. */
   async removeCached(key: StateKey): Promise<void> {
     if ((await this.#load()).get(key)?.model === undefined) await this.remove(key)
   }
 
   /**
-   * Removes the state of a read model, and moves its record under a hash. Its next start has to read all events again, so rules
-   * wait with those that match what is left of its filters.
+   * Removes a projection's state, and moves its record to a hashed key. Its next start must read all events again, so
+   * retention rules spare those that match what remains of its filters.
    */
   async erase(
     key: StateKey,
@@ -227,7 +235,7 @@ export class StateRecords {
     await removeParts(this.#state, key, decodeHead(saved)?.parts)
   }
 
-  /** Returns how a saved state is divided. */
+  /** Returns the parts that a saved state was split into. */
   async parts(key: StateKey): Promise<Parts | undefined> {
     if (isEncryptedKey(key)) return partsOf(this.#state, key)
     return (await this.all()).get(key)?.model?.parts
@@ -235,7 +243,8 @@ export class StateRecords {
 
   #load(): Promise<Map<StateKey, StateRecord>> {
     const known = this.#records
-    // Other nodes may have changed them. The map stays the same, because callers keep it while they wait for changes.
+    // Other nodes may have changed the records. The map is refilled in place, because callers hold on to it across
+    // changes.
     const renew = async (
       records: Map<StateKey, StateRecord>,
     ): Promise<Map<StateKey, StateRecord>> => {
@@ -256,15 +265,15 @@ export class StateRecords {
     const all: [StateKey, StateRecord][] = []
     for await (const page of this.#state.list('model', '')) {
       for (const { name, value } of page) {
-        if (name === ALL_RECORDED) this.#isNoted = true
+        if (name === ALL_RECORDED) this.#hasMarker = true
         else all.push([name as StateKey, decodeRecord(value) as StateRecord])
       }
     }
-    if (!this.#isNoted) all.push(...(await this.#recordAll()))
+    if (!this.#hasMarker) all.push(...(await this.#recordAll()))
     return new Map(all.sort(([, one], [, other]) => one.usedAt - other.usedAt))
   }
 
-  /** Makes records of the states that older versions have saved. */
+  /** Creates records for the states that older releases saved without one. */
   async #recordAll(): Promise<readonly [StateKey, StateRecord][]> {
     const made: [StateKey, StateRecord][] = []
     for await (const page of listSavedStates(this.#state, STATES_OF_QUERIES)) {
@@ -276,7 +285,7 @@ export class StateRecords {
     const saved = made.map(([key, record]) =>
       this.#state.set('model', key, encodeRecord(record), -1),
     )
-    if (made.length > 0) await Promise.all([...saved, this.#note()])
+    if (made.length > 0) await Promise.all([...saved, this.#writeMarker()])
     return made
   }
 
@@ -286,7 +295,8 @@ export class StateRecords {
     version,
     filters = EVERYTHING,
   }: SavedHead): Promise<StateRecord> {
-    // A read model follows the log. A query with bounds in time is rather another one with each call.
+    // The state may be a projection's. A query with a clock range more likely comes from loads, and differs on each
+    // call.
     if (filters.some(({ clock }) => clock !== undefined)) return { name, usedAt: savedAt }
     const events = querySpec(filters, { asOf: version }, undefined)
     const { native } = this.#session

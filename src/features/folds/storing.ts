@@ -1,4 +1,4 @@
-// The second half of a command: appends what was decided, and brings the state up to date with it.
+// The second half of a command: appends the decision's events, and applies them to the loaded state.
 
 import { afterAppend } from '../../base/errors.js'
 import { appendOnce } from '../../log/append/idempotency.js'
@@ -13,47 +13,48 @@ import { applyRead } from './fold.js'
 import type { FoldInput, StateAtOffset } from './input.js'
 import { loadState } from './load.js'
 
-export interface StoringOptions {
+export interface StoreDecisionOptions {
   readonly idempotencyKey: Uint8Array | undefined
   readonly partial: boolean
   readonly append: Pick<AppendOptions, 'unless' | 'durability'> | undefined
 }
 
-export interface Outcome<S> extends StateAtOffset<S> {
+export interface CommandOutcome<S> extends StateAtOffset<S> {
   readonly receipt: Receipt | undefined
 }
 
-/** Appends the events of a decision, and applies them as they are stored. No signal stops that. */
+/** Appends the events of a decision, and applies them in their stored form. This step cannot be aborted. */
 export async function storeDecision<S, E extends EventType>(
-  open: StoreContext,
+  context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
   loaded: StateAtOffset<S>,
   events: readonly unknown[],
-  { idempotencyKey, partial, append }: StoringOptions,
-): Promise<Outcome<S>> {
-  const { queue } = open
+  { idempotencyKey, partial, append }: StoreDecisionOptions,
+): Promise<CommandOutcome<S>> {
+  const { queue } = context
   const filters = input.ownFilters
-  const readBack: ReadBack | undefined = open.connection && {
+  const readBack: ReadBack | undefined = context.connection && {
     filters: filters && packedFilters(filters),
     sequence: -1,
     events: undefined,
   }
   const condition = input.condition(loaded.offset)
   const options = append === undefined ? condition : { ...append, ...condition }
-  // A store that closes waits for the answer, or refuses the events.
-  const end = open.shutdown.begin('commands')
+  // A closing store either waits for this command to finish, or refuses its append.
+  const end = context.shutdown.begin('commands')
   let receipt: Receipt | undefined
   try {
     receipt = await (idempotencyKey === undefined
       ? queue.append(events, options, undefined, readBack)
-      : appendOnce(open, idempotencyKey, events, options, readBack))
-    // Another caller was faster with the same command.
-    if (receipt.duplicate) return { ...(await loadState(open, fold, input, {}, partial)), receipt }
-    // The append's condition has proved that the input has no other new events.
+      : appendOnce(context, idempotencyKey, events, options, readBack))
+    // Another caller stored the same command first.
+    if (receipt.duplicate)
+      return { ...(await loadState(context, fold, input, {}, partial)), receipt }
+    // The append's condition has proved that the input has no other new events, so only these need to be read.
     const { position, lastPosition } = receipt
     const known =
-      readBack?.events ?? (filters ? undefined : eventsNow(open.session, position, lastPosition))
+      readBack?.events ?? (filters ? undefined : eventsNow(context.session, position, lastPosition))
     const cursor = storedEvents(input, filters, receipt, known)
     const { state } = await applyRead(fold, loaded, cursor, input)
     return { state, offset: input.offsetAfter(receipt), receipt }
@@ -65,7 +66,10 @@ export async function storeDecision<S, E extends EventType>(
   }
 }
 
-/** Reads the events of an append that match filters. `known` has them if they came with the receipt, or were there at once. */
+/**
+ * Reads the events of an append that match the filters. `known` has them if they came with the receipt, or could be
+ * read synchronously.
+ */
 function storedEvents<E extends EventType>(
   input: FoldInput<E>,
   filters: readonly CheckedFilter[] | undefined,

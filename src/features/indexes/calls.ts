@@ -10,7 +10,7 @@ export const DECLARE_INDEX: CallDeclaration<CheckedIndex, void> = {
   writes: 'once',
 }
 
-/** Resolves when the writer has built the index of a name, or it is deleted. */
+/** Resolves when the writer has built the named index, or when the index is deleted. */
 export const AWAIT_INDEX: CallDeclaration<string, void, Call<Progress>> = {
   name: 'awaitIndex',
   action: 'indexes.create()',

@@ -14,7 +14,7 @@ const PATHS = {
   examples: "'payload.customer.id' or 'metadata.user'",
   aboutArrays: "needs no brackets or stars: 'payload.items.sku' has each item of an array",
 }
-/** Every event's fact is compared with each of them. */
+/** Limited because the fact of every event is compared with each of them. */
 const MAX_FACTS = 256
 
 export interface CheckedIndex {
@@ -39,7 +39,7 @@ export function checkIndex(value: unknown): CheckedIndex {
   }
 }
 
-/** Sorts them, so that another order is the same definition. */
+/** Sorts the facts, so that their order does not change the definition. */
 function indexedFacts(value: unknown): readonly string[] {
   const facts = [...new Set(checkFacts(value, 'index.fact'))].sort()
   if (facts.length > MAX_FACTS) throw limitExceeded('index.fact', 'facts', MAX_FACTS, facts.length)
@@ -49,7 +49,7 @@ function indexedFacts(value: unknown): readonly string[] {
 
 export function encodeIndex({ on, fact = [] }: CheckedIndex): Uint8Array {
   const [field, member = ''] = on
-  // lineage() asks for every spelling, and for the ids of CloudEvents, so one index has them all.
+  // `lineage()` queries every spelling of the correlation id, and the ids of CloudEvents, so one index covers them all.
   const isCorrelation =
     field === 'metadata' && on.length === 2 && CORRELATION_MEMBERS.includes(member)
   const aliases = isCorrelation

@@ -1,4 +1,8 @@
-// store.indexes: declared indexes, for the application.
+// Implements `store.indexes`.
+//
+// Without an index, a filter on a member of the payload or metadata has to examine every candidate event. An
+// application can declare an index on such a member. This folder validates the definition (definition.ts) and stores it
+// (managing.ts), and the engine builds and uses the index.
 
 import { optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'

@@ -1,5 +1,5 @@
-// Declares and deletes indexes where the store is written. The engine notices their values in the state log, and builds them
-// in the background.
+// The writer's handlers for declared indexes. A definition is a value in the state log. The engine watches those
+// values, and builds the indexes in the background.
 import { CodedError } from '../../base/errors.js'
 import { parseJson, pause, wait } from '../../base/platform.js'
 import type { WriterContext } from '../../log/context.js'
@@ -14,31 +14,31 @@ const MAX_INDEXES = 32
 /** crates/core/src/state/indexes.rs reads the values with this prefix. */
 const PREFIX = 'index/'
 const POLL_MS = 20
-/** Time from the opening until the definitions are read, so that neither opening nor short programs wait for that. */
+/** The delay before the definitions are read, so that neither opening nor a short-lived program waits for that. */
 const RESUME_MS = 1000
 
 /** An index as the engine reports it. */
-interface Status extends Pick<IndexInfo, 'name' | 'position' | 'sizeBytes'> {
+interface IndexStatus extends Pick<IndexInfo, 'name' | 'position' | 'sizeBytes'> {
   readonly on: readonly string[]
   readonly facts: readonly string[]
   readonly indexedBytes: number
   readonly missingBytes: number
 }
 
-const statusOf = async ({ addon }: Session): Promise<Status[]> =>
-  parseJson(await addon.indexes()) as Status[]
+const statusOf = async ({ addon }: Session): Promise<IndexStatus[]> =>
+  parseJson(await addon.indexes()) as IndexStatus[]
 
 export async function declareIndex(
-  open: WriterContext,
+  context: WriterContext,
   given: CheckedIndex,
   effect: Effect,
 ): Promise<void> {
   const index = checkIndex(given)
   const [name, value] = [PREFIX + index.name, encodeIndex(index)]
-  await open.indexLock.run(async () => {
-    const present = await open.state.get('node', name)
+  await context.indexLock.run(async () => {
+    const present = await context.state.get('node', name)
     if (present !== undefined && Buffer.compare(present, value) === 0) return
-    const count = (await statusOf(open.session)).length + 1
+    const count = (await statusOf(context.session)).length + 1
     if (present === undefined && count > MAX_INDEXES) {
       const message = `a store can have at most ${MAX_INDEXES} indexes: delete one first, or let one index serve several facts`
       throw new CodedError(
@@ -50,10 +50,14 @@ export async function declareIndex(
   })
 }
 
-export function deleteIndex(open: WriterContext, index: string, effect: Effect): Promise<boolean> {
+export function deleteIndex(
+  context: WriterContext,
+  index: string,
+  effect: Effect,
+): Promise<boolean> {
   const name = PREFIX + index
-  return open.indexLock.run(async () => {
-    if ((await open.state.get('node', name)) === undefined) return false
+  return context.indexLock.run(async () => {
+    if ((await context.state.get('node', name)) === undefined) return false
     await effect.commit([{ kind: 'node', name, value: undefined, restsOn: -1 }], true)
     return true
   })
@@ -75,7 +79,7 @@ export async function awaitIndex(
     try {
       session.addon.resumeIndexBuild()
     } catch (error) {
-      // The first one may be of an attempt before this call.
+      // In the first round, the error may be left over from a build that failed before this call.
       if (round > 0) throw error
     }
     await wait(POLL_MS)
@@ -94,9 +98,9 @@ export async function listIndexes({ session }: WriterContext): Promise<IndexInfo
   })
 }
 
-/** Lets a store that has definitions but no files of them, as a restored backup has, build its indexes. */
-export function resumeIndexes(open: WriterContext): void {
-  const weak = new WeakRef(open)
+/** Starts building the indexes that are defined but have no files, as in a restored backup. */
+export function resumeIndexes(context: WriterContext): void {
+  const weak = new WeakRef(context)
   pause(RESUME_MS)
     .then(() => {
       const alive = weak.deref()
@@ -105,7 +109,10 @@ export function resumeIndexes(open: WriterContext): void {
     .catch(() => {})
 }
 
-/** An index of correlation ids serves `lineage()` only if it has every spelling, and an earlier release knew fewer. */
+/**
+ * Rewrites the definitions from earlier releases that have fewer spellings of the correlation id. `lineage()` can use
+ * an index only if it has them all.
+ */
 async function updateDefinitions({ session, state }: WriterContext): Promise<void> {
   for (const { name, on, facts } of await statusOf(session)) {
     const value = encodeIndex({ name, on, fact: facts })

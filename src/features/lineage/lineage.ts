@@ -1,4 +1,8 @@
-// store.lineage(): the causes and effects in the correlation of an event.
+// Implements `store.lineage()`, which shows what led to an event and what followed from it.
+//
+// By convention, an event's metadata names the event that caused it, and a correlation id that the whole chain shares.
+// This file finds the events of one correlation, and links each to its cause. Programs write those ids in many forms,
+// and members.ts knows the names that they use.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
@@ -25,8 +29,8 @@ interface Options {
   readonly signal?: AbortSignal
 }
 
-/** What is kept of a related event. The event itself would keep its whole batch in memory. */
-interface Related<T> {
+/** The fields needed of a related event. Holding the event itself would keep its whole batch in memory. */
+interface RelatedEvent<T> {
   readonly position: number
   readonly entity: string
   readonly id: string
@@ -35,7 +39,10 @@ interface Related<T> {
   readonly kept: T
 }
 
-/** Returns the stored id for one that a caller gave. HTTP and imports take any text, and store `uuidFrom()` of it. */
+/**
+ * Returns the UUID under which an id is stored. HTTP and imports accept any text as an id, and store `uuidFrom()` of
+ * it.
+ */
 const storedIdOf = (given: string): string => uuidOf(given) ?? uuidFrom(given)
 
 export async function lineageOf<E extends EventType>(
@@ -53,28 +60,28 @@ export async function lineageOf<E extends EventType>(
   return { events, edges, toDot: () => dotOf(events, edges) }
 }
 
-/** Returns the edges of an event's lineage, and what `keep` takes of each of its events. */
+/** Returns the edges of an event's lineage, and the result of `keep` for each of its events. */
 export async function traceLineage<T>(
   session: Session,
   event: Identified,
   keep: (event: RecordedEvent) => T,
   options: Options,
 ): Promise<{ readonly kept: T[]; readonly edges: Lineage['edges'] }> {
-  // An event without a correlation id begins a correlation of its own.
+  // An event without a correlation id starts a correlation of its own.
   const correlation = correlationOf(event) ?? event.id
   let related = await findRelated(session, [correlation], keep, options)
-  // Some events may call the first one by the text that it was given, and others by the UUID that was made of it.
+  // Some events may refer to the first one by its original text id, and others by the UUID derived from that.
   const stored = storedIdOf(correlation)
   const first = related.find((one) => one.id === stored || one.cloudEventId === correlation)
   const otherName =
     first?.cloudEventId === correlation
       ? first.id
-      : first && uuidOf(correlation) && (await givenIdOf(session, first, options))
+      : first && uuidOf(correlation) && (await originalIdOf(session, first, options))
   if (otherName) related = await findRelated(session, [correlation, otherName], keep, options)
   return { kept: related.map(({ kept }) => kept), edges: edgesOf(related) }
 }
 
-/** Returns the ways in which programs write an id in metadata. */
+/** Returns the forms in which programs may write an id in metadata. */
 function spellingsOf(given: string): unknown[] {
   const uuid = storedIdOf(given)
   const forms = [uuid, uuid.replaceAll('-', ''), `{${uuid}}`]
@@ -87,7 +94,7 @@ async function findRelated<T>(
   names: readonly string[],
   keep: (event: RecordedEvent) => T,
   options: Options,
-): Promise<Related<T>[]> {
+): Promise<RelatedEvent<T>[]> {
   const [spellings, ids] = [names.flatMap(spellingsOf), names.map(storedIdOf)]
   const texts = names.filter((name) => !isUuid(name))
   const filters = checkFilters(
@@ -98,11 +105,11 @@ async function findRelated<T>(
     ],
     'event',
   )
-  const related: Related<T>[] = []
+  const related: RelatedEvent<T>[] = []
   for await (const event of new LogQuery(session, filters, options)) {
     const { position, entity, id } = event
     const cloudEventId = cloudEventIdOf(event)
-    // Other events use that member of the metadata for something else.
+    // Skip events that matched only because they use the same metadata member for something else.
     const ownNames = [id, cloudEventId, ...correlationsOf(event)]
     if (!ownNames.some((name) => name !== undefined && ids.includes(storedIdOf(name)))) continue
     if (related.length === MAX_EVENTS) {
@@ -119,12 +126,12 @@ async function findRelated<T>(
 }
 
 /**
- * Finds the text that an event's id was made of. Only the events that name it as their correlation have that text, and no filter
- * can ask for it. So the search is limited to the next events of its entity and of the log.
+ * Finds the text from which an event's id was derived. Only the events that name it as their correlation have that
+ * text, and no filter can select them. So the search is limited to the next events of its entity and of the log.
  */
-async function givenIdOf(
+async function originalIdOf(
   session: Session,
-  { id, cloudEventId, entity, position }: Related<unknown>,
+  { id, cloudEventId, entity, position }: RelatedEvent<unknown>,
   options: Options,
 ): Promise<string | undefined> {
   const isDerived = id[14] === '5'
@@ -139,8 +146,8 @@ async function givenIdOf(
   return undefined
 }
 
-function edgesOf(related: readonly Related<unknown>[]): Lineage['edges'] {
-  // Several entities may use one id. The oldest event with it counts.
+function edgesOf(related: readonly RelatedEvent<unknown>[]): Lineage['edges'] {
+  // Several entities may use the same id, in which case the oldest event wins.
   const positions = new Map<string, number>()
   for (const { id, cloudEventId, position } of related.toReversed()) {
     positions.set(id, position)
@@ -148,7 +155,7 @@ function edgesOf(related: readonly Related<unknown>[]): Lineage['edges'] {
   }
   return related.flatMap(({ cause: id = '', position }) => {
     const cause = positions.get(id)
-    // By a common convention, the first event names itself.
+    // By a common convention, the first event names itself as its cause.
     return cause === undefined || cause === position ? [] : [[cause, position] as const]
   })
 }

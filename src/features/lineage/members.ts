@@ -1,4 +1,4 @@
-// The members of metadata that say what has caused an event, and which correlation it belongs to.
+// The metadata members that name an event's cause and its correlation.
 
 import { isRecord } from '../../base/describe.js'
 import { withFields } from '../../log/append/event-packer.js'
@@ -16,7 +16,7 @@ const spellingsOf = (word: string, capital: string): readonly string[] => [
 export const CORRELATION_MEMBERS = spellingsOf('correlation', 'Correlation')
 const CAUSATION_MEMBERS = spellingsOf('causation', 'Causation')
 
-/** Where an imported CloudEvent keeps an id that is no UUID. */
+/** The metadata member in which an imported CloudEvent keeps an id that is not a UUID. */
 export const CLOUD_EVENT_ID = 'id'
 
 export type Identified = Pick<RecordedEvent, 'id' | 'metadata'> & { readonly scope?: string }
@@ -46,13 +46,16 @@ export const correlationOf = (event: Identified): string | undefined => correlat
 export const causeOf = (event: Identified): string | undefined =>
   textsIn(event, CAUSATION_MEMBERS)[0]
 
-/** Returns the id that its producer gave a CloudEvent, if the stored id was derived from that and its source. */
+/** Returns a CloudEvent's original id, if the stored id was derived from it and the event's source. */
 export function cloudEventIdOf(event: Identified): string | undefined {
   const [text] = textsIn(event, [CLOUD_EVENT_ID])
   return text !== undefined && uuidFrom(`${event.scope} ${text}`) === event.id ? text : undefined
 }
 
-/** Marks one new event, or a list, as effects of a cause. Metadata that is no object has no room for that. */
+/**
+ * Adds causation and correlation ids to one new event or an array, where they are missing. Events whose metadata is not
+ * a plain object are left unchanged.
+ */
 export function asEffects(events: unknown, cause: Identified): unknown {
   const mark = (event: unknown): unknown => {
     if (!isRecord(event)) return event
@@ -63,7 +66,7 @@ export function asEffects(events: unknown, cause: Identified): unknown {
     const marked = {
       ...metadata,
       ...(lacks(CAUSATION_MEMBERS) && { causationId: cause.id }),
-      // An event without a correlation id begins a correlation of its own.
+      // A cause without a correlation id starts a correlation of its own.
       ...(lacks(CORRELATION_MEMBERS) && {
         correlationId: idsIn(cause, CORRELATION_MEMBERS)[0] ?? cause.id,
       }),

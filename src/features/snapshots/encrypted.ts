@@ -1,5 +1,6 @@
-// Encrypted snapshots of entities. Erasing any of their subjects makes them unreadable, so their states must also follow from the
-// fold's plain snapshot and the visible events.
+// Works out what an entity's state falls back on if its encrypted snapshot is lost. Erasing any of the snapshot's
+// subjects makes it unreadable, so the state must also be derivable from the fold's plain snapshot and the visible
+// events.
 
 import type { StoreContext } from '../../log/context.js'
 import {
@@ -18,7 +19,7 @@ export type SnapshotSource = Pick<StoreContext, 'session' | 'state' | 'isLimited
 export const isEncryptedSnapshot = (name: string): boolean =>
   entityOfState(name) !== undefined && isEncryptedKey(name as StateKey)
 
-/** Returns the head of an entity's snapshot, unless there is none or a deletion has outdated it. */
+/** Returns the header of an entity's snapshot, or undefined if there is none or a deletion has outdated it. */
 export async function validHead(
   { session, state }: SnapshotSource,
   key: StateKey,
@@ -29,31 +30,35 @@ export async function validHead(
   return head && !(await isOutdated(session, head, entityOfState(key))) ? head : undefined
 }
 
-/** What is left of a fold's state without its encrypted snapshot. */
+/** What a fold can rebuild its state from without its encrypted snapshot. */
 export interface Fallback {
   readonly plain: SavedHead | undefined
-  /** The newest expired version that the fold needs and the plain snapshot lacks. With -1, the state can be made again. */
+  /** The newest expired version that the fold needs and the plain snapshot lacks, or -1 if the state can be rebuilt. */
   readonly missing: number
 }
 
 export async function fallbackOf(
-  open: SnapshotSource,
+  context: SnapshotSource,
   entity: string,
   encrypted: SavedHead,
 ): Promise<Fallback> {
-  const plain = await validHead(open, keyOfEntity(entity, encrypted.name))
-  return { plain, missing: await newestNeeded(open, entity, encrypted, plain?.version) }
+  const plain = await validHead(context, keyOfEntity(entity, encrypted.name))
+  return { plain, missing: await newestNeeded(context, entity, encrypted, plain?.version) }
 }
 
-/** Returns the newest expired version for which a fold depends on an entity's snapshot of any kind; -1 if there is none. */
+/**
+ * Returns the newest expired version that a fold needs and that only this snapshot, plain or encrypted, covers. Returns
+ * -1 if there is none.
+ */
 export async function newestHeldAlone(
-  open: SnapshotSource,
+  context: SnapshotSource,
   name: string,
   head: SavedHead,
 ): Promise<number> {
   const entity = entityOfState(name) as string
   let needed = -1
-  if (isEncryptedSnapshot(name)) needed = (await fallbackOf(open, entity, head)).missing
-  else if (name === keyOfEntity(entity, head.name)) needed = await newestNeeded(open, entity, head)
+  if (isEncryptedSnapshot(name)) needed = (await fallbackOf(context, entity, head)).missing
+  else if (name === keyOfEntity(entity, head.name))
+    needed = await newestNeeded(context, entity, head)
   return needed <= head.version ? needed : -1
 }

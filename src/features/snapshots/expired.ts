@@ -1,4 +1,4 @@
-// Events that retention rules have hidden, or that were lost with damage.
+// Finds events that have expired or were lost to damage, and that a state would therefore lack.
 
 import { fromNative, historyLost, type TetralogError } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
@@ -12,8 +12,8 @@ import type { FencingToken } from '../../log/writer.js'
 import type { NativeNeeds } from '../../native/binding.js'
 
 /**
- * Returns the newest version later than `after`, and up to the position `asOf`, that only a retention rule hides; -1 if there
- * is none. What somebody has deleted does not count.
+ * Returns an entity's newest expired version that is above `after` and at or before the position `asOf`, or -1 if there
+ * is none. Events that were deleted do not count.
  */
 export async function newestExpired(
   { native }: Session,
@@ -31,28 +31,31 @@ export async function newestExpired(
   }
 }
 
-/** Returns the same of events without which a state would be another one: docs/internals/folds.md says which these are. */
+/**
+ * Like `newestExpired`, but counts only the events that a state depends on. docs/internals/folds.md says which those
+ * are.
+ */
 export async function newestNeeded(
-  open: Pick<StoreContext, 'session' | 'state' | 'isLimited'>,
+  context: Pick<StoreContext, 'session' | 'state' | 'isLimited'>,
   entity: string,
   state: StateDependencies,
   after = -1,
   asOf?: number,
 ): Promise<number> {
-  const { session } = open
+  const { session } = context
   const { name: snapshot, facts } = state
   const find = (unrelated: string[]) => {
     const needs = { snapshot, facts: facts && [...facts], unrelated }
     return newestExpired(session, entity, after, asOf, needs)
   }
   const version = await find([])
-  // A limited token cannot read the rules, so all of them count.
-  if (version < 0 || open.isLimited) return version
-  const unrelated = await ruleRecords(session, open.state).unrelatedTo(state)
+  // A limited token cannot read the rules, so every rule is assumed to affect the state.
+  if (version < 0 || context.isLimited) return version
+  const unrelated = await ruleRecords(session, context.state).unrelatedTo(state)
   return unrelated.length === 0 ? version : find(unrelated)
 }
 
-/** Returns the error for the newest lost event in a window that a state over these filters needs. */
+/** Returns the error for the newest event in a window that was lost to damage and may match the filters. */
 export async function lossAmong(
   { native }: Session,
   filters: readonly CheckedFilter[],
@@ -67,10 +70,10 @@ export async function lossAmong(
   return lost === null ? undefined : historyLost(lost.entity, lost.version, lost.position)
 }
 
-/** The engine's name of the value that a node's rule sets whenever it hides events. */
+/** The name of the value that the engine sets whenever a rule on any node expires events. */
 const EXPIRY = 'expiry'
 
-/** Returns a fencing token for a node, which holds until a rule of any node hides events. */
+/** Returns a fencing token that stays valid until a rule on any node expires events. */
 export async function expiryToken(state: StateLog): Promise<FencingToken> {
   return { kind: 'node', name: EXPIRY, value: await state.get('node', EXPIRY) }
 }

@@ -1,7 +1,7 @@
 // Finds the names, tags and values in stored filters that only hidden events had.
 //
-// A saved query over an e-mail address has that address, whatever is in its state. So a compaction has to look at filters too.
-// Facts are left out, because they are the program's vocabulary and not its data.
+// A saved query for an e-mail address contains that address, whatever its state holds, so a compaction must clean
+// filters too. Facts are exempt, because they are the program's vocabulary and not its data.
 
 import { hash } from 'node:crypto'
 import { isRecord } from '../../base/describe.js'
@@ -14,13 +14,13 @@ import type { StateLog } from '../../log/state/state-log.js'
 import type { JsonMatch, Pattern } from '../../types/index.js'
 import { isOutdated } from './outdated.js'
 
-/** One name, tag or value of a filter, as the filter that asks for it alone. */
+/** One name, tag or value of a filter, expressed as a filter that matches only on it. */
 type Term = CheckedFilter
 
-/** Gets each term, and returns whether it is to be replaced. */
+/** Is called with each term, and returns whether to replace it. */
 type Visit = (term: Term) => boolean
 
-/** Replaces an erased name, tag or value. */
+/** The placeholder for an erased name, tag or value. */
 const ERASED = '$erased'
 const ERASED_ID = '00000000-0000-0000-0000-000000000000'
 
@@ -48,12 +48,13 @@ function visitFilter(filter: CheckedFilter, visit: Visit): CheckedFilter {
   }
 }
 
-/** The name of a member may be data too, so it goes with the last of its values. */
+/** A member's name may be data too, so it is erased along with its last value. */
 function visitMatch(match: JsonMatch, visit: (term: JsonMatch) => boolean): JsonMatch {
   const members = Object.entries(match).map(([key, wanted]) => {
     const leftOf = (value: unknown, alone: JsonMatch[string]): unknown =>
       value !== ERASED && visit({ [key]: alone }) ? ERASED : value
-    // A long number is an object, which means a number only within a list.
+    // A long number is represented by an object, which counts as a number only inside an array, so each item stays in
+    // one.
     const left = Array.isArray(wanted)
       ? wanted.map((one) => leftOf(one, [one]))
       : isRecord(wanted)
@@ -70,7 +71,7 @@ function hasOnlyErased(wanted: unknown): boolean {
   return values.length > 0 && values.every((value) => value === ERASED)
 }
 
-/** Returns filters in which some terms are replaced by a placeholder. */
+/** Returns the filters with the listed terms replaced by placeholders. */
 export function withoutTerms(
   filters: readonly CheckedFilter[],
   terms: readonly Term[],
@@ -80,8 +81,9 @@ export function withoutTerms(
 }
 
 /**
- * Like `withoutTerms`, for filters that must go on matching. Indexes cannot tell which ids and values deleted events had, so such a
- * term may be one that no event has had yet. The whole condition on that part of an event is therefore left out.
+ * Like `withoutTerms`, but for filters that must keep matching future events. Indexes cannot tell which ids and values
+ * deleted events had, so an erased term may be one that no event has had yet. The whole condition on the id, payload or
+ * metadata is therefore dropped.
  */
 export function widenedPast(
   filters: readonly CheckedFilter[],
@@ -100,18 +102,21 @@ export function widenedPast(
   })
 }
 
-/** Whether a term is a whole name or value. A pattern like `order:*` is more often the program's own text. */
+/**
+ * Whether a term is a complete name or value. A pattern such as `order:*` is more likely to be part of the program than
+ * data.
+ */
 function isLiteral({ entity, scope }: Term): boolean {
   const [pattern] = entity ?? scope ?? []
   if (pattern === undefined) return true
   return typeof pattern === 'string' ? !pattern.endsWith('*') : 'exact' in pattern
 }
 
-/** What a compaction leaves for the next one, because purged events do not show which terms they had. */
-interface Progress {
+/** What one compaction records for the next, because purged events no longer show which terms they had. */
+interface ErasureRecord {
   /** The deletion epoch up to which terms were erased. */
   readonly epoch: number
-  /** The hashes of the terms that had to stay. */
+  /** The hashes of the terms that could not be erased, because their filters were in use. */
   readonly kept: readonly string[]
 }
 
@@ -123,14 +128,14 @@ export class FilterTerms {
   readonly #state: StateLog
   readonly #isVisible = new Map<string, Promise<boolean>>()
   readonly #kept = new Set<string>()
-  #before: Progress | undefined
+  #before: ErasureRecord | undefined
 
   constructor(session: Session, state: StateLog) {
     this.#session = session
     this.#state = state
   }
 
-  /** Returns the terms that no visible event has. */
+  /** Returns the terms of the filters that no visible event has. */
   async unseen(filters: readonly CheckedFilter[]): Promise<Term[]> {
     const terms: Term[] = []
     for (const filter of filters) visitFilter(filter, (term) => terms.push(term) < 0)
@@ -139,7 +144,7 @@ export class FilterTerms {
     return unseen
   }
 
-  /** Returns those of them that deleted or redacted events may have had. */
+  /** Returns the terms of the filters that no visible event has, but that deleted or redacted events may have had. */
   async erased(filters: readonly CheckedFilter[]): Promise<Term[]> {
     const { native } = this.#session
     if (native.deletionEpoch === 0) return []
@@ -154,30 +159,31 @@ export class FilterTerms {
     return erased
   }
 
-  /** Leaves erased terms in a filter that is in use, until a later compaction. The first one warns of them. */
+  /** Records that terms must stay until a later compaction, because their filter is in use. Warns the first time. */
   keep(owner: string, terms: readonly Term[]): void {
     for (const term of terms) this.#kept.add(keyOf(term))
-    const isNews = (term: Term) => isLiteral(term) && !this.#before?.kept.includes(keyOf(term))
-    if (!terms.some(isNews)) return
+    const isNew = (term: Term) => isLiteral(term) && !this.#before?.kept.includes(keyOf(term))
+    if (!terms.some(isNew)) return
     warn(
       'TETRALOG_FILTER_KEPT',
       `The filter of ${owner} has a name, tag or value that only deleted events may have had, so that stays in state/. To erase it, close or delete ${owner}, and compact again.`,
     )
   }
 
-  /** Notes that all stored filters were checked against the deletions up to an epoch. */
+  /** Records that all stored filters were checked against the deletions up to an epoch. */
   async finish(epoch: number): Promise<void> {
     if (epoch === 0) return
     this.#before ??= await this.#readProgress()
-    const value = encodeRecord({ epoch, kept: [...this.#kept].sort() } satisfies Progress)
+    const value = encodeRecord({ epoch, kept: [...this.#kept].sort() } satisfies ErasureRecord)
     if (Buffer.compare(value, encodeRecord(this.#before)) === 0) return
-    // Without it the next compaction takes more terms for erased, so a full disk need not stop this one.
+    // Without this record the next compaction merely treats more terms as erased, so a full disk need not fail this
+    // one.
     await this.#state.set('node', PROGRESS, value, -1).catch(() => {})
   }
 
-  async #readProgress(): Promise<Progress> {
+  async #readProgress(): Promise<ErasureRecord> {
     const bytes = await this.#state.get('node', PROGRESS)
-    return bytes === undefined ? { epoch: 0, kept: [] } : (decodeRecord(bytes) as Progress)
+    return bytes === undefined ? { epoch: 0, kept: [] } : (decodeRecord(bytes) as ErasureRecord)
   }
 
   #lookUp(term: Term): Promise<boolean> {

@@ -1,4 +1,4 @@
-// Whether a saved state has events that readers do not see any more, or lacks some that were brought back.
+// Checks whether a saved state includes events that have since been deleted, or lacks some that were undeleted.
 
 import { fromNative } from '../../base/errors.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -6,9 +6,13 @@ import type { Session } from '../../log/read/session.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { SavedHead } from '../../log/state/saved-states.js'
 
+/** The events that a state was computed from. `forgettings` is the stored name of its deletion epoch. */
 export type SnapshotOrigin = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
 
-/** `entity` is undefined for a state over filters. Deletions outdate it if its filters or facts may match their events. */
+/**
+ * Whether a deletion, redaction or undelete since the state's epoch may affect events that match its filters or facts.
+ * `entity` is undefined for the state of a query.
+ */
 export async function isOutdated(
   session: Session,
   { forgettings = 0, version, filters = EVERYTHING, facts }: SnapshotOrigin,
@@ -18,7 +22,7 @@ export async function isOutdated(
   try {
     // Another process may have deleted events a moment ago.
     if (!native.catchUpNow()) await native.head()
-    // Most stores have no deletions, or none since.
+    // The fast path: most stores have had no deletion since the state was saved.
     if (session.isAtEpoch(forgettings)) return false
     const events =
       entity === undefined

@@ -1,11 +1,11 @@
-// Before a compaction, saved states that deletions have left valid get the current deletion epoch, because afterwards it is
-// unknown what a purged event matched.
+// Advances saved states that are still valid to the current deletion epoch. This must happen before a compaction,
+// because afterwards it is unknown which filters and facts a purged event matched.
 import type { Session } from '../../log/read/session.js'
 import { listSavedStates, renewedState } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import { isOutdated } from './outdated.js'
 
-/** Renews the states whose names begin with a prefix. */
+/** Renews the states whose names start with a prefix. */
 export async function renewStates(
   session: Session,
   state: StateLog,
@@ -13,12 +13,12 @@ export async function renewStates(
 ): Promise<void> {
   const { deletionEpoch } = session.native
   if (deletionEpoch === 0) return
-  // Folds save theirs in the background.
+  // Folds save their states in the background, so wait for those writes.
   await state.settled()
   for await (const page of listSavedStates(state, prefix)) {
     for (const { name, value, head, entity } of page) {
       if (!value || !head || (head.forgettings ?? 0) >= deletionEpoch) continue
-      // The entity of a removed event stays known, so only its fact can be missed.
+      // A purged event's entity stays known, so an entity's state needs renewing only if it is limited to some facts.
       const isAtRisk =
         entity === undefined ||
         (head.facts !== undefined &&

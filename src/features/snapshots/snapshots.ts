@@ -1,4 +1,8 @@
-// store.snapshots: saved states of entities, for the application.
+// Implements `store.snapshots`, through which an application saves, reads and deletes the states of entities.
+//
+// A snapshot saves replaying a long history, but a deletion can make it wrong, and a retention rule can make it the
+// only record of some events. The other files in this folder answer those two questions, for this API and for folds:
+// outdated.ts the first, and expired.ts and encrypted.ts the second.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../base/errors.js'
@@ -38,10 +42,10 @@ interface SnapshotContext extends WriterContext {
 
 const MAX = Number.MAX_SAFE_INTEGER
 
-export function snapshotsOf(open: StoreContext): Snapshots {
-  const { session, state: log, recentStates, order, time } = open
-  /** Settles when the saves so far have found their events. They are stored in the order of their calls. */
-  let found: Promise<unknown> = Promise.resolve()
+export function snapshotsOf(context: StoreContext): Snapshots {
+  const { session, state: log, recentStates, order, time } = context
+  /** Settles when all earlier saves have looked up their positions, so that snapshots are stored in call order. */
+  let lookups: Promise<unknown> = Promise.resolve()
 
   return {
     async save(entity, snapshot) {
@@ -54,15 +58,15 @@ export function snapshotsOf(open: StoreContext): Snapshots {
       const bytes = encodeSnapshot(saved)
       const save = async (): Promise<void> => {
         const finding = positionOfVersion(session, of, saved.version)
-        found = Promise.allSettled([found, finding]).then(() => {})
-        await found
+        lookups = Promise.allSettled([lookups, finding]).then(() => {})
+        await lookups
         const position = await finding
         recentStates.clear()
         const key = keyOfEntity(of, saved.name)
         const isNewer = async (present: Uint8Array) => hasHigherVersion(present, bytes)
         await Promise.all([
-          saveEncoded(open, keptName(key, saved.version), bytes, position),
-          // Folds read only their newest state.
+          saveEncoded(context, keptName(key, saved.version), bytes, position),
+          // Folds read only this key, which holds the newest state.
           log.set('snapshot', key, bytes, position, isNewer),
         ])
       }
@@ -71,7 +75,7 @@ export function snapshotsOf(open: StoreContext): Snapshots {
 
     async load<S>(entity: string, options?: { atMost?: number; name?: string }) {
       const of = entityName(entity, 'snapshots')
-      const { version = MAX, name = '' } = which(options, 'atMost')
+      const { version = MAX, name = '' } = selectionOf(options, 'atMost')
       for await (const { head, value } of entries(log, of, name)) {
         const saved = head.version <= version ? decodeState(value) : undefined
         if (saved === undefined || (await isOutdated(session, saved, of))) continue
@@ -82,12 +86,12 @@ export function snapshotsOf(open: StoreContext): Snapshots {
 
     list(entity, options) {
       const wanted = entity === undefined ? undefined : entityName(entity, 'snapshots')
-      const { name } = which(options)
+      const { name } = selectionOf(options)
       return new Listing(`snapshots of ${wanted ?? 'all entities'}`, async function* () {
         let last = ''
         for await (const { head, name: key } of entries(log, wanted, name)) {
           const of = entityOfState(key) as string
-          // The newest state of a fold may be a kept one too.
+          // The same snapshot may be stored twice: as the newest state, and under its version.
           const identity = keptName(keyOfEntity(of, head.name), head.version)
           if (identity === last || (name !== undefined && head.name !== name)) continue
           last = identity
@@ -98,10 +102,10 @@ export function snapshotsOf(open: StoreContext): Snapshots {
 
     async delete(entity, options) {
       const of = entityName(entity, 'snapshots')
-      const { version, name } = which(options, 'version')
+      const { version, name } = selectionOf(options, 'version')
       recentStates.clear()
       return order
-        .run(() => open.writer.call(DELETE_SNAPSHOTS, { entity: of, version, name }))
+        .run(() => context.writer.call(DELETE_SNAPSHOTS, { entity: of, version, name }))
         .finally(() => recentStates.clear())
     },
   }
@@ -121,7 +125,10 @@ async function positionOfVersion(
   )
 }
 
-/** The saved states of all entities, or of one and then perhaps of one name: by name, the newest first. Throws at one that is lost. */
+/**
+ * Lists saved states by name, newest first, optionally narrowed to an entity and a name. A lost state is passed to
+ * `onLost`, and throws if there is no such callback.
+ */
 async function* entries(
   log: StateLog,
   entity: string | undefined,
@@ -138,32 +145,35 @@ async function* entries(
       } else if (onLost !== undefined) onLost(key)
       else {
         const of = entity ?? entityOfState(key) ?? ''
-        // Without a name there is no fold, and the newest state is a kept one too.
+        // No fold reads the unnamed newest state, and it is also stored under its version, so its loss does not matter.
         if (key !== keyOfEntity(of, '')) throw stateLost(of)
       }
     }
   }
 }
 
-/** Deletes snapshots where the store is written, because retention rules depend on them. Returns their number. */
+/** Deletes snapshots, and returns how many. It runs in the writer, because retention rules depend on snapshots. */
 export function deleteSnapshots(
-  open: SnapshotContext,
+  context: SnapshotContext,
   which: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
-  return open.retention.whileAtRest(() => deleteUnlessNeeded(open, which, effect))
+  return context.retention.whileAtRest(() => deleteUnlessNeeded(context, which, effect))
 }
 
-/** Rejects with an outdated decision if the rule of another node has hidden events meanwhile. */
+/**
+ * Refuses to delete the only record of expired events. Rejects with an outdated decision if another node's rule expired
+ * events meanwhile.
+ */
 async function deleteUnlessNeeded(
-  open: SnapshotContext,
+  context: SnapshotContext,
   { entity: of, version, name }: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
-  const { session, state: log, recentStates } = open
+  const { session, state: log, recentStates } = context
   const deleted = new Set<string>()
   const keys: string[] = []
-  // Folds save theirs in the background.
+  // Folds save their states in the background, so wait for those writes.
   await log.settled()
   const fencingTokens = log.hasRivals ? [await expiryToken(log)] : []
   const removeLost = (key: string): void => {
@@ -171,7 +181,7 @@ async function deleteUnlessNeeded(
   }
   for await (const { head, name: key } of entries(log, of, name, removeLost)) {
     if (version !== undefined && head.version !== version) continue
-    const needed = await newestHeldAlone(open, key, head)
+    const needed = await newestHeldAlone(context, key, head)
     if (needed >= 0 && !(await isOutdated(session, head, of))) {
       throw snapshotNeeded(of, needed, head.name)
     }
@@ -209,8 +219,8 @@ function checkSnapshot(snapshot: NewSnapshot, savedAt: number): SavedState {
   }
 }
 
-/** Reads the options that say which snapshots are meant. */
-function which(
+/** Validates the options that select snapshots. */
+function selectionOf(
   options: unknown,
   bound?: 'atMost' | 'version',
 ): { readonly version?: number; readonly name?: string } {

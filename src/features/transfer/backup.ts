@@ -1,4 +1,4 @@
-// Backups of a store in use.
+// Implements `store.backup()`, which copies the files of a store while it is in use.
 
 import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -12,11 +12,13 @@ import { SAVE_CONSUMERS } from '../consumers/calls.js'
 import type { CheckedBackup } from './options.js'
 
 export function backUp(
-  open: StoreContext,
+  context: StoreContext,
   target: string,
   options: CheckedBackup,
 ): Promise<Backup> {
-  return traced(channels.backup, { path: open.path, target }, () => copy(open, target, options))
+  return traced(channels.backup, { path: context.path, target }, () =>
+    copy(context, target, options),
+  )
 }
 
 async function copy(
@@ -31,20 +33,20 @@ async function copy(
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
     )
   }
-  // An append that is on its way to another process or to the journal is not in the files yet.
+  // Wait for earlier appends: one that is on its way to another process or to the journal is not in the files yet.
   const earlier = Promise.all([order.settled(), queue.settledBefore(queue.sequence)])
-  // Without the consumers' checkpoints, the copy would repeat their most recent work. One that cannot save its checkpoint
-  // notifies its owner.
+  // Save the consumers' checkpoints first, or a restored copy would repeat their latest work. A consumer that fails to
+  // save reports that to its owner.
   await writer.call(SAVE_CONSUMERS, undefined)
   await unlessAborted(earlier, signal)
   const appliedIndex = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
-  // Nothing is undone after an abort. The next backup uses what was copied.
+  // An abort undoes nothing, because the next backup reuses what was copied.
   const text = await watched(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
     (opening) => addon.backup(target, opening),
     async () => {},
   )
-  // A backup needs no journal. Without this note, more of that is kept.
+  // A backup must succeed without the journal. If this note fails, the journal merely keeps more entries.
   if (appliedIndex !== undefined) writer.call(NOTE_BACKUP, appliedIndex).catch(() => {})
   return parseJson(text) as Backup
 }

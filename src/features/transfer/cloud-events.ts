@@ -1,5 +1,5 @@
-// CloudEvents 1.0 in JSON: the fact is the type, the entity the subject, the scope the source, the clock the time. What
-// these cannot hold is stored in attributes of its own.
+// Converts between events and CloudEvents 1.0 in JSON. The fact maps to `type`, the entity to `subject`, the scope to
+// `source`, and the clock to `time`. Whatever these cannot hold goes into extension attributes.
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -26,8 +26,8 @@ import {
 import { inOneLine, Mistake, memberTexts } from './json-text.js'
 import { listWithin } from './list-within.js'
 
-/** Attributes that every producer means alike. */
-const COMMON = [
+/** The attributes that mean the same for every producer. */
+const STANDARD_ATTRIBUTES = [
   'specversion',
   'id',
   'source',
@@ -39,8 +39,10 @@ const COMMON = [
   'data',
   'data_base64',
 ]
-/** Attributes of an export, which its sequence distinguishes from those of other producers. */
-const OWN = [
+/**
+ * Tetralog's extension attributes. They are interpreted only if `sequence` shows that the event comes from an export.
+ */
+const EXPORT_ATTRIBUTES = [
   'scope',
   'clock',
   'tags',
@@ -52,8 +54,8 @@ const OWN = [
 ]
 
 /**
- * Forms of events that came before CloudEvents, or beside them, each with a member by which it is known, and the names of its
- * members that are attributes.
+ * Related event formats that are read as CloudEvents. `sign` is the member that identifies a format, and `names` maps
+ * its members to attributes.
  */
 const OTHER_FORMS: readonly { sign: string; names: Readonly<Record<string, string>> }[] = [
   {
@@ -79,13 +81,13 @@ const OLD_CONTENT_TYPE: Readonly<Record<string, string>> = { contenttype: 'datac
 const hasOldContentType = ({ specversion, datacontenttype }: Attributes): boolean =>
   /^0\.[12]/.test(String(specversion)) && datacontenttype === undefined
 
-/** A URI, or one without its beginning: no colon precedes the first slash, unless a scheme ends there. */
+/** Matches a URI reference. A relative one may have no colon before its first slash. */
 const REFERENCE =
   /^(?:[a-z][a-z\d+.-]*:|(?![^/?#]*:))(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*(?:#(?:[\w.~:/?@!$&'()*+,;=-]|%[\da-f]{2})*)?$/i
 const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/i
 const CHECKPOINT = /^\d{16}:[\da-f]{16}$/
 
-/** Names of attributes for fields of events. */
+/** The attribute that corresponds to each field of an event, for error messages. */
 const NAMES = { entity: 'subject', fact: 'type', scope: 'source', payload: 'data' } as const
 
 export function attributesOf(
@@ -136,7 +138,8 @@ function dataMember(payload: Bytes, kind: number, contentType: string): string {
   if (kind === PAYLOAD_KIND.json) text = jsonLine(payload)
   else if (kind === PAYLOAD_KIND.text && isUtf8(payload)) {
     text = stringifyJson(textOf(payload))
-    // Other programs expect JSON of every type that ends so. A string would be taken for text by an import.
+    // Other programs expect JSON for every type that ends in `json`. A JSON string is written as base64, because an
+    // import would read it as plain text.
     if (isJsonType(contentType)) {
       const json = jsonLine(payload)
       text = json === textOf(payload) && !json.trimStart().startsWith('"') ? json : undefined
@@ -147,7 +150,7 @@ function dataMember(payload: Bytes, kind: number, contentType: string): string {
 
 type Attributes = { readonly [name: string]: unknown }
 
-/** Whether an object is a CloudEvent, or in another form that is read as one. */
+/** Whether an object is a CloudEvent, or has a related format that is read as one. */
 export function isCloudEvent(object: object): boolean {
   return 'specversion' in object || OTHER_FORMS.some(({ sign }) => sign in object)
 }
@@ -155,7 +158,7 @@ export function isCloudEvent(object: object): boolean {
 export const cloudEventReader = () => (value: object, json: string) =>
   readCloudEvent(value, (name) => memberTexts(json, [name]).get(name))
 
-/** `jsonOf` returns a member as it was written. */
+/** Converts a CloudEvent for an import. `jsonOf` returns the original JSON text of a member. */
 export function readCloudEvent(
   value: object,
   jsonOf: (name: string) => string | undefined,
@@ -167,7 +170,7 @@ export function readCloudEvent(
   const given: Attributes = Object.fromEntries(
     Object.entries(value).map(([name, attribute]) => [names?.[name] ?? name, attribute]),
   )
-  // The name that an attribute has in the file.
+  // Returns the name that an attribute has in the file.
   const nameOf = (attribute: string): string =>
     Object.entries(names ?? {}).find(([, known]) => known === attribute)?.[0] ?? attribute
   const text = (attribute: string): string => {
@@ -209,7 +212,8 @@ export function readCloudEvent(
   else if (given.time != null) event.clock = clockOfTime(given.time, nameOf('time'))
   if (own.tags !== undefined) event.tags = parsed(own.tags, 'tags')
   const isUuid = UUID.test(id)
-  const known = sequence === undefined ? COMMON : [...COMMON, ...OWN]
+  const known =
+    sequence === undefined ? STANDARD_ATTRIBUTES : [...STANDARD_ATTRIBUTES, ...EXPORT_ATTRIBUTES]
   const others = Object.entries(given)
     .filter(([name, attribute]) => !known.includes(name) && attribute !== null)
     .map(([name, attribute]) => {
@@ -221,7 +225,7 @@ export function readCloudEvent(
     ...(isUuid ? undefined : { id }),
   })
   if (metadata !== undefined) event.metadata = metadata
-  // Source and id together name an event.
+  // A CloudEvent is identified by its source and id together.
   const both = uuidFrom(`${source} ${id}`)
   event.id = isUuid ? id : both
   const incoming = event as Incoming['event']
@@ -256,7 +260,7 @@ function payloadOf(
     }
   }
   if (data === undefined || json === undefined) return {}
-  // Versions before 1.0 have bytes so.
+  // Versions before 1.0 mark binary data this way.
   if (/^base64$/i.test(String(datacontentencoding)) && String(specversion).startsWith('0.')) {
     return {
       payload: bytesOfBase64(data, 'data'),
@@ -274,7 +278,7 @@ function payloadOf(
   return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
 }
 
-/** Returns the metadata of an export, with the attributes that map to no other field. */
+/** Returns the exported metadata, merged with the attributes that map to no other field. */
 function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes): unknown {
   const hasOthers = Object.keys(others).length > 0
   if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')

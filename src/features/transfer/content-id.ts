@@ -1,4 +1,5 @@
-// Derives ids for events that come without one, or with a text that is not a UUID.
+// Derives ids for imported events that have none, or whose id is not a UUID. The ids are deterministic, so that
+// repeating an import skips the events that are already stored.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -8,9 +9,9 @@ import { NIL_UUID, uuidFrom, uuidOf } from '../../log/codec/uuid.js'
 import type { Bytes } from '../../types/index.js'
 import { base64Of, type Incoming } from './format.js'
 import { Mistake } from './json-text.js'
-import { Repeats } from './repeats.js'
+import { RepeatCounter } from './repeats.js'
 
-/** What an event says, as JSON has it. */
+/** The fields of an event, as parsed from JSON. */
 interface Content {
   readonly id?: unknown
   readonly link?: unknown
@@ -26,22 +27,24 @@ interface Content {
 type Identity = Pick<Incoming, 'secondId'> & { readonly id: string }
 
 /**
- * Returns the function that makes the ids of one file. An event without an id is known by all that it says. If it says no time,
- * its number in the file counts too, because the same may happen again on another day. `json` is the text of the event, if it has one.
+ * Returns a function that assigns the ids for one file. An event without an id is identified by its content. If it has
+ * no time, its index in the file counts too, because the same thing may happen again on another day. `json` is the
+ * event's original text, if there is one.
  */
 export function contentIds(): (
   content: Content,
   clock: Bytes | undefined,
   json?: string,
 ) => Identity {
-  const repeats = new Repeats()
+  const repeats = new RepeatCounter()
   let index = -1
   return (content, clock, json) => {
     index++
     if (hasId(content)) return { id: givenId(content.id) }
     const rounded = identityOf(content, clock, index)
     if (json === undefined || !hasLongNumber(json)) return rounded
-    // Events that differ only in the last digits of a number are different. Older versions stored them under the rounded id.
+    // Events that differ only in the last digits of a long number are distinct. Older releases derived the id from the
+    // rounded number.
     const { id } = identityOf(parseExact(json) as Content, clock, index)
     return id === rounded.id ? rounded : { id, secondId: () => rounded.id }
   }
@@ -49,7 +52,7 @@ export function contentIds(): (
   function identityOf(content: Content, clock: Bytes | undefined, own: number): Identity {
     const { entity, fact, scope, tags, contentType, payload, metadata } = content
     const time = clock === undefined ? '' : Buffer.from(clock).toString('hex')
-    // The order of members and the form of the time make no difference.
+    // The order of members and the notation of the time do not affect the id.
     const parts = [entity, fact, scope ?? '', time, tags ?? [], contentType ?? '']
     const optional = [payload, metadata].map((value) => {
       if (isUint8(value)) return [{ base64: base64Of(value as Bytes) }]
@@ -59,12 +62,12 @@ export function contentIds(): (
     if (clock === undefined) return { id: idAt(own) }
     const id = uuidFrom(textOf([...parts, ...optional], true))
     const count = repeats.count(id)
-    // Older versions went by the number in the file here too.
+    // Older releases used the index in the file here too.
     return { id: count === 1 ? id : uuidFrom(`${id} ${count}`), secondId: () => idAt(own) }
   }
 }
 
-/** Returns a value whose objects have their members in the order of their names. */
+/** Returns a copy of a value with the members of all objects sorted by name. */
 function sorted(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(sorted)
@@ -80,17 +83,20 @@ function textOf(content: readonly unknown[], isSorted = false): string {
   try {
     return stringifyJson(isSorted ? sorted(content) : content)
   } catch {
-    // The append refuses it, and says what cannot be stored.
+    // The append will reject this event, and say what cannot be stored.
     return 'no JSON'
   }
 }
 
-/** Whether an event has an id. Go and C# send the nil UUID for one that is not set; in an export it is a stored id. */
+/**
+ * Whether an event has an id. Go and C# send the nil UUID for an unset id, so it counts only in an export, where it is
+ * a stored id.
+ */
 export function hasId({ id, link }: Content): boolean {
   return id != null && (link != null || typeof id !== 'string' || uuidOf(id) !== NIL_UUID)
 }
 
-/** Returns the UUID that an id is, or one that is made of it. */
+/** Returns an id as a UUID, deriving one if the id is any other text or an integer. */
 export function givenId(id: unknown): string {
   const text = Number.isSafeInteger(id) ? String(id) : id
   if (typeof text === 'string' && text !== '') return uuidOf(text) ?? uuidFrom(text)

@@ -1,4 +1,4 @@
-// Exports: events of a store, written to a file or stream.
+// Implements `store.export()`, which writes events to a file or stream.
 
 import { answering } from '../../base/loop/turn-budget.js'
 import { encryptionMissing } from '../../log/codec/envelope.js'
@@ -13,7 +13,7 @@ import { decryptedFields, eventsOfSubject } from './subject-export.js'
 import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'
 
-// Bytes that are written at once.
+// Lines are collected up to about this length before they are written.
 const CHUNK_CHARACTERS = 256 * 1024
 
 export async function exportEvents(
@@ -67,7 +67,7 @@ export async function exportEvents(
     yield flush()
   }
 
-  // Only an archive is written up to a given position.
+  // Only the archive of a deletion passes `upTo`.
   const argument = upTo === undefined ? 'target' : 'options.archive'
   const place = { argument, isPrivate: subject !== undefined }
   await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))

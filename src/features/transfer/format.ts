@@ -1,4 +1,4 @@
-// The export formats' shared code.
+// The interface of the export formats, and the code that they share.
 
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
@@ -16,39 +16,42 @@ import { isJson } from './json-scanner.js'
 import { inOneLine, Mistake } from './json-text.js'
 
 export interface Format {
-  /** Writes an event as one line, without its end. */
+  /** Serialises an event as one line, without the line break. */
   write(event: RecordedEvent): string
-  /** Does the same with other content than the stored one, so it leaves out chain hashes. */
+  /** Like `write`, but with other content than the stored one, so it omits the chain hashes. */
   writeChanged(event: RecordedEvent, content: StoredFields): string
-  /** Returns the function that reads the events of one file, in their order. */
+  /** Returns a function that converts the events of one file. It must be called in file order. */
   reader(): (value: object, json: string) => Incoming
 }
 
-/** An event of a file, to be appended. */
+/** An event that was read from an import's source, and is ready to append. */
 export interface Incoming {
   readonly event: NewEvent & { readonly id: string }
   /** The event's checkpoint in the store that it was exported from. */
   readonly checkpoint?: string | undefined
-  /** Whether it was redacted there. */
+  /** Whether it was redacted in that store. */
   readonly isRedacted?: boolean | undefined
   /** Whether its id is a hash of its content. */
   readonly isIdDerived?: boolean | undefined
-  /** Its scope or fact, if an event with the same id and another one is another event. */
+  /** If set, a stored event with the same id but another scope or fact counts as a different event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined
-  /** Returns the id that it has in the store if another event has its own, or if an older version has imported it. */
+  /**
+   * Returns an alternative id: the one to use if a different event has the first, or the one that an older release
+   * assigned.
+   */
   readonly secondId?: (() => string) | undefined
-  /** The names that the file has for fields of events, where they differ. */
+  /** The file's names for the fields of an event, where they differ, for error messages. */
   readonly names?: Readonly<Record<string, string>>
 }
 
-/** Returns what an import knows of an event that a store has exported. */
+/** Returns the extra fields for an event that comes from a store's export. */
 export function ofExport(
   checkpoint: string,
   { fact }: NewEvent,
   redacted: unknown,
 ): Partial<Incoming> {
-  // Stores of older versions may have two events of an entity with one id. They are of different facts then.
+  // In stores from older releases, two events of an entity may share an id, but then their facts differ.
   return {
     checkpoint,
     isRedacted: String(redacted) === 'true',
@@ -58,8 +61,9 @@ export function ofExport(
 }
 
 /**
- * Returns the content type for the copy of an event. If a redaction has removed the envelope from its JSON, the clear members are
- * all that is left. The copy is not marked as redacted, so under the type of an envelope it would count as damaged.
+ * Returns the content type for an imported copy of an event. If a redaction removed the envelope from its JSON, only
+ * the clear members remain. The copy is not marked as redacted, so with an envelope's content type it would count as
+ * damaged.
  */
 export function typeOfCopy(
   { contentType, payload }: Fields<'contentType' | 'payload'>,
@@ -70,10 +74,13 @@ export function typeOfCopy(
   return parts !== undefined && parts.envelope === undefined ? JSON_TYPE : contentType
 }
 
-/** Up to this size JSON.parse() checks a text. It is faster for long strings, but far slower for many values. */
+/**
+ * Up to this size, JSON is validated with `JSON.parse()`, which beats the scanner on long strings, but is far slower on
+ * many values.
+ */
 const PARSED_BYTES = 64 * 1024
 
-/** Returns stored JSON in one line; undefined if the bytes are no JSON. */
+/** Returns stored JSON as one line, or undefined if the bytes are not valid JSON. */
 export function jsonLine(bytes: Bytes): string | undefined {
   if (!isUtf8(bytes)) return undefined
   const text = textOf(bytes)
@@ -104,7 +111,7 @@ function bufferOf(bytes: Bytes): Buffer {
 
 const BASE64 = /^[\w+/\r\n-]*(?:=[\r\n]*){0,2}$/
 
-/** Reads the base64 of a member, in each of its forms. Node.js would skip characters that do not belong there. */
+/** Decodes any variant of base64. It validates first, because Node.js silently skips invalid characters. */
 export function bytesOfBase64(value: unknown, member: string): Bytes {
   if (typeof value === 'string' && BASE64.test(value)) {
     let digits = 0
@@ -117,12 +124,12 @@ export function bytesOfBase64(value: unknown, member: string): Bytes {
   throw new Mistake(`${member} must be bytes in base64`, member.split('.')[0])
 }
 
-/** Whether a media type denotes JSON: `application/json`, and all that end so. */
+/** Whether a media type denotes JSON, by ending in `/json` or `+json`. */
 export function isJsonType(contentType: string): boolean {
   return /[/+]json\s*(?:;|$)/i.test(contentType)
 }
 
-/** Returns the clock of a time like `2026-11-21T08:00:00.123456789Z`. */
+/** Converts a time such as `2026-11-21T08:00:00.123456789Z` to a clock. */
 export function clockOfTime(given: unknown, member: string): Bytes {
   if (isDateValue(given)) return clockBytes(given, member)
   const time = readTime(String(given))

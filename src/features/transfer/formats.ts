@@ -1,4 +1,4 @@
-// The formats of exports and imports, by the names of the option.
+// The formats of exports and imports, keyed by the value of the option `format`.
 import { cloudEventOf, cloudEventReader, writeCloudEvent } from './cloud-events.js'
 import type { Format } from './format.js'
 import { lineReader, openLine, writeLine } from './ndjson.js'

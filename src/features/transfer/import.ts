@@ -1,5 +1,9 @@
-// Imports: events of a file, a stream or a program, appended to a store. Events that the store has already are skipped, so an
-// import that was interrupted resumes when it is run again.
+// Implements `store.import()`, which appends events from a file, a stream or an iterable.
+//
+// This folder moves events into and out of a store: see also export.ts and backup.ts. An import's input comes from
+// other tools, so it is read leniently, and errors name a line and column. text.ts decompresses and decodes it,
+// event-texts.ts splits it into events, ndjson.ts or cloud-events.ts converts them, and importer.ts appends them in
+// batches. Events that are already stored are skipped, so running an interrupted import again resumes it.
 import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
@@ -22,7 +26,7 @@ import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
 import { Misplaced, Piece } from './pieces.js'
 import { ProgressReport } from './progress.js'
-import { type GivenEvent, type Items, Source } from './source.js'
+import { type Items, type ObjectEvent, Source } from './source.js'
 import { untilStopped } from './until-stopped.js'
 
 const NO_EVENT = {
@@ -31,7 +35,7 @@ const NO_EVENT = {
   cloudevents: 'this is not a CloudEvent in JSON, which is an object in braces',
 } as const
 
-const READING = { highWaterMark: 256 * 1024 }
+const READ_OPTIONS = { highWaterMark: 256 * 1024 }
 
 export function importEvents(
   store: StoreContext,
@@ -56,10 +60,10 @@ async function importUntil(
   const { personal } = store.session
   let source: Source | undefined
   try {
-    // A pipe with a name has no size.
+    // A named pipe reports a size of 0.
     const size = path === undefined ? 0 : (await stat(path)).size
     source = new Source(
-      typeof given === 'string' ? createReadStream(given, READING) : given,
+      typeof given === 'string' ? createReadStream(given, READ_OPTIONS) : given,
       progress,
     )
     const events = source.events()
@@ -93,8 +97,8 @@ async function importUntil(
   return { events, skipped, ...(deleted > 0 && { deleted }) }
 }
 
-/** Returns the function that reads the events of one import. It reports an error with its location. */
-function eventReader(format: CheckedTransfer['format']): (event: Piece | GivenEvent) => Incoming {
+/** Returns a function that converts the events of one import, and adds the location to any error. */
+function eventReader(format: CheckedTransfer['format']): (event: Piece | ObjectEvent) => Incoming {
   const readLine = lineReader()
   const read = format === 'ndjson' ? readLine : FORMATS[format].reader()
   const readText = (json: string): Incoming => read(parseJson(json) as object, json)
@@ -105,7 +109,7 @@ function eventReader(format: CheckedTransfer['format']): (event: Piece | GivenEv
       return readLine(parseJson(json) as object, json)
     }
     if (!isRecord(value)) throw new Mistake(`an event must be an object, not ${describe(value)}`)
-    // The toJSON() of an event has bytes as JSON has them, and so has every CloudEvent.
+    // The result of an event's `toJSON()`, like every CloudEvent, encodes bytes for JSON, so it is read as JSON text.
     return format === 'ndjson' && !('link' in value)
       ? readLine(value)
       : readText(stringifyJson(value))

@@ -1,4 +1,4 @@
-// The appends of an import, one after the other. The next one is prepared while the store writes.
+// Appends the events of an import in batches, one at a time. The next batch is prepared while the store writes.
 
 import { fromNative, TetralogError } from '../../base/errors.js'
 import { clearTimeout, now, setTimeout, wait } from '../../base/platform.js'
@@ -10,54 +10,54 @@ import type { Incoming } from './format.js'
 import { Mistake } from './json-text.js'
 import type { Origin } from './pieces.js'
 
-/** An append takes this many events, or this many bytes of the file. */
+/** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096
 const BATCH_BYTES = 4 * 1024 * 1024
-/** Events that the engine searches for at once. */
-const LOOK_EVENTS = 512
-/** Events wait this long for more, if the source yields none at the moment. */
+/** How many ids the engine looks up at once. */
+const LOOKUP_EVENTS = 512
+/** How long a partial batch waits for more events when the source has none ready. */
 const LINGER_MS = 100
 const OVERLOADED_MS = 20
 
-/** How the store knows an event, in numbers of the engine. */
+/** The engine's codes for an id that it looked up: unused, used by a deleted event, or used by a different event. */
 const UNKNOWN = 0
 const DELETED = 2
 const OTHER = 3
 
-interface Item {
+interface BatchItem {
   readonly incoming: Incoming
   readonly origin: Origin
 }
 
 export class Importer {
-  /** Number of events that were appended. */
+  /** The number of events that were appended. */
   events = 0
-  /** Number of events that were stored already, and of those among them that are deleted. */
+  /** The number of events that were already stored. `deleted` counts those among them that have been deleted. */
   skipped = 0
   deleted = 0
   readonly #store: StoreContext
   readonly #head: number
-  /** Whether events may be stored already. It begins with false in an empty store. */
-  #looks: boolean
-  #batch: Item[] = []
+  /** Whether ids are looked up before each append. An import into an empty store starts without that. */
+  #checksIds: boolean
+  #batch: BatchItem[] = []
   #bytes = 0
   #begunAt = 0
-  /** The events of the batch, by entity and id. */
+  /** The events of the current batch, by id and entity. */
   readonly #ids = new Map<string, Incoming>()
   #appending: Promise<void> = Promise.resolve()
 
-  /** `head` is the newest position at the beginning. */
+  /** `head` is the store's newest position when the import starts. */
   constructor(store: StoreContext, head: number) {
     this.#store = store
     this.#head = head
-    this.#looks = head >= 0
+    this.#checksIds = head >= 0
   }
 
   async add(incoming: Incoming, origin: Origin): Promise<void> {
     const { event, checkpoint } = incoming
-    if (checkpoint !== undefined && (await this.#isThere(checkpoint))) return
+    if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint))) return
     const key = `${event.id.toLowerCase()} ${event.entity}`
-    // The store does not compare the ids within an append.
+    // The store does not check for duplicate ids within one append.
     const same = this.#ids.get(key)
     if (same !== undefined && same.scope === incoming.scope && same.fact === incoming.fact) {
       return this.#skip(false)
@@ -70,13 +70,13 @@ export class Importer {
     this.#bytes += origin.size
   }
 
-  /** Whether the event was exported from this store, or from one that it was copied from. */
-  async #isThere(checkpoint: string): Promise<boolean> {
+  /** Skips an event, and returns true, if it was exported from this store or from one that this store is a copy of. */
+  async #skipIfStored(checkpoint: string): Promise<boolean> {
     const position = Number(checkpoint.slice(0, 16))
     if (position > this.#head) return false
     const { session } = this.#store
     const event = await readEvent(session, position)
-    // Deleted events keep their positions.
+    // A deleted event keeps its position, so its checkpoint can still be compared.
     if ((event?.checkpoint ?? (await session.checkpointAt(position))) !== checkpoint) return false
     this.#skip(event === undefined)
     return true
@@ -94,11 +94,11 @@ export class Importer {
     this.#bytes = 0
     this.#ids.clear()
     this.#appending = this.#append(batch)
-    // An error is thrown by the next call, and is not unhandled until then.
+    // The next call rethrows an error, which must not count as unhandled until then.
     this.#appending.catch(() => {})
   }
 
-  /** Waits for more of the source. If it does not come soon, the events that are here are appended meanwhile. */
+  /** Waits for the source. If it is slow, the events collected so far are appended meanwhile. */
   async waitFor<T>(more: T | Promise<T>): Promise<T> {
     if (this.#batch.length > 0) {
       const restMs = Math.max(this.#begunAt + LINGER_MS - now(), 0)
@@ -107,15 +107,15 @@ export class Importer {
     return more
   }
 
-  /** Appends what is left. */
+  /** Appends the remaining events. */
   async finish(): Promise<void> {
     await this.#send()
     await this.#appending
   }
 
   /**
-   * Stops after an error, and returns the one that came first in the file. The events before it are stored: a live source does
-   * not deliver them again.
+   * Stops after an error, and returns whichever error came first in the file. The events before it are still stored,
+   * because a live source will not deliver them again.
    */
   async stop(error: unknown): Promise<unknown> {
     try {
@@ -127,8 +127,8 @@ export class Importer {
   }
 
   /** Appends the events of a batch that are not stored yet. */
-  async #append(batch: readonly Item[]): Promise<void> {
-    const items = this.#looks ? await this.#newOf(batch) : batch
+  async #append(batch: readonly BatchItem[]): Promise<void> {
+    const items = this.#checksIds ? await this.#withoutStored(batch) : batch
     if (items.length === 0) return
     try {
       const { queue } = this.#store
@@ -147,18 +147,19 @@ export class Importer {
         const half = Math.ceil(items.length / 2)
         await this.#append(items.slice(0, half))
         return this.#append(items.slice(half))
-      } else if (error.code !== 'ERR_ID_CONFLICT') throw await this.#refused(items, error)
+      } else if (error.code !== 'ERR_ID_CONFLICT') throw await this.#locateRejection(items, error)
     }
-    // The file has an id twice, or somebody else appends the same events.
-    this.#looks = true
+    // The file repeats an id, another process is appending the same events, or the store was overloaded. Retry with
+    // lookups.
+    this.#checksIds = true
     return this.#append(items)
   }
 
-  /** Returns the events that are not stored yet, with the ids that they get. */
-  async #newOf(batch: readonly Item[]): Promise<Item[]> {
-    const items: Item[] = []
-    for (let from = 0; from < batch.length; from += LOOK_EVENTS) {
-      const some = batch.slice(from, from + LOOK_EVENTS)
+  /** Returns the events that are not stored yet, each with the id that it will get. */
+  async #withoutStored(batch: readonly BatchItem[]): Promise<BatchItem[]> {
+    const items: BatchItem[] = []
+    for (let from = 0; from < batch.length; from += LOOKUP_EVENTS) {
+      const some = batch.slice(from, from + LOOKUP_EVENTS)
       const known = await this.#identify(
         some.map(({ incoming }) => ({ ...incoming, id: incoming.event.id })),
       )
@@ -183,7 +184,7 @@ export class Importer {
     try {
       return await this.#store.session.native.identify(
         events.map(({ event, id, scope, fact }) => ({
-          // An entity that is none is refused by the append.
+          // The append will reject an entity that is not a string.
           entity: typeof event.entity === 'string' ? event.entity : '\0',
           id: uuidBytes(id),
           ...(scope !== undefined && { scope }),
@@ -195,13 +196,13 @@ export class Importer {
     }
   }
 
-  /** Appends the events before one that the store refuses, and returns the error with its location. */
-  async #refused(items: readonly Item[], error: TetralogError): Promise<unknown> {
+  /** Appends the events before the one that the store rejected, and returns the error with that event's location. */
+  async #locateRejection(items: readonly BatchItem[], error: TetralogError): Promise<unknown> {
     if (!('argument' in error)) return error
     const [start = '', index = '0', member = ''] =
       /^events\[(\d+)\]\.?(\w*)/.exec(error.argument) ?? []
     const item = items[Number(index)]
-    // An error of the whole append is one of its event, if that is the only one.
+    // An error about the whole append can be located only if the append has a single event.
     if (item === undefined || (start === '' && items.length > 1)) return error
     await this.#append(items.slice(0, Number(index)))
     const name = item.incoming.names?.[member] ?? member
@@ -219,7 +220,7 @@ interface Identity extends Pick<Incoming, 'event' | 'scope' | 'fact'> {
   readonly id: string
 }
 
-/** Whether an event may be stored with its second id, seen by what the store has with its own. */
+/** Whether an event may be stored under its second id, judging by the lookup of its first. */
 function mayHaveSecondId({ scope, fact, secondId }: Incoming, known: number | undefined): boolean {
   if (secondId === undefined) return false
   const isCompared = scope !== undefined || fact !== undefined
@@ -231,7 +232,7 @@ function withSecondId(incoming: Incoming): Incoming {
   return { ...incoming, event: { ...event, id: secondId?.() ?? event.id } }
 }
 
-/** Whether a promise settles within a time. */
+/** Whether a promise settles within `ms` milliseconds. */
 function isSettledWithin(ms: number, promise: Promise<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => resolve(false), ms)

@@ -1,5 +1,5 @@
-// Checks JSON without building its values. JSON.parse() needs seconds and gigabytes for millions of small values, cannot
-// pause, and does not always say where a mistake is.
+// Validates JSON without building its values. For millions of small values, `JSON.parse()` needs seconds and gigabytes.
+// It also cannot pause, and does not always say where an error is.
 import { stringifyJson } from '../../base/platform.js'
 import { MAX_DEPTH } from '../../log/codec/json-members.js'
 import { Mistake, tooDeep } from './json-text.js'
@@ -28,7 +28,7 @@ const IS_HEX = tableOf(/[\da-f]/i)
 const IS_OF_WORD = tableOf(/[\w.+-]/)
 const WORDS = ['true', 'false', 'null'].map((word) => Buffer.from(word))
 
-// What has to come next. The first value or name of a list or object may be missing.
+// The scanner's states, which say what must come next. The `FIRST_` states also allow a closing bracket.
 const VALUE = 0
 const FIRST_VALUE = 1
 const NAME = 2
@@ -42,7 +42,7 @@ export interface Member {
   readonly nameEnd: number
   readonly start: number
   readonly end: number
-  /** The number of values in it, at all levels and with itself. */
+  /** The number of values that it contains at all levels, including itself. */
   readonly values: number
 }
 
@@ -55,7 +55,7 @@ export class JsonScanner {
   readonly #member = { nameStart: 0, nameEnd: 0, start: 0, end: 0, values: 0 }
   #at = 0
   #state = VALUE
-  /** The offset of the byte that is wrong, if it is within a string. */
+  /** The offset of the invalid byte, if it is inside a string. */
   #wrongInString = -1
 
   constructor(bytes: Buffer, onMember?: (member: Member) => void) {
@@ -63,7 +63,7 @@ export class JsonScanner {
     this.#onMember = onMember
   }
 
-  /** Scans about so many more bytes. Returns whether the text is JSON, or undefined if that is not known yet. */
+  /** Scans about `length` more bytes. Returns whether the text is valid JSON, or undefined if it has not finished. */
   scan(length = this.#bytes.length): boolean | undefined {
     const bytes = this.#bytes
     const open = this.#open
@@ -136,7 +136,7 @@ export class JsonScanner {
     return -1
   }
 
-  /** Returns the mistake for which `scan()` has returned false. Its offset counts characters. */
+  /** Describes the error for which `scan()` returned false. Its offset is in characters. */
   mistake(): Mistake {
     const bytes = this.#bytes
     const start = endOfRun(bytes, this.#at, IS_SPACE)
@@ -155,7 +155,7 @@ export class JsonScanner {
     const opens = bytes[start] === OPEN_LIST || bytes[start] === OPEN_OBJECT
     if (opens && this.#state <= FIRST_VALUE) return tooDeep(offsetOf(start))
     const found = describeStart(bytes.toString('utf8', start, start + 20))
-    // A text ends before the line break that follows it.
+    // If the text ends too early, point at its last character rather than past the trailing white space.
     const at = start === bytes.length ? this.#at : start
     return new Mistake(`${found} where ${this.#expected()} is expected`, offsetOf(at))
   }
@@ -173,7 +173,7 @@ export function isJson(bytes: Buffer): boolean {
   return new JsonScanner(bytes).scan() === true
 }
 
-/** Finds the first mistake in a text that JSON.parse() has refused. */
+/** Finds the first error in a text that `JSON.parse()` rejected. */
 export function findMistake(bytes: Buffer): Mistake {
   const scanner = new JsonScanner(bytes)
   return scanner.scan() ? new Mistake('this is not JSON') : scanner.mistake()
@@ -188,7 +188,10 @@ function endOfRun(bytes: Buffer, start: number, table: Uint8Array): number {
 
 const isPlainAt = (bytes: Buffer, at: number): number => IS_PLAIN[bytes[at] as number] as number
 
-/** Most bytes of JSON are in strings, and taking four at a time saves a third of their time. */
+/**
+ * Skips the ordinary bytes of a string. Most bytes of JSON are in strings, and checking four at a time saves a third of
+ * the time.
+ */
 function endOfPlain(bytes: Buffer, start: number): number {
   let at = start
   for (const last = bytes.length - 4; at <= last; at += 4) {
@@ -198,7 +201,7 @@ function endOfPlain(bytes: Buffer, start: number): number {
   return endOfRun(bytes, at, IS_PLAIN)
 }
 
-/** Returns the offset after a number, `true`, `false` or `null`; or -1. */
+/** Returns the offset after a number, `true`, `false` or `null`, or -1 if there is none. */
 function endOfWord(bytes: Buffer, start: number): number {
   const end = endOfRun(bytes, start, IS_OF_WORD)
   if (endOfNumber(bytes, start) === end) return end

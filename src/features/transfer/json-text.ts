@@ -1,5 +1,5 @@
-// JSON as text. Payloads and metadata go from a file to the store and back as they are written, because numbers with
-// many digits would not survive JSON.parse().
+// Helpers for JSON as text. Payloads and metadata pass between files and the store as text, because numbers with many
+// digits would not survive `JSON.parse()`.
 import {
   BACKSLASH,
   eachMember,
@@ -8,9 +8,9 @@ import {
   QUOTE,
 } from '../../log/codec/json-members.js'
 
-/** A mistake in the text of an event. */
+/** An error in the text of an event. */
 export class Mistake extends Error {
-  /** Its offset, or the name of the member that is wrong. */
+  /** Its offset, or the name of the invalid member. */
   readonly at: number | string
 
   constructor(message: string, at: number | string = 0) {
@@ -19,7 +19,7 @@ export class Mistake extends Error {
   }
 }
 
-/** Puts JSON in one line. It keeps its spaces, unless it has line breaks. */
+/** Returns JSON as one line. White space is removed only if the text has line breaks. */
 export function inOneLine(json: string): string {
   return json.includes('\n') || json.includes('\r') ? withoutSpaces(json) : json
 }
@@ -38,7 +38,7 @@ export function withoutSpaces(json: string): string {
   return bytes.toString('utf8', 0, length)
 }
 
-/** Lays out valid JSON as JSON.stringify() does with an indent of two spaces, but keeps each value as it is written. */
+/** Formats valid JSON as `JSON.stringify()` does with an indent of two spaces, but keeps the text of each value. */
 export function indented(json: string): string {
   const compact = withoutSpaces(json)
   let [text, depth] = ['', 0]
@@ -59,7 +59,7 @@ export function indented(json: string): string {
   return text
 }
 
-/** Returns the texts of some members of an object, from JSON that JSON.parse() has accepted. */
+/** Returns the text of the named members of an object. `JSON.parse()` must have accepted the JSON. */
 export function memberTexts(json: string, names: readonly string[]): Map<string, string> {
   const found = new Map<string, string>()
   eachMember(json, tooDeep, (name, _, start, end) => {
@@ -68,7 +68,7 @@ export function memberTexts(json: string, names: readonly string[]): Map<string,
   return found
 }
 
-/** Returns the offset of a member's name; 0 if there is none. */
+/** Returns the offset of a member's name, or 0 if there is no such member. */
 export function offsetOfMember(json: string, member: string): number {
   let offset = 0
   eachMember(json, tooDeep, (name, at) => {

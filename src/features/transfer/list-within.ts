@@ -1,4 +1,5 @@
-// Lists of events inside an object, as web services return them.
+// Recognises an array of events that is wrapped in an object, as web services return them, so that the error can say
+// so.
 import { isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
 import { Mistake } from './json-text.js'
@@ -6,7 +7,7 @@ import { Mistake } from './json-text.js'
 const LEVELS = 4
 const NAME = /^[a-z_]\w*$/i
 
-/** Returns the mistake that an object is no event, but has a list of them; `undefined` if it has none. */
+/** Returns an error that names the member with the array, or undefined if the object contains none. */
 export function listWithin(object: object): Mistake | undefined {
   let level: [path: string, object: object][] = [['', object]]
   for (let depth = 0; depth < LEVELS; depth++) {
@@ -16,7 +17,7 @@ export function listWithin(object: object): Mistake | undefined {
         const own = `${path}.${NAME.test(name) ? name : stringifyJson(name)}`
         if (Array.isArray(value) && (value.length === 0 || isRecord(value[0]))) {
           return new Mistake(
-            `this is not an event, but an object whose member ${own} has a list of them: give that list, as jq '${own}' writes it`,
+            `this is not an event, but an object whose member ${own} has a list of them: pass that list, as jq '${own}' writes it`,
           )
         }
         if (isRecord(value)) next.push([own, value])

@@ -1,4 +1,4 @@
-// NDJSON: the toJSON() of an event on each line.
+// The NDJSON format, in which each line is the `toJSON()` of one event.
 import { isUtf8 } from 'node:buffer'
 import { isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -27,8 +27,8 @@ import {
 import { inOneLine, Mistake, memberTexts } from './json-text.js'
 import { listWithin } from './list-within.js'
 
-/** Members that an import takes over. */
-const KEPT = [
+/** The members that an import keeps. */
+const IMPORTED_MEMBERS = [
   'entity',
   'fact',
   'scope',
@@ -40,8 +40,8 @@ const KEPT = [
   'metadata',
   'encrypt',
 ]
-/** Members that the store assigns anew. */
-const GIVEN = [
+/** The members of an export that an import accepts, but that the store assigns afresh. */
+const ASSIGNED_MEMBERS = [
   'occurredAt',
   'position',
   'version',
@@ -50,21 +50,21 @@ const GIVEN = [
   'link',
   'previousLink',
 ]
-/** Members that say what an object with the one member `base64` is, where that is not the usual thing. */
-const MARKS = ['payloadIs', 'metadataIs']
-const OTHERS = [...GIVEN, ...MARKS]
+/** The members that say whether `{"base64": ...}` is bytes or JSON, where the default reading would be wrong. */
+const MARKER_MEMBERS = ['payloadIs', 'metadataIs']
+const EXPORT_MEMBERS = [...ASSIGNED_MEMBERS, ...MARKER_MEMBERS]
 
-/** Finds JSON that may be an object with a member `base64`, also if its name is written with escapes. */
+/** Matches JSON that may be an object with a member `base64`, even if that name is written with escapes. */
 const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
 
-/** Writes an event as its toJSON() would be, with payload and metadata as they are stored. */
+/** Serialises an event like its `toJSON()`, but keeps the stored text of the payload and metadata. */
 export function writeLine(event: RecordedEvent): string {
   const stored = storedFields(event)
   const { link, previousLink } = stored.fields
   return `${openLine(stored)},"link":"${link}","previousLink":"${previousLink}"}`
 }
 
-/** Writes a line without its chain hashes and its closing brace. */
+/** Serialises an event without its chain hashes and the closing brace. */
 export function openLine({ fields, kind, payload, metadataKind, metadata }: StoredFields): string {
   const { link: _, previousLink: __, ...first } = fields
   let line = stringifyJson(first).slice(0, -1)
@@ -76,7 +76,7 @@ export function openLine({ fields, kind, payload, metadataKind, metadata }: Stor
 function payloadMember(payload: Bytes, kind: number): string {
   if (kind === PAYLOAD_KIND.bytes) return `,"payload":${bytesValue(payload)}`
   const text = kind === PAYLOAD_KIND.json ? jsonLine(payload) : textValue(payload)
-  // Bytes that are not what the content type says.
+  // The bytes are not valid for the content type.
   if (text === undefined) return `,"payload":${bytesValue(payload)},"payloadIs":"bytes"`
   return `,"payload":${text}`
 }
@@ -99,14 +99,15 @@ function textValue(bytes: Bytes): string | undefined {
 type Line = { readonly [member: string]: unknown }
 
 /**
- * Reads lines: the toJSON() of an event, or what append() takes, with the clock as a time or in hexadecimal. Without the text
- * of the line, payload and metadata are values as append() takes them.
+ * Returns a function that converts one line. A line is either the `toJSON()` of an event, or what `append()` takes,
+ * with the clock as a time or in hexadecimal. Without `json`, the line's text, the payload and metadata are passed to
+ * `append()` as they are.
  */
 export function lineReader(): (value: object, json?: string) => Incoming {
   const identify = contentIds()
   return (value, json) => {
     const line = value as Line
-    refuseUnknownMembers(line, KEPT)
+    refuseUnknownMembers(line, IMPORTED_MEMBERS)
     const texts = json === undefined ? undefined : memberTexts(json, ['payload', 'metadata'])
     const event = fieldsOfLine(line, texts)
     if (line.encrypt != null) {
@@ -133,7 +134,7 @@ export function lineReader(): (value: object, json?: string) => Incoming {
 
 type EventFields = { -readonly [K in keyof NewEvent]: unknown }
 
-/** Returns the event of a line, without its id. `texts` has its payload and metadata as they are written. */
+/** Returns the event of a line, without its id. `texts` holds the original JSON of its payload and metadata. */
 export function fieldsOfLine(
   line: Line,
   texts: ReadonlyMap<string, string> | undefined,
@@ -156,10 +157,11 @@ export function fieldsOfLine(
   return event
 }
 
-/** Refuses a member that is neither one of `members`, which the message lists, nor one that only exports have. */
+/** Rejects a member that is neither in `members` nor specific to exports. The message lists `members`. */
 export function refuseUnknownMembers(line: Line, members: readonly string[]): void {
   for (const member of Object.keys(line)) {
-    if (!members.includes(member) && !OTHERS.includes(member)) throw unknown(line, member, members)
+    if (!members.includes(member) && !EXPORT_MEMBERS.includes(member))
+      throw unknown(line, member, members)
   }
 }
 
@@ -175,7 +177,9 @@ function unknown(line: Line, member: string, members: readonly string[]): Mistak
   return new Mistake(`'${member}' is not a member of an event${hint}; there are ${known}`, member)
 }
 
-/** Returns the clock, which may be a time or bytes in hexadecimal, and `occurredAt` the same time. */
+/**
+ * Returns a line's clock. `clock` may be a time or hexadecimal bytes, and must agree with `occurredAt` if both are set.
+ */
 function clockOf(line: Line): Bytes | undefined {
   const { clock, occurredAt } = line
   if (isUint8(clock)) return clockBytes(clock, 'clock')
@@ -186,20 +190,21 @@ function clockOf(line: Line): Bytes | undefined {
   if (time !== undefined && !isSameTime(bytes, time)) {
     throw new Mistake('occurredAt differs from clock: leave out the wrong one', 'occurredAt')
   }
-  // Digits alone may be a number of seconds. Exported events have bytes there for certain.
+  // A string of digits could be a number of seconds, so it is read as bytes only if `occurredAt` or an export confirms
+  // that.
   const isCertain =
     !isHex || time !== undefined || checkpointOf(line) !== undefined || /\D/.test(clock)
   return isCertain ? bytes : clockOfTime(clock, 'clock')
 }
 
-/** Whether a time is that of a clock, which may have nanoseconds where the time has none. */
+/** Whether a time equals a clock, allowing for the clock's finer precision below a millisecond. */
 function isSameTime(clock: Bytes, time: Bytes): boolean {
   if (clock.length !== 8) return false
   const later = nsOfClock(clock) - nsOfClock(time)
   return later >= 0n && later < NS_PER_MS
 }
 
-/** Types of text that readers get as bytes. */
+/** Textual content types whose payloads readers receive as bytes. */
 const TEXT_TYPE =
   /[/+.-](?:xml|ya?ml|toml|csv|sql|graphql|javascript|ndjson|x-www-form-urlencoded)\s*(?:;|$)/i
 
@@ -225,7 +230,7 @@ function metadataOf({ metadata, metadataIs }: Line, json: string): unknown {
   return isBytes ? bytesOf(metadata, 'metadata') : new JsonText(json)
 }
 
-/** Whether a value denotes bytes, as an export writes them. */
+/** Whether a value has the form in which an export writes bytes. */
 function isBytesValue(value: unknown): boolean {
   return isRecord(value) && Object.keys(value).join() === 'base64'
 }

@@ -1,4 +1,4 @@
-// Options of backups, exports and imports.
+// Validates the arguments of backups, exports and imports.
 import { existsSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import type { ReadableStream } from 'node:stream/web'
@@ -38,15 +38,15 @@ export function backupOptions(options: BackupOptions | undefined): CheckedBackup
   return { signal: optionalSignal(signal), onProgress: progressListener(onProgress) }
 }
 
-/** Returns the absolute path of a file, or what an import goes through: chunks of text, or events. */
+/** Returns the absolute path of a file, or an iterable of text chunks or events. */
 export function importSource(value: unknown): string | Iterable<unknown> | AsyncIterable<unknown> {
   const isOther = typeof value === 'object' && value !== null && !isUrl(value)
   if (typeof value === 'string' && /^\s*(?:\{|\[\s*\{)/.test(value) && !existsSync(value)) {
-    throw invalidArgument('source', 'is JSON instead of a path: give it in an array, as [text]')
+    throw invalidArgument('source', 'is JSON instead of a path: pass it in an array, as [text]')
   }
   if (!isOther) return directoryOf(value, 'source')
   if (isUint8(value)) return [value]
-  // A stream of the web that is stalled could not be ended.
+  // Convert a web stream, because its own iterator cannot be stopped while it is stalled.
   if (Object.prototype.toString.call(value) === '[object ReadableStream]') {
     return Readable.fromWeb(value as ReadableStream, { objectMode: true })
   }

@@ -1,4 +1,4 @@
-// What an import does with the events of declared facts, beyond encrypting them as any append does.
+// Prepares imported events whose facts are declared as personal. The append encrypts them, as it does any others.
 
 import { isRecord } from '../../base/describe.js'
 import { parseJson } from '../../base/platform.js'
@@ -13,11 +13,12 @@ export async function asPersonal(incoming: Incoming, personal: PersonalData): Pr
   const { event, isRedacted, isIdDerived } = incoming
   if (isEnvelopeType(event.contentType)) return incoming
   const clear = personal.facts.get(event.fact)?.except ?? []
-  // There is nothing left to encrypt, and it might not be possible: the subject may be redacted too, or erased.
+  // Nothing is left to encrypt, and encrypting might fail, because the subject may be redacted too, or erased.
   if (isRedacted && hasOnly(event.payload, clear))
     return { ...incoming, event: { ...event, encrypt: NOTHING_PERSONAL as never } }
   if (!isIdDerived) return incoming
-  // Anybody could test a guess of the payload against a plain hash. An import from before the declaration is still known by that.
+  // Anyone could test a guessed payload against a plain hash, so the id is keyed. The plain hash remains the second id,
+  // which recognises events that were imported before the declaration.
   await personal.index.loadKey()
   const id = uuidFrom(personal.index.hash(['', event.id]))
   return { ...incoming, event: { ...event, id }, secondId: () => event.id }

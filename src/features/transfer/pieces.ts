@@ -1,17 +1,20 @@
-// Splits the bytes of a file into events: consecutive JSON objects. Each may have one line, several, or share one, and arrays
-// may enclose them.
+// Splits the bytes of a file into the texts of its events, which are consecutive JSON objects. An object may take one
+// line, span several or share one, and arrays may enclose them.
 import { Mistake, offsetOfMember } from './json-text.js'
-import { textOf, Unreadable } from './text.js'
+import { textOf, UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */
 export interface Origin {
-  /** Bytes, about. */
+  /** Its approximate size in bytes. */
   readonly size: number
-  /** Returns the location of a mistake in the event. */
+  /** Adds the location in the source to an error in this event. */
   locate(mistake: Mistake): Misplaced
 }
 
-/** A mistake with its location, counted from 1. An event that was given as an object has a number as its line, and column 0. */
+/**
+ * An error with its line and column, counted from 1. For an event that was passed as an object, the line is its number,
+ * and the column is 0.
+ */
 export class Misplaced extends Mistake {
   readonly line: number
   readonly column: number
@@ -23,7 +26,7 @@ export class Misplaced extends Mistake {
   }
 }
 
-/** The bytes of an event, with the location of the first one. */
+/** The bytes of one event, and the location where they start. */
 export class Piece implements Origin {
   readonly bytes: Buffer
   readonly line: number
@@ -53,9 +56,9 @@ export class Piece implements Origin {
   }
 }
 
-// Longer than the longest event whose payload is written with escapes.
+// More than the largest event needs, even if its whole payload is written with escapes.
 const MAX_BYTES = 384 * 1024 * 1024
-/** The event, and the levels that a value may have. */
+/** One level for the event itself, plus the levels that a value may have. */
 const MAX_DEPTH = 1001
 
 const LINE_FEED = 0x0a
@@ -70,45 +73,45 @@ const CLOSE_LIST = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
-/** The first byte of a byte-order mark in UTF-8. It appears in the middle where files were joined. */
+/** The first byte of a UTF-8 byte-order mark, which appears in the middle of concatenated files. */
 const MARK = 0xef
 
 /**
- * Finds where events begin and end. It examines brackets and quotes only, so that a mistake within an event stays there. One
- * that has no end is over at the latest where the next one begins on a line of its own.
+ * Finds where events start and end. It looks only at brackets and quotes, so that an error inside one event does not
+ * affect the next. An unterminated event ends at the latest where the next one starts on a new line.
  */
-class Cutter {
+class EventSplitter {
   #chunk: Buffer = Buffer.alloc(0)
   #done: Piece[] = []
   #line = 1
   #column = 1
-  /** The offset in the chunk that line and column belong to. */
+  /** The offset in the chunk that `#line` and `#column` refer to. */
   #counted = 0
   #endsWithReturn = false
-  /** Lists that are open around the events, and the location of the first one. */
+  /** How many arrays are open around the events, and the location of the outermost one. */
   #lists = 0
   #listAt: [line: number, column: number] = [1, 1]
 
-  /** The event under way: its bytes in earlier chunks, its beginning in this one, and its location. */
+  /** The current event: its bytes from earlier chunks, its start in this chunk, and its location. */
   readonly #parts: Buffer[] = []
   #length = 0
   #start = -1
   #startAt: [line: number, column: number] = [1, 1]
-  /** Its open brackets. */
+  /** The current event's open brackets. */
   readonly #open = new Uint8Array(MAX_DEPTH + 1)
   #depth = 0
   #isString = false
   #isEscaped = false
   #isLineStart = false
-  /** Its last sign that is no space. */
+  /** The current event's last byte that is not white space. */
   #last = 0
 
-  /** The location that was reached. */
+  /** The current line and column. */
   get location(): readonly [line: number, column: number] {
     return [this.#line, this.#column]
   }
 
-  /** Takes bytes of the file, and returns the events that end in them. */
+  /** Takes the next chunk of the file, and returns the events that end in it. */
   push(chunk: Buffer): Piece[] {
     this.#chunk = chunk
     this.#counted = 0
@@ -121,7 +124,7 @@ class Cutter {
     return this.#take()
   }
 
-  /** Returns the last event. */
+  /** Ends the input, and returns the last event if one was still open. */
   end(): Piece[] {
     if (this.#start >= 0) {
       this.#start = 0
@@ -140,7 +143,7 @@ class Cutter {
     return done
   }
 
-  /** Passes over what is between events. Returns the offset of the next one. */
+  /** Skips the bytes between events. Returns the offset of the next event, or the end of the chunk. */
   #skip(from: number): number {
     const chunk = this.#chunk
     for (let at = from; at < chunk.length; at++) {
@@ -160,7 +163,7 @@ class Cutter {
     return chunk.length
   }
 
-  /** Reads on in an event. Returns the offset after it, or after the chunk. */
+  /** Continues the current event. Returns the offset after it, or the end of the chunk. */
   #read(from: number): number {
     const chunk = this.#chunk
     const open = this.#open
@@ -171,7 +174,7 @@ class Cutter {
     for (let at = from; at < chunk.length; at++) {
       const byte = chunk[at] as number
       if (isString) {
-        // A string ends on its line, or has no end.
+        // A JSON string cannot span lines, so this one is unterminated.
         if (byte === LINE_FEED || byte === RETURN) return this.#finish(at)
         if (isEscaped) isEscaped = false
         else if (byte === BACKSLASH) isEscaped = true
@@ -193,7 +196,7 @@ class Cutter {
       }
       if (byte === QUOTE) isString = true
       else if (byte === OPEN_OBJECT || byte === OPEN_LIST) {
-        // Something that is no event precedes it.
+        // Stray text precedes this bracket, and is reported separately.
         if (depth === 0 && last !== 0) return this.#finish(at)
         if (depth === MAX_DEPTH) return this.#finish(at + 1)
         open[depth++] = byte
@@ -210,12 +213,12 @@ class Cutter {
     return chunk.length
   }
 
-  /** Ends the event under way before an offset, which it returns. */
+  /** Ends the current event before `end`, and returns `end`. */
   #finish(end: number): number {
     this.#keep(end)
     const bytes = this.#parts.length === 1 ? (this.#parts[0] as Buffer) : Buffer.concat(this.#parts)
     if (bytes[0] === MARK && /^\ufeff+$/.test(bytes.toString('utf8'))) {
-      // Nobody sees it, so it does not count in the column.
+      // A byte-order mark is invisible, so it does not count towards the column.
       this.#count(end)
       this.#column = this.#startAt[1]
     } else this.#done.push(new Piece(bytes, ...this.#startAt))
@@ -248,7 +251,7 @@ class Cutter {
     this.#counted = at + 1
   }
 
-  /** Counts the characters of the line up to an offset. */
+  /** Advances the column to an offset in the chunk, counting characters rather than bytes. */
   #count(end: number): void {
     const chunk = this.#chunk
     for (let at = this.#counted; at < end; at++) {
@@ -258,13 +261,15 @@ class Cutter {
   }
 }
 
-/** Returns the events of a file, as far as each chunk completes them. */
+/** Yields the events of a file, in one array for each chunk. */
 export async function* piecesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Piece[], void> {
-  const cutter = new Cutter()
+  const splitter = new EventSplitter()
   try {
-    for await (const chunk of textOf(chunks)) yield cutter.push(chunk)
+    for await (const chunk of textOf(chunks)) yield splitter.push(chunk)
   } catch (error) {
-    throw error instanceof Unreadable ? new Misplaced(error.message, ...cutter.location) : error
+    throw error instanceof UnreadableInput
+      ? new Misplaced(error.message, ...splitter.location)
+      : error
   }
-  yield cutter.end()
+  yield splitter.end()
 }

@@ -9,14 +9,14 @@ export class ProgressReport {
   #reportedAt = now()
   events = 0
   bytes = 0
-  /** The share that is done, as far as it is known. */
+  /** The fraction that is done, as far as it is known. */
   share = 0
 
   constructor(listener: ((progress: Progress) => void) | undefined) {
     this.#listener = listener
   }
 
-  /** Reports, unless it has less than 100 ms ago. An error of the listener ends the work. */
+  /** Calls the listener, at most once in 100 ms. If the listener throws, the transfer fails. */
   step(): void {
     if (this.#listener === undefined || now() - this.#reportedAt < REPORT_MS) return
     this.#reportedAt = now()

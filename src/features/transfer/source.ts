@@ -1,14 +1,14 @@
-// What an import reads from: a file, a stream of its text, or events as objects.
+// The source of an import: a file, a stream of text, or events as objects.
 
 import { stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { Mistake } from './json-text.js'
 import { Misplaced, type Origin, type Piece, piecesOf } from './pieces.js'
 import type { ProgressReport } from './progress.js'
-import { Unreadable } from './text.js'
+import { UnreadableInput } from './text.js'
 
-/** An event that was given as an object, with its number, counted from 1. */
-export class GivenEvent implements Origin {
+/** An event that was passed as an object, with its number in the source, counted from 1. */
+export class ObjectEvent implements Origin {
   readonly value: unknown
   readonly #number: number
 
@@ -23,7 +23,7 @@ export class GivenEvent implements Origin {
     try {
       return stringifyJson(payload)?.length ?? 0
     } catch {
-      // Refused by the append.
+      // The append will reject it.
       return 0
     }
   }
@@ -35,7 +35,7 @@ export class GivenEvent implements Origin {
 
 export type Items = Iterable<unknown> | AsyncIterable<unknown>
 
-/** A source, read once. */
+/** Reads a source, which can be done only once. */
 export class Source {
   readonly #items: Items
   readonly #progress: ProgressReport
@@ -46,8 +46,8 @@ export class Source {
     this.#progress = progress
   }
 
-  /** Returns the events, as far as they are there. The first thing that comes shows whether it is text. */
-  async *events(): AsyncGenerator<readonly (Piece | GivenEvent)[], void> {
+  /** Yields the events as they become available. The first item decides whether the source is text or objects. */
+  async *events(): AsyncGenerator<readonly (Piece | ObjectEvent)[], void> {
     const isAsync = Symbol.asyncIterator in this.#items
     const iterator = isAsync
       ? (this.#items as AsyncIterable<unknown>)[Symbol.asyncIterator]()
@@ -56,7 +56,7 @@ export class Source {
     const first = await iterator.next()
     if (first.done) return
     if (isText(first.value)) yield* piecesOf(this.#texts(first.value, iterator))
-    else yield* objects(first.value, iterator, isAsync ? 1 : TOGETHER)
+    else yield* objects(first.value, iterator, isAsync ? 1 : SYNC_BATCH)
   }
 
   async *#texts(
@@ -65,7 +65,7 @@ export class Source {
   ): AsyncGenerator<Uint8Array, void> {
     for (let value = first; ; ) {
       if (!isText(value))
-        throw new Unreadable('the source yields text first, and then something else')
+        throw new UnreadableInput('the source yields text first, and then something else')
       const chunk = typeof value === 'string' ? Buffer.from(value) : value
       this.#progress.bytes += chunk.length
       yield chunk
@@ -75,7 +75,7 @@ export class Source {
     }
   }
 
-  /** Lets go of the source, also if it is stalled. */
+  /** Releases the source, even if it is stalled. */
   stop(): void {
     const stream = this.#items as Partial<NodeJS.ReadableStream & { destroy(): void }>
     // The return() of a stream's iterator would wait for the next chunk, which may never come.
@@ -87,24 +87,27 @@ export class Source {
 const isText = (value: unknown): value is string | Uint8Array =>
   typeof value === 'string' || isUint8(value)
 
-/** Objects of a list that are handled together. Others come one by one, because the next one may take its time. */
-const TOGETHER = 256
+/**
+ * How many objects of a synchronous iterable are yielded together. Asynchronous ones are yielded singly, because the
+ * next may be slow to arrive.
+ */
+const SYNC_BATCH = 256
 
 async function* objects(
   first: unknown,
   iterator: AsyncIterator<unknown> | Iterator<unknown>,
-  together: number,
-): AsyncGenerator<GivenEvent[], void> {
+  batchSize: number,
+): AsyncGenerator<ObjectEvent[], void> {
   let number = 1
-  let events = [new GivenEvent(first, number)]
+  let events = [new ObjectEvent(first, number)]
   for (;;) {
-    if (events.length >= together) {
+    if (events.length >= batchSize) {
       yield events
       events = []
     }
     const { done, value } = await iterator.next()
     if (done) break
-    events.push(new GivenEvent(value, ++number))
+    events.push(new ObjectEvent(value, ++number))
   }
   yield events
 }

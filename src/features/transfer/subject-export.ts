@@ -1,4 +1,4 @@
-// The export of one person's data, as for a request under Article 15 of the GDPR.
+// Exports one person's data, as for a request under Article 15 of the GDPR.
 
 import { isIndexTag } from '../../base/index-tags.js'
 import { subjectAtPath } from '../../log/append/encrypted-event.js'
@@ -9,7 +9,10 @@ import { giveKeys } from '../../log/read/event-keys.js'
 import type { PersonalData } from '../../log/read/personal.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
 
-/** Returns the events of a subject, with their data key. Events that are older than the declaration of their fact count too. */
+/**
+ * Returns the events of a subject, with their data key attached. It includes events that were stored before their fact
+ * was declared as personal.
+ */
 export async function eventsOfSubject(
   events: readonly RecordedEvent[],
   subject: string,
@@ -30,7 +33,7 @@ function declaredSubjectOf(event: RecordedEvent, personal: PersonalData | undefi
   try {
     return subjectAtPath(part === 'payload' ? event.json() : event.metadata, names)
   } catch {
-    // It has no JSON.
+    // The payload is not JSON.
     return undefined
   }
 }

@@ -1,4 +1,4 @@
-// Where an export goes: a file, which is written beside its target and renamed when it is complete, or a stream.
+// Writes an export to a stream or a file. A file is written under a temporary name, and renamed when it is complete.
 
 import { randomBytes } from 'node:crypto'
 import type { Stats } from 'node:fs'
@@ -9,20 +9,23 @@ import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
 import { zstdCompressed } from './zstd.js'
 
-/** Endings that promise a format or compression which an export does not have, also before `.gz` or `.zst`. */
+/** File extensions that imply a format or compression which exports do not support, even if `.gz` or `.zst` follows. */
 const OTHER_FORMAT =
   /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd|lz4|br|snappy|gzip)(?:\.gz|\.zst)?$|\.zst\.gz$|\.(gz|zst)\.zst$/i
 
-/** Writes all chunks. After an error or abort, a file is as it was. Only its owner may read a new file that `isPrivate`. */
+/**
+ * Writes all chunks. After an error or abort, an existing file is unchanged. With `isPrivate`, only its owner can read
+ * a new file.
+ */
 export async function writeTo(
   target: string | NodeJS.WritableStream,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
   { argument, isPrivate }: { readonly argument: string; readonly isPrivate: boolean },
 ): Promise<void> {
-  // pipeline() would wait for ever.
+  // `pipeline()` would never settle.
   if (typeof target !== 'string' && target.writable === false) {
-    throw invalidArgument('target', 'is a stream that has ended or was destroyed: give a new one')
+    throw invalidArgument('target', 'is a stream that has ended or was destroyed: pass a new one')
   }
   const ending = typeof target === 'string' ? OTHER_FORMAT.exec(target)?.[0] : undefined
   if (ending !== undefined) {
@@ -41,7 +44,7 @@ export async function writeTo(
   }
 }
 
-/** Compresses the chunks if the ending of the file's name asks for it. */
+/** Compresses the chunks if the file's extension calls for it. */
 function compressedFor(path: string, chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
   if (/\.zst$/i.test(path)) return zstdCompressed(chunks)
   return /\.gz$/i.test(path) ? gzipped(chunks) : chunks
@@ -49,7 +52,7 @@ function compressedFor(path: string, chunks: AsyncIterable<Buffer>): AsyncIterab
 
 async function* gzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
   const gzip = createGzip()
-  // An error of the chunks comes out of the stream too.
+  // An error from the chunks also surfaces when the stream is read.
   pipeline(chunks, gzip).catch(() => {})
   yield* gzip
 }
@@ -60,17 +63,18 @@ async function writeFile(
   signal: AbortSignal,
   isPrivate: boolean,
 ): Promise<void> {
-  // A symbolic link is kept, and leads to the new file.
+  // Resolve a symbolic link, so that it survives and points to the new file.
   const target = await realpath(path).catch(() => path)
-  const there = await stat(target).catch(() => undefined)
-  // A device or a pipe cannot be replaced. Opening a directory says that it is one.
-  if (there !== undefined && !there.isFile()) return writeAll(await open(target, 'w'), chunks)
+  const existing = await stat(target).catch(() => undefined)
+  // A device or pipe cannot be replaced, so it is written directly. For a directory, opening fails with the right
+  // error.
+  if (existing !== undefined && !existing.isFile()) return writeAll(await open(target, 'w'), chunks)
   const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
-  // Nobody reads more of the new file than of the old one, not even while it is written.
-  const file = await open(temporary, 'wx', there || isPrivate ? 0o600 : undefined)
+  // The new file must never be more widely readable than the old one, even while it is being written.
+  const file = await open(temporary, 'wx', existing || isPrivate ? 0o600 : undefined)
   try {
     await writeAll(file, chunks, async () => {
-      if (there !== undefined) await giveRights(file, there)
+      if (existing !== undefined) await copyPermissions(file, existing)
       await file.sync()
     })
     signal.throwIfAborted()
@@ -82,15 +86,15 @@ async function writeFile(
   await syncDirectory(dirname(target))
 }
 
-/** Copies to a new file the owner, group and mode of the one that it replaces, as far as this process may. */
-async function giveRights(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
+/** Copies the owner, group and mode of the replaced file to the new one, as far as this process is permitted to. */
+async function copyPermissions(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
   // Only root may change a file's owner. Others may choose among their own groups.
   await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
   const isOfGroup = (await file.stat()).gid === gid
-  // Another group gets no more than everybody.
-  const rights = isOfGroup ? mode : (mode & ~0o070) | ((mode & 0o007) << 3)
+  // If the group could not be kept, the new group gets only the permissions of everyone else.
+  const permissions = isOfGroup ? mode : (mode & ~0o070) | ((mode & 0o007) << 3)
   // Some file systems have no modes.
-  await file.chmod(rights & 0o777).catch(() => {})
+  await file.chmod(permissions & 0o777).catch(() => {})
 }
 
 async function writeAll(
@@ -106,7 +110,7 @@ async function writeAll(
   }
 }
 
-/** Makes the new name durable, where the system can. */
+/** Makes the rename durable, on systems that support it. */
 async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r').catch(() => undefined)
   await directory?.sync().catch(() => {})

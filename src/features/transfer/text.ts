@@ -1,4 +1,5 @@
-// The text of a file in UTF-8, whatever encoding it was saved in, also if it is compressed with gzip or zstd.
+// Converts an import's bytes to UTF-8 text. It decompresses gzip and zstd, decodes UTF-16, and recognises common
+// formats that it cannot read.
 
 import { pipeline } from 'node:stream/promises'
 import { TextDecoder } from 'node:util'
@@ -6,10 +7,10 @@ import { createGunzip } from 'node:zlib'
 import { utf16Of } from '../../base/plain-text.js'
 import { InvalidZstd, isZstd, zstdDecompressed } from './zstd.js'
 
-/** A file, or a part of it, that has no text to read. */
-export class Unreadable extends Error {}
+/** The input, or a part of it, cannot be read as text. */
+export class UnreadableInput extends Error {}
 
-/** Kinds of files that are no text, by their first bytes. */
+/** Unsupported file types, identified by their first bytes. */
 const KINDS: readonly [start: string, problem: string][] = [
   ['504b0304', 'this is a .zip file, or one of a spreadsheet: unpack it, or save it as text'],
   ['425a68', 'this is compressed with bzip2: decompress it with bunzip2'],
@@ -24,11 +25,14 @@ const KINDS: readonly [start: string, problem: string][] = [
   ['0000feff', 'this is UTF-32: save the file as UTF-8'],
 ]
 const GZIP = Buffer.from([0x1f, 0x8b])
-/** A download may compress a file again. Without a limit, a file that contains itself would take all memory. */
+/**
+ * How many layers of compression are unpacked. A download may add one. Without a limit, a file that contains itself
+ * would exhaust memory.
+ */
 const MAX_DEPTH = 4
 const DAMAGED = 'the compressed data is damaged, or ends too early: pack the file again'
 
-/** As many bytes as it takes to distinguish the kinds, and UTF-16 from others. */
+/** The number of bytes needed to tell file types apart, and to recognise UTF-16. */
 const START_BYTES = 4
 
 /** Returns the text of a file in UTF-8. */
@@ -36,29 +40,29 @@ export async function* textOf(
   chunks: AsyncIterable<Uint8Array>,
   depth = 0,
 ): AsyncGenerator<Buffer, void> {
-  const whole = startingWhole(chunks)
+  const whole = withFullStart(chunks)
   const { value: start, done } = await whole.next()
   if (done) return
   const rest = startingWith(start, whole)
   const isGzip = start.subarray(0, GZIP.length).equals(GZIP)
   if (isGzip || isZstd(start)) {
     if (depth < MAX_DEPTH) return yield* textOf(isGzip ? gunzipped(rest) : unzstd(rest), depth + 1)
-    throw new Unreadable(
+    throw new UnreadableInput(
       `this is compressed more than ${MAX_DEPTH} times: decompress it with ${isGzip ? 'gunzip' : 'unzstd'}`,
     )
   }
   const hex = start.toString('hex', 0, 16)
   const kind = KINDS.find(([begins]) => hex.startsWith(begins))
-  if (kind !== undefined) throw new Unreadable(kind[1])
+  if (kind !== undefined) throw new UnreadableInput(kind[1])
   const encoding = utf16Of(start)
   yield* encoding === undefined ? rest : decoded(rest, new TextDecoder(encoding, { fatal: true }))
 }
 
-/** Joins the first chunks, if they are too short to know the file by them. */
-async function* startingWhole(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
+/** Joins the first chunks until they are long enough to identify the file's type. */
+async function* withFullStart(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {
   let start: Buffer | undefined = Buffer.alloc(0)
   for await (const given of chunks) {
-    // A stream may yield text, though its type says bytes.
+    // A stream may yield strings, although its type says bytes.
     const chunk =
       typeof given === 'string'
         ? Buffer.from(given)
@@ -81,13 +85,13 @@ async function* startingWith<T>(first: T, rest: AsyncIterable<T>): AsyncGenerato
 
 async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
   const gunzip = createGunzip()
-  // An error of the file comes out of the stream too.
+  // An error from the file also surfaces when the stream is read.
   pipeline(chunks, gunzip).catch(() => {})
   try {
     yield* gunzip
   } catch (error) {
     const isOfData = String((error as NodeJS.ErrnoException).code).startsWith('Z_')
-    throw isOfData ? new Unreadable(DAMAGED) : error
+    throw isOfData ? new UnreadableInput(DAMAGED) : error
   }
 }
 
@@ -96,7 +100,7 @@ async function* unzstd(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, vo
     yield* zstdDecompressed(chunks)
   } catch (error) {
     if (!(error instanceof InvalidZstd)) throw error
-    throw new Unreadable(
+    throw new UnreadableInput(
       error.message === 'Dictionary mismatch'
         ? 'this is compressed with a dictionary: decompress it with unzstd -D'
         : `${DAMAGED} (zstd: ${error.message})`,
@@ -112,7 +116,7 @@ async function* decoded(
     try {
       return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }))
     } catch {
-      throw new Unreadable('the file begins as UTF-16, but continues in another encoding')
+      throw new UnreadableInput('the file begins as UTF-16, but continues in another encoding')
     }
   }
   for await (const chunk of chunks) yield decode(chunk)

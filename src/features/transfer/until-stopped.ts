@@ -1,9 +1,9 @@
-// Ends an export or import when it is aborted or the store closes, also while the stream of the caller is stalled.
+// Stops an export or import when it is aborted or the store closes, even while the caller's stream is stalled.
 import { closed } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import type { StoreContext } from '../../log/context.js'
 
-/** Does some work with a signal that is aborted with the given one, and with ERR_CLOSED when the store closes. */
+/** Runs `work` with a signal that aborts when the caller's does, or with `ERR_CLOSED` when the store closes. */
 export async function untilStopped<T>(
   { shutdown }: StoreContext,
   given: AbortSignal | undefined,

@@ -4,14 +4,14 @@
 import { fromNative } from '../../base/errors.js'
 import { NativeZstd } from '../../native/binding.js'
 
-/** The addon copies its input, on the JavaScript thread. */
+/** Input is passed in pieces of this size, because the addon copies it on the JavaScript thread. */
 const PIECE_BYTES = 256 * 1024
 const NOTHING = new Uint8Array(0)
 
-/** The data is not valid zstd. The message is that of the library. */
+/** The data is not valid zstd. The message comes from the zstd library. */
 export class InvalidZstd extends Error {}
 
-/** Whether a file begins with a frame of zstd, or with a skippable one, as `pzstd` writes it. */
+/** Whether a file starts with a zstd frame, or with a skippable frame, as `pzstd` writes. */
 export function isZstd(start: Buffer): boolean {
   const magic = start.length < 4 ? 0 : start.readUInt32LE(0)
   return magic === 0xfd2fb528 || magic >>> 4 === 0x184d2a5
@@ -40,7 +40,7 @@ async function* converted(
   }
 }
 
-/** A few bytes may stand for gigabytes, so the output comes in pieces. */
+/** Yields the output in pieces, because a few bytes of input may expand to gigabytes. */
 async function* outputOf(
   zstd: NativeZstd,
   input: Uint8Array,
