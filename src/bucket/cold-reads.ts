@@ -1,10 +1,10 @@
-// Answers the engine's requests for ranges of cold segments.
+// Serves the engine's requests for byte ranges of cold segments.
 import { messageOf } from '../base/describe.js'
 import { bucketError, bucketReason } from '../base/errors.js'
 import { answerRequest, failRequest, serveObjects } from '../native/binding.js'
 import type { Bucket, ByteRange } from './backends/bucket.js'
 
-/** One query may ask for over a hundred ranges at once, and each takes a connection. */
+/** The limit on concurrent requests. One query may ask for over a hundred ranges, and each needs a connection. */
 const REQUESTS_AT_ONCE = 128
 
 interface Request extends ByteRange {
@@ -27,7 +27,7 @@ export function serveColdReads(id: number, opening: Promise<Bucket>): void {
       const problem = { reason: bucketReason(error) ?? 'unreachable', message: messageOf(error) }
       failRequest(id, number, problem)
       if (problem.reason !== 'unreachable') return
-      // They would otherwise wait for one timeout after another.
+      // Fail the queued requests too, which would otherwise time out one after another.
       for (const other of waiting) failRequest(id, other.number, problem)
       waiting.clear()
     }
@@ -48,7 +48,7 @@ export function serveColdReads(id: number, opening: Promise<Bucket>): void {
   })
 }
 
-/** A disk that is not mounted, or a mistyped prefix, must not pass for lost objects. */
+/** Explains a missing object. An unmounted disk or a mistyped prefix must not be reported as data loss. */
 async function whyMissing(bucket: Bucket, key: string): Promise<Error> {
   if ((await bucket.list('leases/')).length > 0) return lostObject(bucket, key)
   return bucketError(

@@ -1,4 +1,4 @@
-// Copies a restore point to another prefix, without the local disk.
+// Copies a restore point to another prefix, without using the local disk.
 import { invalidArgument } from '../base/errors.js'
 import type { Bucket } from './backends/bucket.js'
 import { encodeIncrement, encodeManifest, objectsOf } from './format.js'
@@ -9,7 +9,10 @@ import { inParallel } from './work.js'
 
 const OBJECTS_AT_ONCE = 4
 
-/** The manifest comes last, so the target has no backup until it is complete. A second call resumes. */
+/**
+ * The manifest is written last, so the target has no backup until the copy is complete. Calling it again resumes the
+ * copy.
+ */
 export async function copyTo(target: Bucket, plan: Plan): Promise<Reached> {
   const { signal } = plan.history
   const { key, point, next, files } = plan.manifest
@@ -34,9 +37,9 @@ export async function copyTo(target: Bucket, plan: Plan): Promise<Reached> {
   const reached = await plan.replay(async (increment, own) => {
     if (!stale.delete(own)) await target.put(own, encodeIncrement(increment), signal)
   })
-  // An earlier attempt may have gone beyond this restore point.
+  // Delete the increments that an earlier attempt copied beyond this restore point.
   await inParallel([...stale], OBJECTS_AT_ONCE, (one) => target.delete(one, signal))
-  // The next lease must be greater than that of the manifest.
+  // Leave a released lease, so that the next writer's lease sorts after the manifest's.
   await target.put(lease, releasedLease(), signal)
   await target.put(key, encodeManifest({ point, next, files }), signal)
   return reached

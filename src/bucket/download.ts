@@ -18,22 +18,22 @@ import {
 import type { Plan, Reached } from './plan.js'
 import { inParallel } from './work.js'
 
-/** Each is in memory while it is written. */
+/** How many files are downloaded in parallel. Each is held in memory while it is written. */
 const FILES_AT_ONCE = 4
 
-interface Written {
+interface DownloadedFile {
   readonly salt: string
   readonly length: number
-  /** Set if the file is a sealed segment as a manifest lists it, so that another plan can keep it. */
+  /** Set while the file is a sealed segment exactly as a manifest lists it, so that a later plan can reuse it. */
   readonly identity?: string
-  /** The names of its value files. */
+  /** The names of its files for declared indexes. */
   readonly values?: readonly string[]
 }
 
 const identityOf = (file: StoredFile): string =>
   [file.compressed, ...objectsOf({ files: [file] }).map(({ key }) => key)].join()
 
-/** Some of the files of a store: segments of its log by their numbers, and perhaps all of its state log. */
+/** A subset of a store's files: segments of the log by number, and optionally the whole state log. */
 export interface Selection {
   readonly segments: readonly number[]
   readonly stateLog: boolean
@@ -43,7 +43,7 @@ export class Download {
   readonly #folder: string
   readonly #selection: Selection | undefined
   readonly #keepsCold: boolean
-  readonly #written = new Map<string, Written>()
+  readonly #written = new Map<string, DownloadedFile>()
 
   /** With `keepsCold`, cold segments stay in the bucket. */
   constructor(
@@ -63,7 +63,7 @@ export class Download {
     return [...this.#written.keys()]
   }
 
-  /** Makes the folder a store. It may be called again with another plan after a failure. */
+  /** Restores a complete store in the folder. After a failure, it may be called again with another plan. */
   async restore(plan: Plan): Promise<Reached> {
     const reached = await this.fetch(plan)
     const { log, state } = reached.point
@@ -78,7 +78,9 @@ export class Download {
     return reached
   }
 
-  /** Only writes the segments. It may be called again with another plan after a failure. */
+  /**
+   * Writes the segments without making the folder a store. After a failure, it may be called again with another plan.
+   */
   async fetch(plan: Plan): Promise<Reached> {
     const { files } = plan.manifest
     const identities = new Set(files.map(identityOf))
@@ -88,7 +90,7 @@ export class Download {
     await inParallel(files, FILES_AT_ONCE, async (file) => {
       if (this.#isWanted(file.name) && !this.#written.has(file.name))
         await this.#fetchFile(plan, file).catch((error: unknown) => {
-          // A repair gives up the events of a cold segment whose only copy is lost.
+          // In a repair, skip a cold segment whose only copy is lost. The repair then gives up its events.
           if (!(this.#selection && file.cold && bucketReason(error) === 'missing')) throw error
           this.#written.delete(file.name)
         })
@@ -108,7 +110,7 @@ export class Download {
     const expand = async (to: string, object: StoredRange): Promise<void> =>
       this.#expand(to, object, await plan.fetch(object), plan.history.where(object.key))
     this.#written.set(name, { salt, length: 0 })
-    // Without its index, opening the store would download the segment anyway.
+    // A segment without an index cannot stay cold, because opening the store would download it anyway.
     const staysCold = this.#keepsCold && cold !== undefined && index !== undefined
     if (staysCold) await expand(coldName(name), cold)
     else plan.advance(cold?.size ?? 0)
@@ -118,7 +120,7 @@ export class Download {
       else await expand(name, object)
     }
     for (const object of [...(index ? [{ ...index, name: indexName(name) }] : []), ...values]) {
-      // A repair builds indexes itself, and must not lose a segment because one is missing.
+      // A repair builds indexes itself, and must not lose a segment because its index is missing.
       if (this.#selection === undefined) await expand(object.name, object)
       else plan.advance(object.size)
     }

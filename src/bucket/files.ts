@@ -1,4 +1,5 @@
-// Uploads the files that a manifest lists. It remembers what the bucket has, also after a failure, and sends only the rest.
+// Uploads the files that a manifest lists. It remembers what the bucket already has, even after a failure, and sends
+// only the rest.
 import { bucketError } from '../base/errors.js'
 import type { NativeRange } from '../native/pin.js'
 import type { BucketReason } from '../types/index.js'
@@ -8,9 +9,9 @@ import { fileKey } from './keys.js'
 import type { LocalFile, Moment } from './source.js'
 import { inParallel, SMALL_AT_ONCE, sha256 } from './work.js'
 
-/** A growing file with this many objects is uploaded whole again. */
+/** Once a growing file consists of this many objects, it is uploaded again as one. */
 const MAX_OBJECTS = 16
-/** Each is in memory. While one is sent, the next is compressed. */
+/** Each file is held in memory. With two, the next is compressed while one is being sent. */
 const FILES_AT_ONCE = 2
 const WHOLE = Number.MAX_SAFE_INTEGER
 
@@ -18,11 +19,11 @@ export class StoredFiles {
   readonly #bucket: Bucket
   readonly #lease: string
   #byName = new Map<string, StoredFile>()
-  /** Whether the last upload has sent a sealed segment whose index was still being written. */
+  /** Whether the last upload included a sealed segment whose index was still being written. */
   #awaitsIndex = false
-  /** The keys of segments' objects that have turned out to be missing or damaged. */
+  /** The keys of segment objects that turned out to be missing or damaged. */
   readonly #lost = new Set<string>()
-  /** The value files of the last upload's segments. */
+  /** The files of declared indexes for each segment, as of the last upload. */
   #valueFiles = new Map<string, string[]>()
 
   constructor(bucket: Bucket, lease: string) {
@@ -31,8 +32,8 @@ export class StoredFiles {
   }
 
   /**
-   * Reuses the files of an earlier lease. Name and salt are not enough for that: a restored copy has the same ones, and may
-   * have appended other bytes.
+   * Reuses the objects that were uploaded under an earlier lease, if their fingerprints match. Name and salt are not
+   * enough, because a restored copy has the same ones and may have appended different bytes.
    */
   async adopt(files: readonly StoredFile[], moment: Moment): Promise<void> {
     const local = new Map(moment.files().map((file) => [file.name, file]))
@@ -55,7 +56,10 @@ export class StoredFiles {
     return [...this.#byName.values()]
   }
 
-  /** Whether segments were sealed, replaced or compressed since the last upload, or cold ones have other value files. */
+  /**
+   * Returns whether segments were sealed, replaced or compressed since the last upload, or their index files need
+   * uploading.
+   */
   differFrom(moment: Moment): boolean {
     const valueFiles = valueFilesOf(moment)
     const isSame = ({ name, salt, isSealed, isCompressed, isCold }: LocalFile): boolean => {
@@ -71,7 +75,10 @@ export class StoredFiles {
     return this.#awaitsIndex || !moment.files().every(isSame)
   }
 
-  /** Forgets the files that have one of these objects, so that they are uploaded again. A cold segment itself cannot be. */
+  /**
+   * Marks these objects as lost, so that their files are uploaded again. That is impossible for a cold segment's own
+   * data.
+   */
   forget(keys: ReadonlySet<string>): void {
     const isKept = ({ key }: StoredRange): boolean => !keys.has(key)
     for (const { index, cold, values, ...file } of this.#byName.values()) {
@@ -97,7 +104,7 @@ export class StoredFiles {
     this.#lost.clear()
   }
 
-  /** Lists a segment of the last upload as cold. */
+  /** Uploads a segment's cold file and declared indexes, and records the segment as cold for the next manifest. */
   async addColdFile(
     moment: Moment,
     name: string,
@@ -121,7 +128,8 @@ export class StoredFiles {
     const isLost = !isCold && found?.objects.some(({ key }) => this.#lost.has(key))
     let stored = found?.salt === salt && found.sealed === sealed && !isLost ? found : undefined
     const isNew = stored === undefined
-    // Under a new key, garbage collection would delete the object that its cold file names.
+    // A cold segment must keep its key. Otherwise garbage collection would delete the object that its cold file refers
+    // to.
     if (isNew && isCold) throw unlistedColdSegment(this.#bucket, name, 'diverged')
     if (stored === undefined || (!sealed && lengthOf(stored) < file.length)) {
       const kept = stored !== undefined && stored.objects.length < MAX_OBJECTS ? stored : undefined
@@ -164,7 +172,7 @@ export class StoredFiles {
     return values
   }
 
-  /** Returns undefined if there is no such file. */
+  /** Uploads an index or cold file. Returns undefined if there is no such file. */
   async #putCompanion(
     moment: Moment,
     name: string,
@@ -189,7 +197,7 @@ export class StoredFiles {
 export const unlistedColdSegment = ({ label }: Bucket, name: string, reason: BucketReason): Error =>
   bucketError(
     reason,
-    `The store has the cold segment ${name}, which ${label} lacks. Give it the prefix to which it has moved its segments. To change the prefix, close the store, and copy the backup with 'tetralog restore --to-bucket'.`,
+    `The store has the cold segment ${name}, which ${label} lacks. Open it with the prefix to which it moved its segments. To change the prefix, close the store, and copy the backup with 'tetralog restore --to-bucket'.`,
   )
 
 function valueFilesOf(moment: Moment): Map<string, string[]> {

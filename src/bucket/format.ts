@@ -1,5 +1,5 @@
-// The contents of a bucket's manifests and increments, as docs/format.md specifies them. Nothing that comes from a bucket is
-// trusted: its names become paths, and its lengths become files.
+// Encodes and validates manifests and increments, as docs/format.md specifies them. Everything from a bucket is
+// untrusted, because its names become paths and its lengths become file sizes.
 import { createHash } from 'node:crypto'
 import { isRecord } from '../base/describe.js'
 import { fromData } from '../base/error-data.js'
@@ -12,28 +12,32 @@ export const FORMAT = 1
 /** The end of the log or of the state log. */
 export interface LogEnd {
   readonly events: number
-  /** Its `MANIFEST` in hexadecimal digits, listing only the last segment. */
+  /** The log's `MANIFEST` file in hex, reduced to list only the last segment. */
   readonly manifest: string
 }
 
-/** A moment of the store, to which it can be restored. */
+/** A restore point, which is the state of the store at one moment. */
 export interface Point {
   /** The store's id. */
   readonly store: string
   /** Milliseconds since 1970. */
   readonly at: number
   readonly log: LogEnd
-  /** `current` is the file `state/CURRENT`, and `link` the beginning of the last event's link. */
+  /**
+   * The end of the state log. `current` is the file `state/CURRENT`, and `link` the start of the last event's chain
+   * hash.
+   */
   readonly state?: LogEnd & { readonly current: string; readonly link?: string }
   readonly tombstones: number
-  /** The beginning of the last event's link, and the id of the last tombstone. */
+  /** The start of the last event's chain hash. */
   readonly link?: string
+  /** The id of the last tombstone. */
   readonly tombstone?: string
-  /** Number of the events that were lost to damage. */
+  /** The number of events that were lost to damage. */
   readonly lost: number
 }
 
-/** A range of a file, whose compressed bytes have a `size`. */
+/** A byte range of a file. `size` is its length after compression. */
 export interface Range {
   readonly offset: number
   readonly length: number
@@ -48,17 +52,19 @@ export interface StoredRange extends Range {
 export interface StoredFile {
   readonly name: string
   readonly salt: string
-  /** They follow each other from offset 0. A sealed segment has one. */
+  /** Contiguous ranges from offset 0. A sealed segment has exactly one. */
   readonly objects: readonly StoredRange[]
-  /** The last bytes of the last object. */
+  /** The last bytes of the uploaded part of the file, in hex. */
   readonly fingerprint: string
   readonly sealed: boolean
-  /** Whether it is compressed on the disk, and so is restored in that form. */
+  /** Whether the segment is compressed on disk, and is therefore restored in that form. */
   readonly compressed: boolean
   readonly index?: StoredRange
-  /** Set if the segment is cold: the file that stands for it on the disk. */
+  /** Set if the segment is cold: the file that replaces it on disk. */
   readonly cold?: StoredRange
-  /** The files of declared indexes for a cold segment. Building them again would download it. */
+  /**
+   * A cold segment's files for declared indexes. They are backed up because rebuilding them would download the segment.
+   */
   readonly values?: readonly NamedRange[]
 }
 
@@ -66,7 +72,7 @@ export interface NamedRange extends StoredRange {
   readonly name: string
 }
 
-/** A manifest with its increments up to a number, which is not included. */
+/** A manifest and its increments, up to but excluding the number `end`. */
 export interface Span {
   readonly manifest: string
   readonly end: number
@@ -74,9 +80,9 @@ export interface Span {
 
 export interface Manifest {
   readonly point: Point
-  /** The number of the first increment after it. */
+  /** The number of the first increment after this manifest. */
   readonly next: number
-  /** What came before it, unless that was purged. */
+  /** The history before this manifest. It is absent in the first manifest, and after a purge. */
   readonly parent?: Span
   readonly files: readonly StoredFile[]
 }
@@ -87,10 +93,10 @@ export interface AppendedRange extends Range {
 }
 
 export interface IncrementHeader {
-  /** Whether the state log was replaced, so that the files of the earlier one go first. */
+  /** Whether the state log was replaced, so that a restore must first delete the previous one's files. */
   readonly replacesState: boolean
   readonly ranges: readonly AppendedRange[]
-  /** Only the last part of an increment that was split has one. */
+  /** The restore point. If an increment was split, only its last part has one. */
   readonly point?: Point
 }
 
@@ -114,7 +120,7 @@ export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
     objects.concat(index, cold, values),
   )
 
-/** Returns the last member of a JSON object, which has the checksum of the text before it. */
+/** Returns the text that ends a JSON object: a last member with the checksum of everything before it. */
 const checksumOf = (before: Buffer | string): string =>
   `,"sha256":"${createHash('sha256').update(before).digest('hex')}"}`
 const CHECKSUM_BYTES = 77
@@ -134,7 +140,7 @@ export function encodeIncrement({ parts, ...header }: Increment): Buffer {
   return Buffer.concat([frame, json, ...parts])
 }
 
-/** `where` names the object in messages. */
+/** `where` names the object in error messages. */
 export function decodeManifest(bytes: Buffer, where: string): Manifest {
   return decodeJson<Manifest>(bytes, where, isManifest)
 }
@@ -201,9 +207,9 @@ const matches =
   (value) =>
     typeof value === 'string' && pattern.test(value)
 const upTo =
-  (most: number): Check =>
+  (max: number): Check =>
   (value) =>
-    Number.isInteger(value) && (value as number) >= 0 && (value as number) <= most
+    Number.isInteger(value) && (value as number) >= 0 && (value as number) <= max
 
 const isCount = upTo(Number.MAX_SAFE_INTEGER)
 const isFlag: Check = (value) => typeof value === 'boolean'

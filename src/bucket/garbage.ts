@@ -5,8 +5,9 @@ import { FOLDERS, incrementNumber, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import { inParallel, SMALL_AT_ONCE } from './work.js'
 
 /**
- * Keeps the restore points from a time on. The caller has put `newest`, has confirmed its lease after that, and puts no other
- * manifest meanwhile. Returns the objects of `newest` that the bucket lacks.
+ * Deletes everything that the restore points from `since` on do not need. The caller must have put `newest`, confirmed
+ * its lease afterwards, and must put no other manifest meanwhile. Returns the keys of objects that `newest` lists but
+ * the bucket lacks.
  */
 export async function collectGarbage(
   history: History,
@@ -16,7 +17,8 @@ export async function collectGarbage(
   const { bucket, signal } = history
   const own = leaseOf(newest.key)
   const needed = new Set([leaseKey(own)])
-  // The increments of the manifests of one lease follow each other.
+  // The increments within one lease are numbered consecutively across its manifests, so one range for each lease is
+  // enough.
   const increments = new Map<string, { readonly next: number; readonly end: number }>()
   for await (const manifest of history.ancestry(newest)) {
     const { key, next, end = Number.POSITIVE_INFINITY } = manifest
@@ -33,7 +35,7 @@ export async function collectGarbage(
     )
   }
   const missing = new Set(objectsOf(newest).map(({ key }) => key))
-  // Manifests go first, so that an interruption leaves none without its objects.
+  // Manifests are deleted first, so that an interruption leaves no manifest without its objects.
   for (const folder of FOLDERS) {
     const keys = (await bucket.list(folder, signal)).filter((key) => isKeyIn(folder, key))
     for (const key of keys) missing.delete(key)

@@ -1,4 +1,4 @@
-// Reads the history in a bucket: a chain of manifests, each of which is followed by increments.
+// Reads the history in a bucket, which is a chain of manifests, each followed by its increments.
 import { bucketError } from '../base/errors.js'
 import type { Bucket } from './backends/bucket.js'
 import {
@@ -11,16 +11,16 @@ import {
 } from './format.js'
 import { incrementKey, incrementNumber, isKeyIn, leaseOf } from './keys.js'
 
-/** Increments are listed by all but this many digits of their numbers, because a lease may have millions of them. */
+/** A lease may have millions of increments, so each listing covers only those that differ in this many final digits. */
 const UNLISTED_DIGITS = 4
 
 export interface KeyedManifest extends Manifest {
   readonly key: string
-  /** The number after its last increment, if a later manifest has ended them. */
+  /** The number after its last increment, if a later manifest has fixed that. */
   readonly end: number | undefined
 }
 
-/** The newest state of a history. */
+/** The newest restore point of a history. */
 export interface Head {
   readonly manifest: KeyedManifest
   readonly span: Span
@@ -36,7 +36,7 @@ export class History {
     this.signal = signal
   }
 
-  /** Names an object in a message. */
+  /** Returns an object's location for error messages. */
   where(key: string): string {
     return `${key} in ${this.bucket.label}`
   }
@@ -51,12 +51,12 @@ export class History {
     return bytes && { ...decodeManifest(bytes, this.where(key)), key, end }
   }
 
-  /** Returns undefined if the prefix has no backup. */
+  /** Returns the newest manifest, or undefined if the prefix has no backup. */
   async newest(): Promise<KeyedManifest | undefined> {
     for (let key = await this.newestKey(); key !== undefined; ) {
       const manifest = await this.manifest(key)
       if (manifest !== undefined) return manifest
-      // Its writer has put a newer one, and collected this one.
+      // The writer may have put a newer manifest and deleted this one since the listing.
       const next = await this.newestKey()
       if (next === key) throw this.missing(key)
       key = next
@@ -64,7 +64,7 @@ export class History {
     return undefined
   }
 
-  /** Yields a manifest and its ancestors, as far as they have not been collected. */
+  /** Yields a manifest and those of its ancestors that have not been garbage collected. */
   async *ancestry(newest: KeyedManifest): AsyncGenerator<KeyedManifest> {
     let manifest: KeyedManifest | undefined = newest
     for (; manifest !== undefined; manifest = await this.#parentOf(manifest)) yield manifest
@@ -75,7 +75,7 @@ export class History {
     return isOlder ? await this.manifest(parent.manifest, parent.end) : undefined
   }
 
-  /** Returns the number after the last increment of a manifest. There may be gaps before it. */
+  /** Returns the number after a manifest's last increment. Earlier increments may be missing. */
   async endOf({ key, next, end }: KeyedManifest): Promise<number> {
     if (end !== undefined) return end
     const step = 10 ** UNLISTED_DIGITS

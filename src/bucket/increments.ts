@@ -1,47 +1,48 @@
-// Sends what both logs have gained. One increment is in flight at a time, so the bucket never has a gap.
+// Uploads increments, which contain the bytes appended to the log and the state log. Only one is in flight at a time,
+// so the bucket never has a gap.
 import type { Bucket } from './backends/bucket.js'
 import { type AppendedRange, encodeIncrement, isOfStateLog, type Point } from './format.js'
 import { incrementKey } from './keys.js'
 import type { LocalFile, Moment } from './source.js'
 
 const PART_BYTES = 16 << 20
-/** From this backlog on a manifest is cheaper, because it uploads a sealed segment only once. */
+/** With a larger backlog a manifest is cheaper, because it uploads each sealed segment only once. */
 const BACKLOG_BYTES = 256 << 20
 
-/** How far a log has been sent. */
+/** How far a log has been uploaded. */
 interface Cursor {
   readonly name: string
   readonly salt: string
   readonly end: number
 }
 
-interface Sent {
+interface UploadedState {
   readonly log: Cursor
   readonly state: Cursor | undefined
-  /** Undefined in the middle of an increment that was split. */
+  /** Undefined between the parts of a split increment. */
   readonly point: Point | undefined
 }
 
-interface Unsent {
+interface PendingFile {
   readonly file: LocalFile
   offset: number
 }
 
 export interface Backlog {
   readonly replacesState: boolean
-  readonly files: Unsent[]
+  readonly files: PendingFile[]
 }
 
 export class Increments {
-  /** The number of the next one. */
+  /** The number of the next increment. */
   next = 1
   readonly #bucket: Bucket
   readonly #lease: string
   readonly #signal: AbortSignal
-  /** Undefined while increments cannot continue what the bucket has, so that a manifest is needed. */
-  #sent: Sent | undefined
-  /** A request that has failed may still arrive, so its key must never get other bytes. */
-  #inFlight: { readonly body: Buffer; readonly sent: Sent } | undefined
+  /** What the bucket has. Undefined while increments cannot continue from there, so that a manifest is needed. */
+  #sent: UploadedState | undefined
+  /** The increment being sent. A failed request may still arrive, so its key must never be used for different bytes. */
+  #inFlight: { readonly body: Buffer; readonly sent: UploadedState } | undefined
 
   constructor(bucket: Bucket, lease: string, signal: AbortSignal) {
     this.#bucket = bucket
@@ -49,22 +50,25 @@ export class Increments {
     this.#signal = signal
   }
 
-  /** Goes on after a moment that a manifest has. */
+  /** Continues from a moment that a manifest covers. */
   startAfter(moment: Moment): void {
     const ends = moment.files().filter(({ isSealed }) => !isSealed)
     const [log, state] = ends.map(({ name, salt, length }) => ({ name, salt, end: length }))
     this.#sent = { log: log as Cursor, state, point: moment.point }
   }
 
-  /** Returns what a moment has beyond the bucket, if anything, or that only a manifest can bring it there. */
+  /**
+   * Returns the bytes of a moment that the bucket lacks, 'none', or 'manifest' if increments cannot bring it up to
+   * date.
+   */
   backlogOf(moment: Moment): Backlog | 'none' | 'manifest' {
     const sent = this.#sent
     if (sent === undefined) return 'manifest'
     const all = moment.files(sent.log.name)
     const ofState = all.filter(({ name }) => isOfStateLog(name))
     // A compaction may have replaced the segment before its end was sent.
-    const log = after(sent.log, all.slice(0, all.length - ofState.length))
-    const state = sent.state && after(sent.state, ofState)
+    const log = pendingAfter(sent.log, all.slice(0, all.length - ofState.length))
+    const state = sent.state && pendingAfter(sent.state, ofState)
     const files = [...(log ?? []), ...(state ?? ofState.map((file) => ({ file, offset: 0 })))]
     const bytes = files.reduce((sum, { file, offset }) => sum + file.length - offset, 0)
     if (log === undefined || bytes > BACKLOG_BYTES) {
@@ -79,7 +83,7 @@ export class Increments {
     let { replacesState } = backlog
     const { files } = backlog
     do {
-      let { log, state } = this.#sent as Sent
+      let { log, state } = this.#sent as UploadedState
       if (replacesState) state = undefined
       const ranges: AppendedRange[] = []
       const parts: Uint8Array[] = []
@@ -104,7 +108,7 @@ export class Increments {
     } while (files.length > 0)
   }
 
-  /** Repeats the request that has failed, if there is one. */
+  /** Sends the increment in flight, if there is one. After a failure, this repeats it with the same bytes. */
   async flush(): Promise<void> {
     if (this.#inFlight === undefined) return
     await this.#bucket.put(incrementKey(this.#lease, this.next), this.#inFlight.body, this.#signal)
@@ -114,8 +118,8 @@ export class Increments {
   }
 }
 
-/** Returns what the files of a log have after a cursor, or undefined if its file is gone. */
-function after(cursor: Cursor, files: readonly LocalFile[]): Unsent[] | undefined {
+/** Returns the parts of a log's files after a cursor, or undefined if the cursor's file no longer exists. */
+function pendingAfter(cursor: Cursor, files: readonly LocalFile[]): PendingFile[] | undefined {
   const nth = files.findIndex(({ name, salt }) => name === cursor.name && salt === cursor.salt)
   if (nth < 0) return undefined
   return files

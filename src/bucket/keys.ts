@@ -1,4 +1,5 @@
-// The keys of a bucket's objects. Each names the lease under which it was written, and they sort by age.
+// The keys of a bucket's objects. Each includes the lease under which it was written, so keys of later leases sort
+// last.
 import { randomBytes } from 'node:crypto'
 
 export const FOLDERS = ['manifests/', 'increments/', 'files/', 'leases/'] as const
@@ -18,11 +19,11 @@ const PATTERNS: Readonly<Record<Folder, RegExp>> = {
 const randomId = (): string => randomBytes(8).toString('hex')
 const padded = (number: number, digits: number): string => String(number).padStart(digits, '0')
 
-/** Whether a key is one of ours. Other objects under the prefix are never read or deleted. */
+/** Returns whether a key has Tetralog's format. Other objects under the prefix are never read or deleted. */
 export const isKeyIn = (folder: Folder, key: unknown): key is string =>
   typeof key === 'string' && PATTERNS[folder].test(key)
 
-/** Returns the id of a lease that is greater than another one. */
+/** Returns a new lease id that sorts after the given one. */
 export const leaseAfter = (lease: string | undefined): string =>
   `${padded(Number(lease?.slice(0, 10) ?? 0) + 1, 10)}-${randomId()}`
 
@@ -39,6 +40,6 @@ export const incrementKey = (lease: string, number: number): string =>
 
 export const incrementNumber = (key: string): number => Number(key.slice(-NUMBER_DIGITS))
 
-/** Returns a new key for bytes of a file of the store. */
+/** Returns a new, unique key for a range of one of the store's files. */
 export const fileKey = (lease: string, name: string): string =>
   `files/${lease}-${randomId()}/${name.slice(name.lastIndexOf('/') + 1)}.zst`

@@ -1,7 +1,9 @@
-// The lease that gives a prefix one writer. It needs no conditional request: whoever has put the greatest key has the lease.
+// The lease that ensures a single writer for each prefix. It needs no conditional requests: the lease belongs to
+// whoever has put the greatest lease key.
 //
-// A writer confirms by listing the leases. A successor puts its lease before it reads the backup, so it sees everything that was
-// put before a confirmation. That is why a writer confirms before it reports an upload, and before it deletes anything.
+// To confirm its lease, a writer lists the leases and checks that its own is still the greatest. A successor puts its
+// lease before it reads the backup, so it sees everything that was put before a successful confirmation. That is why a
+// writer confirms before it acknowledges an upload, and before it deletes anything.
 import { isRecord } from '../base/describe.js'
 import { bucketError } from '../base/errors.js'
 import { dateNow, now, parseJson, stringifyJson } from '../base/platform.js'
@@ -13,7 +15,7 @@ import type { Times } from './times.js'
 import { sleep } from './work.js'
 
 export interface Holder {
-  /** The id of the store's directory. No copy of it has the same. */
+  /** The id of the store's directory, which none of its copies share. */
   readonly directory: string
   readonly host: string
 }
@@ -25,12 +27,12 @@ interface LeaseRecord extends Holder {
   readonly collectedAt: number
 }
 
-export interface FoundLease extends LeaseRecord {
+export interface BucketLease extends LeaseRecord {
   readonly id: string
 }
 
-export interface Waiting {
-  /** The directory whose lease need not be waited for, because it is the caller's own. */
+export interface LeaseWaitOptions {
+  /** The caller's directory id. There is no need to wait for a lease of this directory to expire. */
   readonly own: string | undefined
   readonly times: Times
   readonly signal: AbortSignal | undefined
@@ -42,11 +44,11 @@ async function greatestId(bucket: Bucket, signal?: AbortSignal): Promise<string 
   return key && leaseOf(key)
 }
 
-/** A lease that cannot be read counts as one that has just been renewed. */
+/** Reads the greatest lease. One that cannot be parsed counts as just renewed. */
 async function greatestLease(
   bucket: Bucket,
   signal?: AbortSignal,
-): Promise<FoundLease | undefined> {
+): Promise<BucketLease | undefined> {
   const id = await greatestId(bucket, signal)
   if (id === undefined) return undefined
   const bytes = await bucket.get(leaseKey(id), undefined, signal)
@@ -55,7 +57,7 @@ async function greatestLease(
     const value: unknown = parseJson(String(bytes))
     if (isRecord(value)) given = value
   } catch {
-    // All members have defaults.
+    // Every field has a default below.
   }
   const { directory, host, at, released, collectedAt } = given
   return {
@@ -68,11 +70,11 @@ async function greatestLease(
   }
 }
 
-/** Returns the greatest lease once it is free. Rejects with 'locked' if its holder renews it meanwhile. */
+/** Waits until the greatest lease is free, and returns it. Rejects with 'locked' if its holder renews it meanwhile. */
 export async function awaitFreeLease(
   bucket: Bucket,
-  { own, times, signal, onWait }: Waiting,
-): Promise<FoundLease | undefined> {
+  { own, times, signal, onWait }: LeaseWaitOptions,
+): Promise<BucketLease | undefined> {
   const first = await greatestLease(bucket, signal)
   const since = now()
   for (let found = first; found !== undefined; found = await greatestLease(bucket, signal)) {
@@ -97,7 +99,7 @@ const waitingFor = ({ label }: Bucket, host: string, { leaseMs }: Times): Error 
     `A store on ${host} has the lease of ${label}. This one waits up to ${leaseMs / 1000} seconds for it to expire, and takes over unless that store is still running.`,
   )
 
-/** Returns the record of a lease that nobody holds. */
+/** Returns the contents of a released lease. */
 export const releasedLease = (): Buffer =>
   Buffer.from(stringifyJson({ directory: '', host: '', at: dateNow(), released: true }))
 
@@ -114,14 +116,14 @@ export class Lease {
     this.#holder = holder
   }
 
-  /** Takes the lease after one that is free. */
+  /** Takes the lease as the successor of `before`, which must be free. */
   static async take(
     bucket: Bucket,
     holder: Holder,
-    before: FoundLease | undefined,
+    before: BucketLease | undefined,
     signal: AbortSignal | undefined,
   ): Promise<Lease> {
-    // If the leases were deleted, the new manifests must still sort after the old ones.
+    // Even if the leases were deleted, the new manifests must sort after the old ones.
     const newest = await new History(bucket, signal).newestKey()
     const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
     const lease = new Lease(bucket, holder, leaseAfter(greatest), before?.collectedAt ?? 0)
@@ -138,7 +140,10 @@ export class Lease {
     throw new LeaseVanished()
   }
 
-  /** Renews it until the signal is aborted. Each outcome goes to `report`: an error, or undefined. */
+  /**
+   * Renews the lease until the signal is aborted. After each attempt it calls `report`, with the error if there was
+   * one.
+   */
   async keep(
     { renewMs, retryMs }: Times,
     signal: AbortSignal,
@@ -147,7 +152,7 @@ export class Lease {
     for (let pause = renewMs; !signal.aborted; ) {
       try {
         await sleep(pause, signal)
-        // The put would hide that the lease has vanished.
+        // Confirm first, because the put would hide that the lease has been deleted.
         await this.confirm(signal)
         await this.#put(false, signal)
         pause = renewMs
@@ -170,5 +175,5 @@ export class Lease {
   }
 }
 
-/** Somebody has deleted the lease, and probably the whole prefix, so nothing that was uploaded can be relied on. */
+/** The lease was deleted, probably with the whole prefix, so no earlier upload can be relied on. */
 export class LeaseVanished extends Error {}

@@ -32,15 +32,15 @@ export interface PathLocation {
 }
 
 /**
- * Where a bucket is, as plain data for a worker thread. It may contain credentials, so show only its `label`: a URL without
- * secrets, which is the same for all spellings of one prefix.
+ * A bucket's location, as plain data that can be posted to a worker thread. It may contain credentials, so show only
+ * its `label`. That is a URL without secrets, and is the same for all spellings of one prefix.
  */
 export type BucketLocation = S3Location | PathLocation
 
 const S3_URL = /^s3:\/\/([^/?]*)([^?]*)(?:\?(.*))?$/is
 const MODULE_ENDING = /\.[cm]?[jt]s$/
 const PARAMETERS = ['endpoint', 'region', 'auth']
-/** S3 allows 1,024 bytes for a key, and the rest is for the names below the prefix. */
+/** S3 allows 1,024 bytes in a key. The remainder is reserved for the names below the prefix. */
 const MAX_PREFIX_BYTES = 800
 const SECRETS_ELSEWHERE =
   'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass the option credentials'
@@ -70,7 +70,7 @@ function pathLocation(text: string, argument: string): PathLocation {
   const isFileUrl = /^file:/i.test(text)
   if (!isFileUrl && /^[a-z][a-z\d+.-]+:\/\//i.test(text)) {
     const example = 's3://bucket/prefix?endpoint=https://host'
-    const problem = `must begin with s3:// or file:. For another provider than AWS, write ${example}`
+    const problem = `must begin with s3:// or file:. For a provider other than AWS, write ${example}`
     throw invalidArgument(argument, problem)
   }
   const isModule = MODULE_ENDING.test(text)
@@ -186,7 +186,10 @@ function parametersOf(query: string, argument: string): URLSearchParams {
   return parameters
 }
 
-/** A value from the URL or from the environment. `source` says which, in words that follow the argument's name. */
+/**
+ * A value from the URL or the environment. `source` says which, as a phrase that follows the argument's name in a
+ * message.
+ */
 interface Setting {
   readonly value: string
   readonly source: string

@@ -1,5 +1,5 @@
-// Moves old segments to the bucket. A segment leaves the disk only after its object was read back, and a confirmed manifest lists
-// it with its cold file. See docs/internals/cold-segments.md.
+// Moves old segments from the disk to the bucket. A segment leaves the disk only after its object has been read back,
+// and a confirmed manifest lists it with its cold file. See docs/internals/cold-segments.md.
 import { bucketError, bucketReason, fromNative } from '../base/errors.js'
 import { now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
@@ -8,9 +8,9 @@ import type { StoredRange } from './format.js'
 import type { Moment } from './source.js'
 import { inParallel, sha256 } from './work.js'
 
-/** Each is in memory. While one is checked, the next is downloaded. */
+/** Each segment is held in memory. With two, the next is downloaded while one is being verified. */
 const SEGMENTS_AT_ONCE = 2
-/** The cold files of a batch wait in memory for their manifest. */
+/** The limit on a batch's cold files, which stay in memory until their manifest is confirmed. */
 const BATCH_BYTES = 64 << 20
 
 /** The segments that become cold with one manifest. */
@@ -24,8 +24,8 @@ export class OffloadBatch {
   }
 
   /**
-   * Uploads the cold files of the segments that are due, for about `ms`. It keeps a failure for later, because the backup
-   * needs its manifest anyway.
+   * Verifies the segments that are due and uploads their cold files, for about `ms`. A failure is saved for
+   * `throwIfFailed()`, because the backup needs its manifest regardless.
    */
   async prepare(
     bucket: Bucket,
@@ -63,7 +63,9 @@ export class OffloadBatch {
     }
   }
 
-  /** Removes the segments from the disk. The caller has put their manifest, and has confirmed its lease after that. */
+  /**
+   * Removes the segments from the disk. The caller must have put their manifest, and confirmed its lease afterwards.
+   */
   async commit(signal: AbortSignal): Promise<void> {
     for (const [name, coldFile] of this.#coldFiles) {
       signal.throwIfAborted()
@@ -73,7 +75,7 @@ export class OffloadBatch {
     }
   }
 
-  /** Reports why a segment has stayed on the disk. That must not hold up a purge, so it comes last. */
+  /** Throws the error that kept a segment on the disk. Call this last, so that the error does not delay a purge. */
   throwIfFailed(): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }

@@ -12,9 +12,10 @@ import type { History, KeyedManifest } from './history.js'
 import { incrementKey, leaseOf } from './keys.js'
 import { SMALL_AT_ONCE, sha256 } from './work.js'
 
-/** The newest restore point up to a time or a position, or else the newest of all. */
+/** Selects the newest restore point up to a time or position. Undefined selects the newest of all. */
 export type AsOf = { readonly time: number } | { readonly position: number } | undefined
 
+/** A restore point, and the manifest and increments that lead to it. */
 export interface Reached {
   readonly point: Point
   readonly span: Span
@@ -25,10 +26,10 @@ export interface Transferred {
   readonly share: number
 }
 
-/** An increment is small, and its size is not known before it is fetched. */
+/** The size that progress reports assume for an increment. The real size is unknown until it is fetched. */
 const INCREMENT_WEIGHT = 64 << 10
 
-/** Returns how far a point is beyond `asOf`. */
+/** Returns a positive number if a point is after `asOf`, 0 if it matches exactly, and a negative number otherwise. */
 function excess({ at, log }: Point, asOf: AsOf): number {
   if (asOf === undefined) return -1
   return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
@@ -52,7 +53,10 @@ export async function availablePoints(history: History): Promise<readonly [Point
   return [oldest.point, (await history.headOf(newest)).point]
 }
 
-/** Runs a transfer. If objects vanish because the writer has collected garbage meanwhile, it runs again with a new plan. */
+/**
+ * Runs a transfer from the bucket. If the writer's garbage collection deletes objects meanwhile, it restarts with a new
+ * plan.
+ */
 export async function transfer<T>(
   history: History,
   asOf: AsOf,
@@ -63,7 +67,7 @@ export async function transfer<T>(
     const newest = await newestOrMissing(history)
     try {
       const plan = await Plan.of(history, newest, asOf, onProgress)
-      // Otherwise its increments may have been collected before they were listed.
+      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed.
       if ((await history.newestKey()) === newest.key) return await run(plan)
     } catch (error) {
       if (bucketReason(error) !== 'missing' || (await history.newestKey()) === newest.key)
@@ -72,7 +76,7 @@ export async function transfer<T>(
   }
 }
 
-/** A manifest, and the increments that may follow it. */
+/** What a restore has to fetch: a manifest, and the increments that may follow it. */
 export class Plan {
   readonly history: History
   readonly manifest: KeyedManifest
@@ -117,6 +121,7 @@ export class Plan {
     )
   }
 
+  /** Downloads an object, and verifies its size and hash. */
   async fetch({ key, size, sha256: hash }: StoredRange): Promise<Buffer> {
     const { history } = this
     const bytes = await history.bucket.get(key, undefined, history.signal)
@@ -126,13 +131,14 @@ export class Plan {
     return bytes
   }
 
+  /** Reports progress. `weight` counts towards the share that is done, and `bytes` were actually transferred. */
   advance(weight: number, bytes = 0): void {
     this.#done += weight
     this.#bytes += bytes
     this.#onProgress({ bytes: this.#bytes, share: Math.min(this.#done / this.#weight, 1) })
   }
 
-  /** Passes on the increments up to the restore point, in their order, and returns that point. */
+  /** Calls `apply` for each increment up to the restore point, in order, and returns that point. */
   async replay(apply: (increment: Increment, key: string) => Promise<void>): Promise<Reached> {
     const { history, manifest } = this
     const keyOf = (number: number): string => incrementKey(leaseOf(manifest.key), number)
@@ -142,7 +148,7 @@ export class Plan {
     for (let number = manifest.next; number < this.#end; number++) {
       while (ahead.length < SMALL_AT_ONCE && number + ahead.length < this.#end) {
         ahead.push(history.increment(manifest, number + ahead.length))
-        // It may be beyond the restore point.
+        // Avoid an unhandled rejection. This increment may be beyond the restore point, and then is never awaited.
         ahead.at(-1)?.catch(() => {})
       }
       const isAtPoint = excess(reached.point, this.#asOf) === 0

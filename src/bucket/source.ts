@@ -1,4 +1,4 @@
-// The store as the backup sees it: its files at one moment.
+// The backup's view of the store: a consistent set of files at one moment.
 import { dateNow } from '../base/platform.js'
 import type { NativeStore } from '../native/binding.js'
 import type { NativePin } from '../native/pin.js'
@@ -10,7 +10,7 @@ export type Engine = Pick<NativeStore, 'pin' | 'fence' | 'hasOffloadingDue' | 'n
 export interface LocalFile {
   readonly name: string
   readonly salt: string
-  /** That of a sealed segment may lack the seal. */
+  /** For a sealed segment, this may exclude the seal. */
   readonly length: number
   readonly isSealed: boolean
   readonly isCompressed: boolean
@@ -19,7 +19,7 @@ export interface LocalFile {
 
 type Lineage = Pick<Point, 'link' | 'tombstone' | 'lost'>
 
-/** Its files keep their disk space until it is released. */
+/** The store's files, pinned at one moment. They keep their disk space until `release()` is called. */
 export class Moment {
   readonly pin: NativePin
   readonly point: Point
@@ -56,12 +56,15 @@ export class Moment {
     }
   }
 
-  /** Returns the files from a name on. Those of the state log come last. */
+  /** Returns the files from the given name on. Those of the state log come last. */
   files(from = ''): LocalFile[] {
     return this.pin.files(from).map((file) => ({ ...file, salt: hex(file.salt) }))
   }
 
-  /** Returns what the log lacks of a point, if anything. `lost` means events that a repair has given up since. */
+  /**
+   * Returns what this log lacks compared with a restore point, if anything. 'lost' means that a repair has given up
+   * events since.
+   */
   async lacks(point: Point): Promise<'events' | 'deletions' | 'lost' | undefined> {
     const tombstones = Math.min(point.tombstones, this.point.tombstones)
     const own = await lineageOf(this.pin, point.log.events, tombstones)
@@ -71,8 +74,9 @@ export class Moment {
   }
 
   /**
-   * Whether the state log continues that of a point. Nothing ties a state log to the one that it has replaced. So another one counts
-   * if it was made after the point, or if it is the newer one and this directory had the last lease.
+   * Returns whether this state log continues the one of a restore point. A state log has no link to the one that it
+   * replaced. So a different one is accepted if it was created after the point, or if it is the newer of the two and
+   * this directory held the last lease.
    */
   async hasValuesOf({ state: other, at }: Point, wasHolder: boolean): Promise<boolean> {
     const { state: own } = this.point
@@ -82,7 +86,7 @@ export class Moment {
       const link = await this.pin.stateLink(other.events)
       return (link === null ? undefined : hex(link)) === other.link
     }
-    // Each of the two can miss a newer one: clocks can go back, and a backup numbers its state logs anew.
+    // Either test alone can miss a newer log, because clocks can go back, and a backup renumbers its state logs.
     const isNewer = ours.createdUs > theirs.createdUs || ours.number > theirs.number
     return ours.createdUs > at * 1000 || (wasHolder && isNewer)
   }
@@ -97,7 +101,7 @@ export class Moment {
   }
 }
 
-/** Reads what identifies a state log from its `MANIFEST` and from `CURRENT`. */
+/** Extracts the identity of a state log from its files `MANIFEST` and `CURRENT`. */
 function stateLogOf(state: NonNullable<Point['state']>) {
   const [manifest, current] = [
     Buffer.from(state.manifest, 'hex'),

@@ -1,4 +1,5 @@
-// What a writer does under one lease: it takes over the history in the bucket, and continues it with manifests and increments.
+// A tenure is the period in which a writer holds one lease. It starts by taking over the history in the bucket, and
+// then continues that history with manifests and increments.
 import { bucketError, fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
@@ -9,26 +10,27 @@ import { collectGarbage } from './garbage.js'
 import { type Head, History, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
 import { leaseOf, manifestKey } from './keys.js'
-import { awaitFreeLease, type Holder, Lease, type Waiting } from './lease.js'
+import { awaitFreeLease, type Holder, Lease, type LeaseWaitOptions } from './lease.js'
 import { OffloadBatch } from './offloading.js'
 import type { Moment } from './source.js'
 import type { Times } from './times.js'
 
-/** The name of a segment of the log that a compaction has written. */
+/** Matches the name of a log segment that a compaction has rewritten. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
 
-/** How long a manifest may wait for the segments that become cold with it. */
+/** The time that a manifest allows for offloading, unless its own upload took longer. */
 const OFFLOAD_MS = 10_000
 
-/** The part of the history from which a directory was restored, under a lease that it took for that. */
+/** The part of the history from which a directory was restored, and the lease that it took for the restore. */
 export interface Origin extends Span {
   readonly lease: string
 }
 
-export interface Candidate extends Waiting {
+/** A store that wants to become the bucket's writer. */
+export interface Candidate extends LeaseWaitOptions {
   readonly holder: Holder
   readonly origin: Origin | undefined
-  /** The state logs of nodes differ, and their values are in the journal. */
+  /** For a node the state log is not compared, since each node has its own and the journal has the values. */
   readonly isNode: boolean
   pin(): Promise<Moment>
 }
@@ -41,7 +43,7 @@ export class Tenure {
   readonly #bucket: Bucket
   readonly #files: StoredFiles
   readonly #ending = new AbortController()
-  /** The history that was there before the first manifest. */
+  /** The history that the bucket had before this tenure's first manifest. */
   readonly #adopted: Span | undefined
   #newest: KeyedManifest | undefined
   #manifests = 0
@@ -58,12 +60,12 @@ export class Tenure {
     this.#adopted = head?.span
   }
 
-  /** The order of these steps is what makes a takeover safe. See docs/internals/bucket.md. */
+  /** Takes over the bucket. The order of these steps is what makes that safe: see docs/internals/bucket.md. */
   static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
     const history = new History(bucket, candidate.signal)
     const before = await awaitFreeLease(bucket, candidate)
     const wasHolder = before === undefined || before.directory === candidate.own
-    // A stale copy must displace nobody.
+    // Check before taking the lease, so that a stale copy displaces nobody.
     await withHead(history, candidate, wasHolder, async () => {})
     const lease = await Lease.take(bucket, candidate.holder, before, candidate.signal)
     try {
@@ -87,7 +89,10 @@ export class Tenure {
     this.#ending.abort(reason)
   }
 
-  /** Whether the increments have become many, or the files have changed, since the last manifest. */
+  /**
+   * Returns whether a manifest is due: objects are missing, the last one is old and has increments, or the files have
+   * changed.
+   */
   needsManifest(moment: Moment, { sealedMs, manifestMs }: Times): boolean {
     if (this.#lacksObjects) return true
     if (now() - this.#writtenAt >= manifestMs && this.increments.next !== this.#newest?.next)
@@ -98,7 +103,7 @@ export class Tenure {
     return false
   }
 
-  /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
+  /** Returns whether a compaction has rewritten segments that no manifest lists yet. A repair could not fetch those. */
   lacksRewritten(moment: Moment): boolean {
     const listed = new Map(this.#newest?.files.map(({ name, salt }) => [name, salt]))
     return moment
@@ -106,7 +111,11 @@ export class Tenure {
       .some(({ name, salt }) => REWRITTEN.test(name) && listed.get(name) !== salt)
   }
 
-  /** Uploads a moment up to which all increments have been sent. With `purges` it ends all earlier restore points. Returns the segments that may leave the disk once the lease is confirmed. */
+  /**
+   * Uploads a manifest for a moment, whose increments must all have been sent. With `purges`, the manifest has no
+   * parent, which ends all earlier restore points. Returns the segments that may leave the disk once the lease is
+   * confirmed.
+   */
   async putManifest(
     moment: Moment,
     purges: boolean,
@@ -117,7 +126,8 @@ export class Tenure {
     const parent = this.#newest ? { manifest: this.#newest.key, end: next } : this.#adopted
     await this.#files.upload(moment, signal)
     const batch = new OffloadBatch(moment)
-    // Increments wait for the first manifest. Later, offloading gets at least the time of the upload, so that it keeps up.
+    // The first manifest does no offloading, because increments are waiting for it. Later ones allow it at least as
+    // much time as the upload took, so that it keeps up.
     if (localBytes !== undefined && this.#newest !== undefined)
       await batch.prepare(
         this.#bucket,
@@ -128,7 +138,7 @@ export class Tenure {
       )
     const files = this.#files.list()
     const manifest = { point: moment.point, next, ...(parent && !purges && { parent }), files }
-    // A request that has failed may still arrive, so each attempt has a key of its own.
+    // A failed request may still arrive, so each attempt uses a new key.
     const key = manifestKey(this.lease.id, ++this.#manifests)
     await this.#bucket.put(key, encodeManifest(manifest), signal)
     this.#newest = { ...manifest, key, end: undefined }
@@ -137,7 +147,10 @@ export class Tenure {
     return batch
   }
 
-  /** Follows a manifest and a confirmation. Rejects with 'missing' if that manifest has lost objects. */
+  /**
+   * Collects garbage. Call it only after a manifest and a confirmation. Rejects with 'missing' if objects of that
+   * manifest are gone.
+   */
   async collect(historyMs: number, signal: AbortSignal): Promise<void> {
     const history = new History(this.#bucket, signal)
     const newest = this.#newest as KeyedManifest
@@ -157,7 +170,7 @@ export class Tenure {
   }
 }
 
-/** Reads the newest state in the bucket, and rejects unless the store has all of it. */
+/** Reads the bucket's newest restore point, rejects unless the store has everything in it, and then runs `work`. */
 async function withHead<T>(
   history: History,
   { origin, isNode, pin }: Candidate,
@@ -165,7 +178,7 @@ async function withHead<T>(
   work: (head: Head | undefined, moment: Moment) => Promise<T>,
 ): Promise<T> {
   let manifest = await history.newest()
-  // What the earlier writer has sent since the restore began was never confirmed, and is not part of the history.
+  // Ignore what the previous writer uploaded after this directory's restore started. It was never confirmed.
   if (manifest !== undefined && origin !== undefined && leaseOf(manifest.key) < origin.lease)
     manifest = (await history.manifest(origin.manifest, origin.end)) ?? manifest
   const head = manifest && (await history.headOf(manifest))
@@ -177,7 +190,7 @@ async function withHead<T>(
       await refuseLostColdSegments(history.bucket, head, moment)
       return await work(head, moment)
     } catch (error) {
-      // The state log was replaced meanwhile. If the store has closed, the next pin fails.
+      // Retry if the state log was replaced meanwhile. If the store itself has closed, the next pin fails.
       if (!hasCode(fromNative(error), 'ERR_CLOSED')) throw error
     } finally {
       moment.release()
@@ -185,7 +198,10 @@ async function withHead<T>(
   }
 }
 
-/** Garbage collection keeps only what manifests list, and a new prefix would never get the cold segments. */
+/**
+ * Rejects a prefix whose manifest lacks one of the store's cold segments. Garbage collection keeps only what manifests
+ * list, and a cold segment cannot be uploaded again.
+ */
 async function refuseLostColdSegments(
   bucket: Bucket,
   head: Head | undefined,
@@ -193,14 +209,15 @@ async function refuseLostColdSegments(
 ): Promise<void> {
   const keys = new Map(head?.manifest.files.map(({ name, objects }) => [name, objects[0]?.key]))
   for (const { name } of moment.files().filter(({ isCold }) => isCold)) {
-    // It is null if the cold file is damaged. Reads report that.
+    // The key is null if the cold file is damaged, which reads will report.
     const key = await moment.pin.coldKey(name).catch(() => null)
     if (key === null ? keys.has(name) : keys.get(name) === key) continue
-    // Without any backup there, a disk may only be unmounted, which must not stop appends.
+    // If the prefix has no backup at all, its disk may only be unmounted, and that must not stop appends.
     throw unlistedColdSegment(bucket, name, head === undefined ? 'refused' : 'diverged')
   }
 }
 
+/** Rejects if the bucket has another store's backup, or anything that this copy lacks. */
 async function refuseOtherHistory(
   { label }: Bucket,
   { point }: Head,
@@ -210,13 +227,14 @@ async function refuseOtherHistory(
   if (point.store !== moment.point.store) {
     throw bucketError(
       'diverged',
-      `${label} has the backup of another store, with the id ${point.store}. Give this store an empty prefix, or open an empty directory to restore that one.`,
+      `${label} has the backup of another store, with the id ${point.store}. Use an empty prefix for this store, or open an empty directory to restore that one.`,
     )
   }
   const lack =
     (await moment.lacks(point)) ??
     (isNode || (await moment.hasValuesOf(point, wasHolder)) ? undefined : 'values')
-  // A store with cold segments cannot leave its prefix, and its repair has fetched what it could from there.
+  // Accept this for a store with cold segments. It cannot move to another prefix, and its repair has already fetched
+  // what it could from this one.
   if (lack === 'lost' && wasHolder && moment.files().some(({ isCold }) => isCold)) return
   if (lack === undefined) return
   const what = {
@@ -227,6 +245,6 @@ async function refuseOtherHistory(
   }[lack]
   throw bucketError(
     'diverged',
-    `${label} has ${what}. To go on with this copy, give it an empty prefix. To go on with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions.`,
+    `${label} has ${what}. To continue with this copy, use an empty prefix. To continue with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions.`,
   )
 }

@@ -1,18 +1,18 @@
-/** The pace of the backup, in milliseconds. Clocks affect only how long somebody waits, never what is safe. */
+/** The intervals of the backup, in milliseconds. They affect only waiting times, never safety. */
 export interface Times {
-  /** Between two renewals of a lease. */
+  /** The time between renewals of a lease. */
   readonly renewMs: number
-  /** After which a lease that was not renewed may be taken over. */
+  /** How long after its last renewal a lease may be taken over. */
   readonly leaseMs: number
-  /** Between two looks at the lease of another writer. */
+  /** The time between checks of another writer's lease. */
   readonly pollMs: number
-  /** The longest pause after a failure. */
+  /** The longest backoff after a failure. */
   readonly retryMs: number
-  /** Between two manifests, if segments were sealed or replaced. */
+  /** The time between manifests, if segments were sealed or replaced. */
   readonly sealedMs: number
-  /** Between two manifests, if anything has changed. */
+  /** The time between manifests, if anything has changed. */
   readonly manifestMs: number
-  /** Between two garbage collections. */
+  /** The time between garbage collections. */
   readonly collectMs: number
 }
 

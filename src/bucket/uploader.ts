@@ -1,5 +1,10 @@
-// Keeps a bucket up with a store. Each round pins the store's files, and sends what is new. Manifests and garbage collection run
-// beside the rounds, except for a manifest that increments are waiting for.
+// Continuous backup. To survive the loss of its machine, a store uploads its files to a bucket while it runs. Segments
+// only grow, so each round pins the files at one moment, and sends just the appended bytes as an increment. Now and
+// then a manifest lists all files, so that a restore needs few increments. A lease keeps a second store from writing to
+// the same prefix.
+//
+// This file has the main loop. Manifests and garbage collection run in the background, unless increments cannot
+// continue without a manifest. See docs/internals/bucket.md.
 import { type ErrorData, toData } from '../base/error-data.js'
 import { bucketError, bucketReason, closed, fromNative, hasCode } from '../base/errors.js'
 import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
@@ -17,34 +22,36 @@ export interface UploaderSettings {
   readonly store: string
   readonly holder: Holder
   readonly origin: Origin | undefined
-  /** A node has its writes from the journal, so it goes on without its bucket. */
+  /**
+   * Whether the store is a node. Its writes are safe in the journal, so a conflict over the bucket does not stop them.
+   */
   readonly isNode: boolean
   readonly intervalMs: number
-  /** Infinite if it is not known, so that only purges collect garbage. */
+  /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
   readonly historyMs: number
   readonly localBytes: number | undefined
   readonly times: Times
 }
 
 export interface UploadStatus {
-  /** The newest event in the bucket. */
+  /** The position of the newest event in the bucket. */
   readonly position: number
   /** The bucket has all writes before this time. */
   readonly completeAt: number
-  /** Whether it is known to lack later ones. */
+  /** Whether the bucket is known to lack later writes. */
   readonly isBehind: boolean
-  /** The number of the last purge that is done. */
+  /** The number of the last completed purge. */
   readonly purged: number
   readonly problem: ErrorData | undefined
 }
 
 export interface UploaderHooks {
   report(status: UploadStatus): void
-  /** Called again and again while it waits for the lease of another writer. */
+  /** Called repeatedly while the uploader waits for another writer's lease. */
   onWait(reason: Error): void
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
-  /** Awaited before a moment is pinned. What it returns is called if a manifest of that moment is confirmed. */
+  /** Awaited before a moment is pinned. The returned function is called if a manifest of that moment is confirmed. */
   beforePinning(): Promise<() => void>
 }
 
@@ -79,9 +86,9 @@ export class Uploader {
   #status = { position: -1, completeAt: dateNow(), isBehind: true, purged: 0 }
   #tenure: Tenure | undefined
   #wasDisplaced = false
-  /** The manifest and garbage collection that are under way. It never rejects. */
+  /** The running background work, which is a manifest and any garbage collection. It never rejects. */
   #background: Promise<void> | undefined
-  /** The failures in a row of that work, and when it may be tried again. */
+  /** How often in a row the background work has failed, and when it may be retried. */
   #failed = NOT_FAILED
   #uploads: Waiter[] = []
   #purges: (Waiter & { readonly number: number })[] = []
@@ -101,19 +108,24 @@ export class Uploader {
     this.#ended = this.#run()
   }
 
-  /** Resolves when the bucket has everything that is synced at the call, and no other writer has taken over before. */
+  /**
+   * Resolves when the bucket has everything that was synced at the call, and the lease has been confirmed afterwards.
+   */
   upload(): Promise<void> {
     return this.#await((waiter) => this.#uploads.push(waiter))
   }
 
-  /** Removes all earlier restore points. After a failure it goes on by itself. The numbers of purges grow. */
+  /**
+   * Removes all earlier restore points. If that fails, it rejects but keeps retrying. `number` must increase with each
+   * purge.
+   */
   purge(number: number): Promise<void> {
     this.#wantedPurge = number
     this.#failed = NOT_FAILED
     return this.#await((waiter) => this.#purges.push({ ...waiter, number }))
   }
 
-  /** Sends the rest, and releases the lease. It gives up at the first failure. */
+  /** Uploads what is left, and releases the lease. It gives up at the first failure. */
   close(): Promise<void> {
     this.#closing.abort(closed())
     this.#pause.abort()
@@ -130,7 +142,7 @@ export class Uploader {
 
   async #run(): Promise<void> {
     const { intervalMs, localBytes, times } = this.#settings
-    // The disk must not fill up during a long interval.
+    // Start a round early when offloading is due, so that the disk does not fill up during a long interval.
     const hurry = (): void =>
       void (this.#problems.size === 0 && this.#isOffloadingDue && this.#pause.abort())
     const hurrying = localBytes === undefined ? undefined : setInterval(hurry, times.pollMs / 10)
@@ -153,9 +165,11 @@ export class Uploader {
     if (bucketReason(problem) !== 'unreachable') await tenure?.lease.release().catch(() => {})
   }
 
-  /** Waits for a purge, a last manifest or an overdue collection. Returns false if that needs another round. */
+  /**
+   * Waits for a pending purge, last manifest or overdue garbage collection. Returns false if another round is needed.
+   */
   async #finish(): Promise<boolean> {
-    // Otherwise a program that never runs for long would never collect.
+    // Without this, a program that only ever runs briefly would never collect garbage.
     const isOverdue = this.#tenure !== undefined && this.#isCollectionDue(this.#tenure, 2)
     if (!this.#isPurgeWanted && !this.#awaitsManifest && !isOverdue) return true
     await this.#background
@@ -204,12 +218,13 @@ export class Uploader {
       origin,
       isNode,
       times,
-      // A disk image has the same id, and the two would take the lease from each other.
+      // After being displaced, wait even for a lease with this directory's id. A disk image has the same id, and the
+      // two would keep taking the lease from each other.
       own: this.#wasDisplaced ? undefined : holder.directory,
       signal: waiting.signal,
       onWait: (reason) => {
         if (this.#closing.signal.aborted) waiting.abort(closed())
-        // The wait can take longer than a caller, or a shutdown, should be kept waiting.
+        // Waiting for the lease can take too long for a caller or a shutdown, so reject them now.
         this.#reject(this.#uploads.splice(0), reason)
         this.#hooks.onWait(reason)
       },
@@ -302,7 +317,7 @@ export class Uploader {
         this.#note('manifest', undefined, tenure)
       },
       (thrown: unknown) => {
-        // Each attempt adds a manifest, so one that keeps failing must become rare.
+        // Back off, because every attempt adds a manifest to the bucket.
         const { retryMs, sealedMs, manifestMs } = this.#settings.times
         const { count } = this.#failed
         const isUrgent = this.#isPurgeWanted || this.#settings.localBytes !== undefined
@@ -324,14 +339,16 @@ export class Uploader {
     this.#purges = this.#purges.filter(({ number }) => number > purged)
   }
 
-  /** Records the outcome of a task, and ends the tenure if the lease is gone. Returns the error for callers. */
+  /**
+   * Records the outcome of a task, and ends the tenure if the lease is lost. Returns the error to pass on to callers.
+   */
   #note(task: Task, thrown: unknown, tenure: Tenure | undefined): unknown {
-    // What fails after the end of its tenure has nothing new to say.
+    // A task that fails after its tenure has ended fails for the same reason.
     if (tenure?.signal.aborted) return tenure.signal.reason
     const error = thrown instanceof LeaseVanished ? this.#vanished() : fromNative(thrown)
     if (error === undefined) this.#problems.delete(task)
     else if (isConflict(error) || thrown instanceof LeaseVanished) this.#resign(error as Error)
-    // A conflict stays the problem for as long as it stops the writes.
+    // Keep reporting a conflict for as long as it blocks writes.
     else if (!hasCode(error, 'ERR_CLOSED') && !isConflict(this.#problems.get(task)))
       this.#problems.set(task, toData(error))
     this.#update({})
@@ -343,6 +360,7 @@ export class Uploader {
     return bucketError('missing', message)
   }
 
+  /** Ends the tenure. After a conflict it also fences the engine, so that writes fail. */
   #resign(error: Error): void {
     this.#wasDisplaced ||= this.#tenure !== undefined && isConflict(error)
     this.#tenure?.end(error)

@@ -1,9 +1,9 @@
-// Small tools for work with a bucket.
+// Helpers for concurrent work with a bucket.
 import { webcrypto } from 'node:crypto'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { clearTimeout, setTimeout } from '../base/platform.js'
 
-/** Requests for small objects that run at once. */
+/** How many requests for small objects run concurrently. */
 export const SMALL_AT_ONCE = 8
 
 /** Resolves after some time, or rejects with the signal's reason. */
@@ -22,7 +22,10 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void
   })
 }
 
-/** Works on some items at a time. After an error it begins no more, and rejects when the others have ended. */
+/**
+ * Runs `work` on up to `atOnce` items at a time. After an error it starts no more, and rejects once the running ones
+ * end.
+ */
 export async function inParallel<T>(
   items: readonly T[],
   atOnce: number,

@@ -1,29 +1,29 @@
-// How many bytes a node puts or reads in one call: as many as its connection carries in less than a second.
+// Adapts the size of journal calls to the measured throughput, so that each call takes less than a second.
 
-/** Other nodes wait two seconds for the next part of a change, so a call aims at well under that. */
+/** Other nodes wait only two seconds for the next part of a change, so a call must stay well below that. */
 const TARGET_MS = 600
-/** No batch is smaller. The time of a call with less than half of this is taken for latency. */
-const LEAST_BATCH_BYTES = 16_384
+/** The smallest batch. Calls with less than half of this are used to measure latency instead of throughput. */
+const MIN_BATCH_BYTES = 16_384
 const MAX_GROWTH = 16
 
 export class BatchSize {
   #bytes: number
-  readonly #most: number
-  /** The times of the last two small calls. Smaller batches would not shorten that part of a call. */
+  readonly #maxBytes: number
+  /** The durations of the last two small calls. Latency is subtracted, because smaller batches would not reduce it. */
   #latenciesMs = [0, 0]
 
-  constructor(first: number, most: number) {
-    this.#bytes = Math.min(first, most)
-    this.#most = most
+  constructor(initialBytes: number, maxBytes: number) {
+    this.#bytes = Math.min(initialBytes, maxBytes)
+    this.#maxBytes = maxBytes
   }
 
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Notes a call that has carried some bytes. */
+  /** Adjusts the size after a call that transferred `bytes` in `ms`. */
   record(bytes: number, ms: number): void {
-    if (bytes < LEAST_BATCH_BYTES / 2) {
+    if (bytes < MIN_BATCH_BYTES / 2) {
       this.#latenciesMs = [this.#latenciesMs[1] || ms, ms]
       return
     }
@@ -33,12 +33,12 @@ export class BatchSize {
     this.#set(factor < 1 ? fitting : Math.max(fitting, this.#bytes))
   }
 
-  /** Notes a call that has failed, perhaps because of its size. */
+  /** Halves the size after a failed call, which may have been too large. */
   shrink(): void {
     this.#set(this.#bytes / 2)
   }
 
   #set(bytes: number): void {
-    this.#bytes = Math.floor(Math.min(Math.max(bytes, LEAST_BATCH_BYTES), this.#most))
+    this.#bytes = Math.floor(Math.min(Math.max(bytes, MIN_BATCH_BYTES), this.#maxBytes))
   }
 }

@@ -1,4 +1,5 @@
-// Bootstraps a node: it begins a journal, or finds its applied index in one.
+// Joins a store to a journal. Entry 1 of every journal is a bootstrap entry, which describes the store as it was when
+// the journal started. A joining store either writes that entry, or checks that it matches the existing one.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { invalidArgument } from '../base/errors.js'
@@ -13,9 +14,9 @@ import {
 } from './chain.js'
 import {
   behind,
+  foreignJournal,
   isUnavailable,
   nameOf,
-  ofAnother,
   pruned,
   unavailable,
   withAdvice,
@@ -34,21 +35,22 @@ export interface LogDescription
   readonly stubs: number
 }
 
-/** A store that is open as a node. */
+/** A store that is open as a node, together with its journal. */
 export interface NodeContext extends KeyedJournal {
   readonly native: NativeNode
   readonly directory: string
-  /** The ids of the store and of the node. */
+  /** The id of the store, which all nodes share. */
   readonly store: string
+  /** The id of this node. */
   readonly id: string
 }
 
-type First = ReturnType<typeof bootstrapEntryOf>
+type FirstEntry = ReturnType<typeof bootstrapEntryOf>
 
 export const describe = async (native: NativeNode): Promise<LogDescription> =>
   parseJson(await native.describe()) as LogDescription
 
-/** Retries a step for some time while the journal is unavailable. */
+/** Retries `step` for up to `timeoutMs` while the journal is unavailable. Other errors are thrown at once. */
 export async function retryWhileUnavailable<T>(
   timeoutMs: number,
   signal: AbortSignal | undefined,
@@ -62,27 +64,30 @@ export async function retryWhileUnavailable<T>(
       signal?.throwIfAborted()
       if (!isUnavailable(error)) throw error
       if (now() >= until)
-        throw withAdvice(error, 'Check its address and credentials, and that its server runs.')
+        throw withAdvice(
+          error,
+          'Check its address and credentials, and that its server is running.',
+        )
     }
   }
 }
 
-/** Returns undefined if the journal is empty. */
-async function readFirst(own: KeyedJournal): Promise<First | undefined> {
-  const { journal } = own
+/** Reads the bootstrap entry. Returns undefined if the journal is empty. */
+async function readFirstEntry(context: KeyedJournal): Promise<FirstEntry | undefined> {
+  const { journal } = context
   const [first] = await journal.read(0, FIRST_ITEM)
   if (first === undefined) return undefined
   if (first.n > 1) throw pruned(journal, 1, first.n)
-  return bootstrapEntryOf(own, first.item)
+  return bootstrapEntryOf(context, first.item)
 }
 
-/** Puts item 1. Returns the one that is there afterwards, which may be another node's. */
-async function putFirst(
-  own: KeyedJournal,
+/** Tries to put the bootstrap entry. Returns the one that the journal has afterwards, which may be another node's. */
+async function putFirstEntry(
+  context: KeyedJournal,
   author: string,
   beginning: BootstrapEntry,
-): Promise<First> {
-  const { journal, keys } = own
+): Promise<FirstEntry> {
+  const { journal, keys } = context
   const body = Buffer.from(stringifyJson(beginning))
   const fields = {
     kind: 'beginning',
@@ -93,8 +98,8 @@ async function putFirst(
     expires: false,
   } as const
   const item = encodeItem({ ...fields, journal: randomId(), author, body }, keys)
-  if (await journal.put(1, item, new Uint8Array())) return bootstrapEntryOf(own, item)
-  const first = await readFirst(own)
+  if (await journal.put(1, item, new Uint8Array())) return bootstrapEntryOf(context, item)
+  const first = await readFirstEntry(context)
   if (first === undefined)
     throw unavailable(
       journal,
@@ -103,45 +108,52 @@ async function putFirst(
   return first
 }
 
-const BEGAN_LATER = (events: number): string =>
-  `began when the store had ${events === 0 ? 'values' : 'events'} already, which only the nodes have`
+const startedLater = (events: number): string =>
+  `was started when the store already had ${events === 0 ? 'values' : 'events'}, which only the nodes have`
 
-/** Returns the store that an empty directory has to become. It is a new one if the journal is empty. */
-export async function originOf(own: KeyedJournal): Promise<NativeOrigin> {
+/**
+ * Returns the id and start time with which an empty directory must create its store. If the journal is empty, this
+ * starts it with a new store.
+ */
+export async function originOf(context: KeyedJournal): Promise<NativeOrigin> {
   const empty = { events: 0, forgettings: 0, recordedUs: dateNow() * 1000, isEmpty: true }
   const { beginning } =
-    (await readFirst(own)) ??
-    (await putFirst(own, randomId(), { ...empty, store: crypto.randomUUID() }))
-  if (!beginning.isEmpty) throw behind(own.journal, 1, BEGAN_LATER(beginning.events))
+    (await readFirstEntry(context)) ??
+    (await putFirstEntry(context, randomId(), { ...empty, store: crypto.randomUUID() }))
+  if (!beginning.isEmpty) throw behind(context.journal, 1, startedLater(beginning.events))
   const id = new Uint8Array(16)
   writeUuid(id, 0, beginning.store, 'store')
   return { id, recordedUs: beginning.recordedUs }
 }
 
-/** Finds the applied index of a store that has none. It begins the journal if that is empty. */
-export async function findAppliedIndex(own: NodeContext): Promise<AppliedIndex> {
-  const { journal, native, store, id } = own
+/**
+ * Returns the applied index for a store that has none yet, after checking that it can follow the journal from entry 1.
+ * An empty journal is started from this store.
+ */
+export async function findAppliedIndex(context: NodeContext): Promise<AppliedIndex> {
+  const { journal, native, store, id } = context
   const log = await describe(native)
-  const first = await readFirst(own)
-  const { beginning, author, appliedIndex } = first ?? (await begin(own, log, undefined))
+  const first = await readFirstEntry(context)
+  const { beginning, author, appliedIndex } = first ?? (await begin(context, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
-  // A node whose applied index was lost has a part of what a journal has, if that began with nothing.
+  // The node that started the journal may continue from the state that it started with. A node that lost its applied
+  // index can also rejoin a journal that started empty, because its log is a prefix of that journal.
   const fits =
     beginning.store === store &&
-    // With stubs for events that other nodes have, it would compute other links than they do.
+    // If a repair replaced events by stubs, this node would compute different chain hashes from the others.
     (first === undefined || log.stubs === 0) &&
     (author === id ? isSame || beginning.isEmpty : beginning.isEmpty && log.isMarked)
   if (!fits) {
     await native.mark(log.isMarked)
     if (beginning.store !== store)
-      throw ofAnother(
+      throw foreignJournal(
         journal,
-        `belongs to the store ${beginning.store}, and ${own.directory} has the store ${store}`,
+        `belongs to the store ${beginning.store}, and ${context.directory} has the store ${store}`,
       )
     throw behind(
       journal,
       1,
-      `does not match the copy in ${own.directory}, which is not one of its nodes, or has lost its applied index to damage`,
+      `does not match the copy in ${context.directory}, which is not one of its nodes, or has lost its applied index to damage`,
     )
   }
   await native.begin(
@@ -153,18 +165,21 @@ export async function findAppliedIndex(own: NodeContext): Promise<AppliedIndex> 
   return appliedIndex
 }
 
-/** Begins a journal that is empty with a store as it is. `before` is its applied index in the journal that it had. */
+/**
+ * Starts an empty journal from the store's current state, as 'tetralog journal restore' does. `before` is the store's
+ * applied index in its previous journal.
+ */
 export async function beginAnew(
-  own: NodeContext,
+  context: NodeContext,
   before: AppliedIndex | undefined,
 ): Promise<AppliedIndex> {
-  const { journal, native } = own
+  const { journal, native } = context
   const log = await describe(native)
-  const first = (await journal.last()) === 0 ? await begin(own, log, before?.chain) : undefined
-  if (first?.author !== own.id) {
+  const first = (await journal.last()) === 0 ? await begin(context, log, before?.chain) : undefined
+  if (first?.author !== context.id) {
     throw invalidArgument(
       'journal',
-      `is not empty. ${nameOf(journal)} stays as it is: give the new one a name that was never used`,
+      `is not empty. ${nameOf(journal)} was left unchanged: choose a name that was never used for the new one`,
     )
   }
   await native.begin(log.events, log.forgettings, stringifyJson(first.appliedIndex), false)
@@ -175,37 +190,49 @@ async function begin(
   { journal, keys, native, directory, store, id }: NodeContext,
   log: LogDescription,
   from: string | undefined,
-): Promise<First> {
+): Promise<FirstEntry> {
   const { events, forgettings, recordedUs } = log
   const isEmpty = events === 0 && !existsSync(join(directory, 'state'))
-  // Before the put, because from then on others rely on the log as it is.
+  // Mark the store as a node before the put, because from then on other nodes rely on its log as it is.
   await native.mark(true)
-  return putFirst({ journal, keys }, id, { store, events, forgettings, recordedUs, isEmpty, from })
+  return putFirstEntry({ journal, keys }, id, {
+    store,
+    events,
+    forgettings,
+    recordedUs,
+    isEmpty,
+    from,
+  })
 }
 
-/** Returns the applied index in a journal that was restored from a copy like this one. Throws if it was from another copy. */
+/**
+ * Detects that the journal was replaced by one that was restored from a copy identical to this node's, and moves the
+ * node to its start. Returns the new applied index, or undefined if there is no such new journal. Throws if it was
+ * restored from a different copy.
+ */
 export async function restoredAppliedIndex(
   { journal, keys, native, store }: NodeContext,
-  own: AppliedIndex,
+  current: AppliedIndex,
 ): Promise<AppliedIndex | undefined> {
   const [item] = await journal.read(0, FIRST_ITEM)
   if (item?.n !== 1) return undefined
-  // A journal may have been begun under a key that has left the ring since. No entry without a right MAC is taken.
+  // The journal may have been started with a key that has since left the ring. An entry without a valid MAC is never
+  // trusted.
   if (isMacFault(decodeItem(item.item, keys))) return undefined
   const { beginning, appliedIndex } = bootstrapEntryOf({ journal, keys }, item.item)
-  if (appliedIndex.journal === own.journal) return undefined
+  if (appliedIndex.journal === current.journal) return undefined
   if (beginning.store !== store)
-    throw ofAnother(
+    throw foreignJournal(
       journal,
       `belongs to the store ${beginning.store}, and this node has the store ${store}`,
     )
   const { events, forgettings } = await describe(native)
   if (
-    beginning.from !== own.chain ||
+    beginning.from !== current.chain ||
     beginning.events !== events ||
     beginning.forgettings !== forgettings
   ) {
-    throw ofAnother(
+    throw foreignJournal(
       journal,
       `was restored from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, whose state differs from this one with ${events}`,
     )

@@ -1,8 +1,10 @@
 // Declares the writer calls that nodes make.
 import type { CallDeclaration } from '../log/writer.js'
 
-/** An address may lead to another node than the one that has reported it, so the call names its receiver. */
-export interface Forwarded {
+/**
+ * Appends that one node forwards to another. The receiver is named, because its address may lead to a different node.
+ */
+export interface ForwardedAppends {
   readonly to: string
   readonly journal: string
   readonly submission: Uint8Array
@@ -10,18 +12,18 @@ export interface Forwarded {
 
 export interface ForwardedOutcomes {
   readonly outcomes: Uint8Array
-  /** The outcomes depend on the items up to this one. */
+  /** The sender must apply the journal up to this entry before it delivers the outcomes. */
   readonly item: number
 }
 
-export const FORWARD: CallDeclaration<Forwarded, ForwardedOutcomes> = {
+export const FORWARD: CallDeclaration<ForwardedAppends, ForwardedOutcomes> = {
   name: 'forward',
   action: 'Forwarding appends to another node',
   right: 'admin',
   writes: 'append',
 }
 
-/** Takes the id of a node, and returns whether it was listed. */
+/** Takes the id of a node, and returns whether that node was listed. */
 export const REMOVE_NODE: CallDeclaration<string, boolean> = {
   name: 'removeNode',
   action: 'removeNode()',

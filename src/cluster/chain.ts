@@ -1,41 +1,45 @@
-// Follows the items of a journal: checks that each comes after the one before, and joins parts into changes.
+// Checks that each journal entry follows the previous one, and reassembles changes that were split into parts.
 import { parseJson } from '../base/platform.js'
 import type { Journal, JournalItem } from '../types/index.js'
-import { changed, newer, ofAnother, pruned, refusedFirst, refusedItem } from './errors.js'
+import { changed, foreignJournal, newer, pruned, refusedFirst, refusedItem } from './errors.js'
 import { type ItemKeys, isMacFault } from './item-macs.js'
 import { decodeItem, hashOf, type Item } from './items.js'
 
-/** A journal, and the keys of its items. */
+/** A journal, and the keys that authenticate its entries. */
 export interface KeyedJournal {
   readonly journal: Journal
   readonly keys: ItemKeys
 }
 
-/** The applied index after an item. */
+/** How far a node has applied its journal. */
 export interface AppliedIndex {
   /** The id of the journal. */
   readonly journal: string
+  /** The number of the last applied entry. */
   readonly n: number
-  /** The hashes of that item, and of the last one with our mark. They differ after a stray message. */
+  /** The hash of that entry. */
   readonly hash: string
+  /**
+   * The hash of the last entry that Tetralog wrote. It differs from `hash` after a stray message from another program.
+   */
   readonly chain: string
 }
 
+/** The state of a reader between two entries. */
 export interface Chain {
   readonly appliedIndex: AppliedIndex
-  /**
-   * The parts of a change that is not complete yet, and the applied index before them, from which a node goes on after a restart.
-   */
+  /** The parts of an incomplete change that have arrived so far. */
   readonly parts: readonly Uint8Array[]
+  /** The applied index before those parts. A node resumes from here after a restart. */
   readonly settled: AppliedIndex
 }
 
-/** A whole change, with the item that ends it. */
+/** A complete change, with the author and flags of its last entry. */
 export interface Change extends Pick<Item, 'author' | 'hasAppends' | 'expires'> {
   readonly bytes: Uint8Array
 }
 
-/** The first item of a journal: the store as it was then. */
+/** The content of entry 1, which describes the store as it was when the journal started. */
 export interface BootstrapEntry {
   readonly store: string
   readonly events: number
@@ -43,9 +47,9 @@ export interface BootstrapEntry {
   readonly forgettings: number
   /** No later event is recorded before this time, in microseconds since 1970. */
   readonly recordedUs: number
-  /** Whether it had neither events nor values, so that the journal has all of it. */
+  /** Whether the store had neither events nor values, so that an empty node can rebuild it from the journal alone. */
   readonly isEmpty: boolean
-  /** If it was restored: `chain` of the applied index in the journal before. */
+  /** For a restored journal, the `chain` of the store's applied index in the previous journal. */
   readonly from?: string | undefined
 }
 
@@ -55,7 +59,10 @@ export const chainAt = (appliedIndex: AppliedIndex): Chain => ({
   settled: appliedIndex,
 })
 
-/** Returns the chain after the next item, and the change that this ends. Throws if it is not the next one. */
+/**
+ * Advances the chain by one entry, and also returns the change if that entry completes one. Throws if the entry does
+ * not follow.
+ */
 export function follow(
   { journal, keys }: KeyedJournal,
   { appliedIndex, parts, settled }: Chain,
@@ -86,7 +93,7 @@ export function follow(
   return { chain: chainAt(next), change: { bytes: whole, author, hasAppends, expires } }
 }
 
-/** Reads item 1. */
+/** Decodes entry 1. Throws unless it is a valid bootstrap entry. */
 export function bootstrapEntryOf(
   { journal, keys }: KeyedJournal,
   bytes: Uint8Array,
@@ -98,7 +105,7 @@ export function bootstrapEntryOf(
   const [item, hash] = [decodeItem(bytes, keys), hashOf(bytes)]
   if (item === 'newer') throw newer(journal, 1)
   if (item === 'stray')
-    throw ofAnother(journal, 'begins with a message that Tetralog did not write')
+    throw foreignJournal(journal, 'begins with a message that Tetralog did not write')
   if (isMacFault(item)) throw refusedFirst(journal, 1, item)
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
@@ -113,9 +120,9 @@ export function bootstrapEntryOf(
   }
 }
 
-/** The engine's part of the saved applied index. */
+/** The saved applied index starts with this many bytes that belong to the engine. JSON follows. */
 const EXTENT_BYTES = 16
 
-/** Decodes the value that a node saves its applied index in. */
+/** Decodes the state value in which a node saves its applied index. */
 export const appliedIndexIn = (value: Uint8Array): AppliedIndex =>
   parseJson(Buffer.from(value.subarray(EXTENT_BYTES)).toString()) as AppliedIndex

@@ -1,4 +1,4 @@
-// Publishes what a node sees of its cluster: which nodes are up, and which one writes.
+// Publishes a diagnostics event when a node comes up or goes down, and when another node becomes the writer.
 import { clusterChanges } from '../base/telemetry.js'
 import type { ClusterChange, NodeInfo } from '../types/index.js'
 

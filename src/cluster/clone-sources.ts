@@ -1,4 +1,4 @@
-// Finds the nodes that an empty one can clone. It has no state log yet, so it reads their reports in the journal.
+// Finds the peers that an empty node can clone. It has no state log yet, so it searches the journal for their reports.
 import { decodeRecord } from '../log/state/records.js'
 import { nodeValues } from '../native/binding.js'
 import type { AppliedIndex, KeyedJournal } from './chain.js'
@@ -9,20 +9,20 @@ import { AWAY_MS, REPORTS, type Report } from './members.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
 /**
- * A journal is read forwards, so the search goes back in steps. Each is twice as long as the one before, because the last read of
- * a step may return thousands of entries that were already searched.
+ * A journal can only be read forwards, so the search goes back in steps of this many entries. The step doubles each
+ * time, because the last read of a step may return thousands of entries that were already searched.
  */
 const FIRST_STEP = 256
 
-/** A removal has no report. */
-type Reported = readonly [node: string, report: Report | undefined]
+/** The report is undefined if the node was removed. */
+type NodeReport = readonly [node: string, report: Report | undefined]
 
-/** Yields reports, the newest first. */
-async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerator<Reported> {
+/** Yields the reports in the journal, newest first. */
+async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerator<NodeReport> {
   const last = await journal.last()
   let isPruned = false
   for (let end = last, step = FIRST_STEP; end > 0 && !isPruned; end -= step, step *= 2) {
-    const found: Reported[] = []
+    const found: NodeReport[] = []
     for (let after = Math.max(end - step, 0); after < end; ) {
       const entries = await journal.read(after)
       isPruned ||= entries[0]?.n !== after + 1
@@ -30,7 +30,7 @@ async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerator<Repor
       for (const { n, item: bytes } of entries.filter(({ n }) => n <= end)) {
         const item = decodeItem(bytes, keys)
         if (item === 'newer') throw newer(journal, n)
-        // Older entries may have a key that has left the ring.
+        // Only the last entry must verify, because older ones may use a key that has left the ring.
         if (isMacFault(item) && n === last) throw refusedFirst(journal, n, item)
         if (typeof item === 'string' || item.kind !== 'change' || item.part > 0) continue
         for (const { name, value } of nodeValues(item.body)) {
@@ -43,16 +43,17 @@ async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerator<Repor
   }
 }
 
-/** Yields the other nodes that may be running, the most recently seen first. */
+/** Yields the other nodes that may be running, starting with the one that reported last. */
 export async function* cloneSources(
   keyed: KeyedJournal,
-  own: URL,
+  ownUrl: URL,
 ): AsyncGenerator<{ readonly node: string; readonly url: URL }> {
   const newest = new Map<string, Report | undefined>()
-  const urls = new Set([own.href])
+  const urls = new Set([ownUrl.href])
   for await (const [node, report] of reportsIn(keyed)) {
     if (newest.has(node)) {
-      // Only times of one clock are compared. Whoever has not reported in this span is considered unavailable.
+      // Stop once the search has gone back AWAY_MS, because a node without a report in that time is unavailable. The
+      // time is measured between two reports of one node, so clock skew does not matter.
       if (report && (newest.get(node)?.at ?? 0) - report.at >= AWAY_MS) return
       continue
     }
@@ -60,12 +61,14 @@ export async function* cloneSources(
     if (report?.url === undefined || report.isClosed || urls.has(report.url)) continue
     urls.add(report.url)
     const url = new URL(report.url)
-    // The token of a node with TLS is never sent without.
-    if (url.protocol === 'https:' || own.protocol === 'http:') yield { node, url }
+    // If this node uses TLS, never send its token over plain HTTP.
+    if (url.protocol === 'https:' || ownUrl.protocol === 'http:') yield { node, url }
   }
 }
 
-/** Whether the journal still has the entry that a copy has applied last. */
+/**
+ * Returns whether the journal still has the last entry that a copy applied, so that the copy can continue from there.
+ */
 export async function hasEntry(
   { journal }: KeyedJournal,
   { n, hash }: AppliedIndex,

@@ -1,4 +1,10 @@
-// A store as a node: connects replication to the features above the log.
+// Replication. Several nodes keep identical copies of a store without electing a leader: each write becomes an entry in
+// a shared journal, and every node applies the entries in the same order. The journal stores entry n only once, so one
+// node wins each race, and the others validate their writes again. The code and the public API call an entry an "item".
+//
+// `Node` runs that loop, with a `Proposer` that puts entries and a `Replica` that applies them. The `Cluster` in this
+// file connects the loop to the rest of the store. It sends heartbeats (called reports), routes replicated values to
+// membership, leases and locks, and does periodic maintenance. See docs/internals/cluster.md.
 
 import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
@@ -9,7 +15,7 @@ import type { DeletionContext } from '../features/deletion/context.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { ClusterStats } from '../types/index.js'
 import type { NodeContext } from './bootstrap.js'
-import type { Forwarded, ForwardedOutcomes } from './calls.js'
+import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
 import { ClusterChanges } from './changes.js'
 import { problemOf } from './errors.js'
@@ -24,14 +30,14 @@ import { TICKETS, Tickets } from './tickets.js'
 import type { TimeoutJournal } from './timeout-journal.js'
 
 const TICK_MS = 1000
-/** A node reports this often, and more often while others wait for it to fall silent. */
-const REPORT_MS = { usual: 10_000, claiming: 2500 } as const
+/** The time between reports. It is shorter while the node holds a lease, which it would lose by being silent. */
+const REPORT_MS = { usual: 10_000, withLease: 2500 } as const
 const PRUNE_MS = { first: 60_000, later: 3_600_000 } as const
-/** A report shows the other node's clock if this node had all items this long before it. */
+/** A report is recent enough for comparing clocks if this node was up to date at most this long before it arrived. */
 const FRESH_MS = 3000
-/** The time that a node's last report may add to closing. */
-const LEAVING_MS = 1000
-/** The engine's name of the value that each compaction sets. */
+/** How long closing waits for the node's last report. */
+const LAST_REPORT_MS = 1000
+/** The state value that each compaction sets. The engine chooses this name. */
 const FINAL = 'final'
 
 export class Cluster {
@@ -41,10 +47,10 @@ export class Cluster {
   readonly leases: Leases
   readonly requests: NodeRequests
   readonly tickets: Tickets
-  readonly #open: DeletionContext
+  readonly #context: DeletionContext
   readonly #journal: TimeoutJournal
   readonly #changes: ClusterChanges
-  /** The lag from which on the node counts as not following its journal, even without an error. */
+  /** With this much lag the node counts as unhealthy, even if no call has failed. */
   readonly #stalledMs: number
   #ticker: NodeJS.Timeout | undefined
   #reporting: Promise<void> | undefined
@@ -56,21 +62,21 @@ export class Cluster {
   #hasWarned = false
 
   constructor(
-    open: DeletionContext,
-    own: NodeContext & { readonly journal: TimeoutJournal },
+    context: DeletionContext,
+    nodeContext: NodeContext & { readonly journal: TimeoutJournal },
     saved: Saved,
     members: Members,
     { link, timeoutMs }: NodeSettings,
   ) {
-    const { state } = open
-    this.#open = open
-    this.#journal = own.journal
-    this.#changes = new ClusterChanges(open.path as string)
+    const { state } = context
+    this.#context = context
+    this.#journal = nodeContext.journal
+    this.#changes = new ClusterChanges(context.path as string)
     this.members = members
-    this.replica = new Replica(own, saved, {
-      beforeExpiry: () => this.#unlessClosed(() => open.models.reachEnd()),
-      applied: (changes, values) => this.#unlessClosed(() => this.#applied(changes, values)),
-      part: () => members.forgive(),
+    this.replica = new Replica(nodeContext, saved, {
+      beforeExpiry: () => this.#unlessClosed(() => context.models.reachEnd()),
+      applied: (changes, values) => this.#unlessClosed(() => this.#onApplied(changes, values)),
+      part: () => members.resetSilence(),
     })
     this.leases = new Leases({
       state,
@@ -78,32 +84,34 @@ export class Cluster {
       catchUp: () => this.node.catchUp(),
       currentAt: () => this.replica.currentAt,
       reported: async () =>
-        members.hasReported && now() - this.#reportedAt < REPORT_MS.claiming
+        members.hasReported && now() - this.#reportedAt < REPORT_MS.withLease
           ? undefined
           : this.report(),
     })
-    this.requests = new NodeRequests(state, this.leases, own.id)
-    this.tickets = new Tickets(state, open.contention)
+    this.requests = new NodeRequests(state, this.leases, nodeContext.id)
+    this.tickets = new Tickets(state, context.contention)
     const urlOf = (id: string): string | undefined => members.urlOf(id)
     this.node = new Node(
       {
-        ...own,
+        ...nodeContext,
         link,
         timeoutMs,
         urlOf,
         onRecovery: () => {
-          members.forgive()
+          members.resetSilence()
           this.#updateHealth()
         },
       },
       this.replica,
     )
     this.#stalledMs = Math.max(timeoutMs, FRESH_MS)
-    open.session.health.node = own.id
+    context.session.health.node = nodeContext.id
     this.#ticker = setInterval(() => this.#tick(), TICK_MS)
   }
 
-  /** Whether this node may go by its clock, and has what the others have decided. */
+  /**
+   * Catches up, and returns whether this node may apply retention rules. That needs the journal and a reliable clock.
+   */
   async isFit(): Promise<boolean> {
     return this.node.catchUp().then(
       () => !this.members.isClockOff && !this.members.isClockInDoubt,
@@ -112,7 +120,7 @@ export class Cluster {
   }
 
   async #unlessClosed(work: () => Promise<void>): Promise<void> {
-    const { session } = this.#open
+    const { session } = this.#context
     try {
       if (!session.closed) await work()
     } catch (error) {
@@ -120,14 +128,15 @@ export class Cluster {
     }
   }
 
-  async #applied(changes: readonly Change[], values: ChangedValues): Promise<void> {
-    const { session, retention } = this.#open
+  /** Notifies the parts of the store that depend on the changes which were just applied. */
+  async #onApplied(changes: readonly Change[], values: ChangedValues): Promise<void> {
+    const { session, retention } = this.#context
     session.wakeUps.notify(false)
     this.#changes.noteWriter(this.replica.writer?.id)
     if (changes.some(({ expires }) => expires)) retention.noteExpiry()
     if (values.some(([kind]) => kind === 'retention' || kind === 'snapshot')) retention.noteChange()
     const { currentAt, partAt } = this.replica
-    // A report that has waited for a large change is old, however soon it comes here.
+    // A report that had to wait behind a large change has an old timestamp, even if it arrives here at once.
     const isFresh =
       this.node.hasCaughtUp && now() - currentAt < FRESH_MS && now() - partAt > FRESH_MS
     for (const name of new Set(
@@ -143,7 +152,7 @@ export class Cluster {
     }
   }
 
-  /** Reports this node to the others. Calls share a report that is in progress. */
+  /** Writes this node's report. Concurrent calls share one write. */
   report(): Promise<void> {
     this.#reporting ??= this.members
       .report(this.savedIndex)
@@ -156,7 +165,7 @@ export class Cluster {
     return this.#reporting
   }
 
-  /** The applied index up to which this node's disk has everything. */
+  /** The applied index that is durable on this node's disk. */
   get savedIndex(): Pick<AppliedIndex, 'journal' | 'n'> {
     return { journal: this.replica.appliedIndex.journal, n: this.replica.saved }
   }
@@ -165,36 +174,40 @@ export class Cluster {
     return now() - this.replica.currentAt >= this.#stalledMs
   }
 
-  /** Returns whether the node has been up to date since it was opened. A long catch-up ends where the journal was long ago. */
+  /**
+   * Returns whether the node has been up to date since it was opened. Finishing one catch-up is not enough, because a
+   * long one only reaches the point where the journal ended when it started.
+   */
   #noteCaughtUp(): boolean {
     this.#hasCaughtUp ||= this.node.hasCaughtUp && !this.#isStalled
     return this.#hasCaughtUp
   }
 
-  /** Clients leave a node that has a problem, if they find another. */
+  /** Publishes the node's replication problem, if any. Clients then move to a healthy node if they find one. */
   #updateHealth(): void {
     const { failure } = this.node
     const stalled = this.#isStalled ? `It has not caught up for ${this.#stalledMs} ms.` : undefined
     const why = failure === undefined ? stalled : problemOf(failure).message
-    this.#open.session.health.problem = why && `The node does not follow its journal. ${why}`
+    this.#context.session.health.problem = why && `The node does not follow its journal. ${why}`
   }
 
   #tick(): void {
     this.#changes.noteNodes(this.members.list())
     this.#noteCaughtUp()
     this.#updateHealth()
-    const everyMs = this.leases.hasAny ? REPORT_MS.claiming : REPORT_MS.usual
+    const everyMs = this.leases.hasAny ? REPORT_MS.withLease : REPORT_MS.usual
     if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
-    // The time in a report would be old when the node has caught up.
+    // Do not report while catching up, because the timestamp would be old by the time the report is stored.
     const { known, appliedIndex, progress } = this.replica
     if (known > appliedIndex.n && now() - progress.readAt < TICK_MS) return
-    // A task that fails is done again with the next tick.
+    // A failed report is retried on the next tick.
     this.report().then(
       () => this.#maintain(),
       () => {},
     )
   }
 
+  /** Removes abandoned leases, requests, tickets and nodes, and prunes the journal when that is due. */
   async #maintain(): Promise<void> {
     if (this.#isMaintaining) return
     this.#isMaintaining = true
@@ -204,7 +217,7 @@ export class Cluster {
       await this.requests.sweep()
       await this.tickets.sweep()
       if (this.members.isClockOff) return
-      await removeReplaced(this.members, this.#open.state)
+      await removeReplaced(this.members, this.#context.state)
       if (now() < this.#pruneAt) return
       this.#pruneAt = now() + PRUNE_MS.later
       await this.prune(dateNow())
@@ -218,7 +231,7 @@ export class Cluster {
   prune(time: number): Promise<void> {
     return prune(
       this.#journal,
-      this.#open.state,
+      this.#context.state,
       this.members.reports,
       this.replica.appliedIndex,
       time,
@@ -227,20 +240,20 @@ export class Cluster {
 
   noteBackup(appliedIndex: Pick<AppliedIndex, 'journal' | 'n'>): Promise<void> {
     return appliedIndex.journal === this.replica.appliedIndex.journal
-      ? noteBackup(this.#open.state, appliedIndex)
+      ? noteBackup(this.#context.state, appliedIndex)
       : Promise.resolve()
   }
 
-  /** Removes from the files what the last compaction of any node has made final, unless that was done. */
+  /** Purges from this node's files what the latest compaction on any node made final, unless that is already done. */
   async #compact(): Promise<void> {
     if (this.#isCompacting || this.#ticker === undefined) return
     this.#isCompacting = true
     try {
       for (;;) {
-        const value = await this.#open.state.get('node', FINAL)
+        const value = await this.#context.state.get('node', FINAL)
         const last = value && Buffer.from(value).toString('hex')
         if (last === undefined || last === this.replica.compacted) return
-        await compactFinal(this.#open)
+        await compactFinal(this.#context)
         this.replica.compacted = last
       }
     } catch (error) {
@@ -259,15 +272,15 @@ export class Cluster {
     )
   }
 
-  /** Validates the appends of another node. */
-  async validate({ to, journal, submission }: Forwarded): Promise<ForwardedOutcomes> {
+  /** Validates and commits the appends that another node has forwarded. */
+  async validate({ to, journal, submission }: ForwardedAppends): Promise<ForwardedOutcomes> {
     if (to !== this.members.id || journal !== this.replica.appliedIndex.journal) {
       throw invalidArgument(
         'options.link.url',
         'leads to a different node than the one that advertises it: give each node its own address',
       )
     }
-    const outcomes = await this.#open.submissions.append(submission)
+    const outcomes = await this.#context.submissions.append(submission)
     return { outcomes, item: this.replica.known }
   }
 
@@ -287,13 +300,13 @@ export class Cluster {
     }
   }
 
-  /** Notifies the others that this node is closing, so that they take over at once. */
+  /** Reports that this node is closing, so that the others can take over its leases at once. */
   async leave(): Promise<void> {
     clearInterval(this.#ticker)
     this.#ticker = undefined
     if (this.node.failure !== undefined) return
     await within(
-      LEAVING_MS,
+      LAST_REPORT_MS,
       this.members.report(this.savedIndex, true).catch(() => {}),
       undefined,
     )

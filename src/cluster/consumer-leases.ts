@@ -1,4 +1,4 @@
-// Decides which node runs a consumer: the one that holds the lease on its name.
+// Decides which node runs a consumer, by means of a lease on the consumer's name.
 
 import { consumerRunning, hasCode } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -19,29 +19,30 @@ import type { Cluster } from './cluster.js'
 import { CONSUMER_LEASES, type Lease } from './leases.js'
 import { PullForwarder } from './pull-forwarder.js'
 
-/** A change waits this long for a lease before it asks whether a consumer runs, and this long for the answer. */
+/** How long `whileStopped()` waits for the lease before it asks the holder whether the consumer is running. */
 const ASK_AFTER_MS = 1500
-const ANSWER_MS = 5000
-/** It waits at most this long for a lease whose node does not say so. */
+/** How long it waits for the reply. */
+const REPLY_MS = 5000
+/** How long it waits in total if the holder never confirms that the consumer is running. */
 const LEASE_WAIT_MS = 30_000
-/** An owner goes on standby if the journal takes longer than this to grant it the lease. */
-const TAKING_MS = 2000
+/** An owner becomes a standby if acquiring the lease takes longer than this. */
+const ACQUIRE_MS = 2000
 
-/** Asks a node to give up the lease that it has for an owner, which has connected to another node since. */
-interface Moved {
+/** Asks a node to release the lease that it holds for an owner which has since connected to another node. */
+interface MovedRequest {
   readonly to: 'moved'
   readonly given: string
 }
 
-/** A call of a pull consumer, from a node without a link. */
-interface Pull {
+/** A pull consumer's call that is forwarded through the journal instead of a link. */
+interface ForwardedPullRequest {
   readonly to: 'pull'
   readonly given: PullRequest
 }
 
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
-  /** Ends the lease of an owner that runs here, identified by its `holding` (ownership id). */
+  /** Maps the ownership id of each owner on this node to the controller that ends its lease. */
   readonly #endings = new Map<string, AbortController>()
 
   constructor(
@@ -55,12 +56,12 @@ export class NodeConsumerLeases implements ConsumerLeases {
     cluster.requests.onRequest = async (leased, given) => {
       const [name, request] = [
         leased.slice(CONSUMER_LEASES.length),
-        given as ConsumerRequest | Moved | Pull,
+        given as ConsumerRequest | MovedRequest | ForwardedPullRequest,
       ]
       if (request.to === 'pull') return context.pullConsumers.requestHere(request.given, undefined)
       if (request.to === 'moved') return { value: this.#endings.get(request.given)?.abort() }
       const answer = await askHere(name, request)
-      // Who has asked sees of the consumer only what is saved.
+      // The requesting node sees only the consumer's saved state, so save it before replying.
       if (answer !== undefined && request.to !== 'saved')
         await askHere(name, { to: 'saved', given: undefined })
       return answer
@@ -72,9 +73,13 @@ export class NodeConsumerLeases implements ConsumerLeases {
   }
 
   async runsElsewhere(name: string): Promise<boolean> {
-    return (await this.#cluster.leases.elsewhere(CONSUMER_LEASES + name)) !== undefined
+    return (await this.#cluster.leases.heldElsewhere(CONSUMER_LEASES + name)) !== undefined
   }
 
+  /**
+   * Competes for the lease until the call is aborted. Calls `begin` each time the lease is acquired, and keeps the
+   * owner on standby in between.
+   */
   async run(
     name: string,
     holding: string,
@@ -87,17 +92,17 @@ export class NodeConsumerLeases implements ConsumerLeases {
       if (!isStandby && !signal?.aborted) await call.ask?.({ to: 'standBy' })
       isStandby = true
     }
-    // One that comes back has to read its checkpoint again, because another node may have run it meanwhile.
+    // A reconnecting owner must reload its checkpoint, because another node may have run the consumer meanwhile.
     if (call.isRepeated || !this.#cluster.node.hasCaughtUp) await standBy()
-    // Its last node may take a minute to notice that the connection is dead.
-    if (call.isRepeated) this.ask(name, { to: 'moved', given: holding }, TAKING_MS).catch(() => {})
+    // Its previous node may need a minute to notice the dead connection, so ask it to release the lease now.
+    if (call.isRepeated) this.ask(name, { to: 'moved', given: holding }, ACQUIRE_MS).catch(() => {})
     while (!signal?.aborted) {
       const taking = this.#take(name)
-      if ((await within(TAKING_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
+      if ((await within(ACQUIRE_MS, taking, 'late')) === 'late') await standBy().catch(() => {})
       const lease = await taking
       if (lease === undefined) {
         await standBy()
-        await this.#cluster.leases.change(CONSUMER_LEASES + name, signal)
+        await this.#cluster.leases.waitForChange(CONSUMER_LEASES + name, signal)
         continue
       }
       const ending = new AbortController()
@@ -117,7 +122,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  /** Returns undefined also while the node cannot write. */
+  /** Tries to acquire the lease. Returns undefined if another node holds it, or if this node cannot write. */
   async #take(name: string): Promise<Lease | undefined> {
     const { leases, node } = this.#cluster
     try {
@@ -137,23 +142,26 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  /** Another node may have the lease for a change of its own, or be releasing it: `close()` does not wait for that. */
+  /**
+   * Acquires the lease, or throws if the consumer runs on another node. A held lease does not prove that it runs: the
+   * holder may be changing the consumer too, or still be releasing the lease, since `close()` does not wait for that.
+   */
   async #takeUnlessRunning(name: string): Promise<Lease> {
     const { leases } = this.#cluster
     const request = { to: 'progress', given: undefined } as const
-    for (const since = now(); ; await leases.change(CONSUMER_LEASES + name, undefined)) {
+    for (const since = now(); ; await leases.waitForChange(CONSUMER_LEASES + name, undefined)) {
       const lease = await leases.take(CONSUMER_LEASES + name)
       if (lease !== undefined) return lease
       const waitedMs = now() - since
       if (waitedMs < ASK_AFTER_MS) continue
-      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, request, ANSWER_MS)) !== undefined)
+      if (waitedMs > LEASE_WAIT_MS || (await this.ask(name, request, REPLY_MS)) !== undefined)
         throw consumerRunning(name, undefined, 'node')
     }
   }
 
   ask(
     name: string,
-    request: ConsumerRequest | Moved,
+    request: ConsumerRequest | MovedRequest,
     limitMs: number | undefined,
   ): Promise<OwnerReply> {
     const signal = limitMs === undefined ? undefined : AbortSignal.timeout(limitMs)

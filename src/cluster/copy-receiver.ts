@@ -1,4 +1,4 @@
-// Writes the files that a node sends for a clone, and checks each.
+// Receives the files that a node sends for a clone, verifies their hashes, and writes them to a folder.
 import { createHash } from 'node:crypto'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -6,11 +6,12 @@ import { parseJson } from '../base/platform.js'
 import type { Progress } from '../types/index.js'
 import { type CopyLine, isCopied } from './copy-stream.js'
 
-const LINE_BYTES = 64 * 1024
+const MAX_LINE_BYTES = 64 * 1024
 
 const garbled = (): Error => new Error('its response is not a copy of a node')
 
-class Incoming {
+/** Reads JSON lines and raw bytes from one stream. */
+class ChunkReader {
   readonly #chunks: AsyncIterator<Buffer>
   #rest: Buffer = Buffer.alloc(0)
 
@@ -24,16 +25,16 @@ class Incoming {
     this.#rest = this.#rest.length === 0 ? value : Buffer.concat([this.#rest, value])
   }
 
-  async piece(most: number): Promise<Buffer> {
+  async piece(maxBytes: number): Promise<Buffer> {
     if (this.#rest.length === 0) await this.#more()
-    const piece = this.#rest.subarray(0, most)
+    const piece = this.#rest.subarray(0, maxBytes)
     this.#rest = this.#rest.subarray(piece.length)
     return piece
   }
 
   async line(): Promise<CopyLine> {
     while (!this.#rest.includes('\n')) {
-      if (this.#rest.length > LINE_BYTES) throw garbled()
+      if (this.#rest.length > MAX_LINE_BYTES) throw garbled()
       await this.#more()
     }
     const text = (await this.piece(this.#rest.indexOf('\n') + 1)).toString()
@@ -45,13 +46,15 @@ class Incoming {
   }
 }
 
-/** Errors that are not those of the disk speak of the sender as 'it'. */
+/**
+ * Writes the copy into `folder`. Except for disk errors, messages call the sender "it", and the caller adds its name.
+ */
 export async function receiveCopy(
   chunks: AsyncIterable<Buffer>,
   folder: string,
   onProgress: (progress: Progress) => void,
 ): Promise<void> {
-  const incoming = new Incoming(chunks)
+  const incoming = new ChunkReader(chunks)
   let first = await incoming.line()
   for (; 'preparing' in first; first = await incoming.line()) onProgress(first.preparing)
   if ('error' in first) throw new Error(`it cannot make a copy: ${first.error}`)

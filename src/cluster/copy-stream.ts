@@ -1,6 +1,10 @@
-// Streams a node's files to a clone: lines of JSON, and after each line that names a file, its bytes.
+// The format in which a node sends its files to a clone: lines of JSON, with each file's bytes after the line that
+// names it.
 
-/** A line. `preparing` comes every second while the server makes its copy, and `error` instead of the rest. */
+/**
+ * One line of the stream. The server sends `preparing` every second until its copy is ready, and then `files`. Each
+ * file follows as `file`, its bytes and `sha256`. If the server cannot make the copy, it sends `error` instead.
+ */
 export type CopyLine =
   | { readonly preparing: { readonly bytes: number; readonly share: number } }
   | { readonly files: number; readonly total: number }
@@ -10,10 +14,13 @@ export type CopyLine =
 
 export const COPY_TYPE = 'application/vnd.tetralog.copy'
 
-/** The names at the top of a copy. What else a directory has belongs to one node or one process. `MANIFEST` makes it a store. */
+/**
+ * The top-level names that are copied. Everything else in the directory belongs to one node or process. `MANIFEST` is
+ * what makes a directory a store.
+ */
 export const COPIED = ['segments', 'state', 'HEAD', 'MANIFEST'] as const
 
-/** Whether a path with slashes is that of a file of a copy, and so stays within its directory. */
+/** Returns whether a slash-separated path may be part of a copy. Such a path cannot escape the target directory. */
 export function isCopied(path: string): boolean {
   const names = path.split('/')
   return (

@@ -1,4 +1,4 @@
-// Errors of a node and its journal. Each says where it occurred and what to do.
+// The errors of a node and its journal. Each message names the journal, and says what to do.
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../base/describe.js'
 import { CodedError, hasCode, keyError, type TetralogError } from '../base/errors.js'
@@ -8,8 +8,8 @@ import type { MacFault } from './item-macs.js'
 export type JournalError = TetralogError<'ERR_JOURNAL'>
 
 const RECOVERY =
-  "Nothing is written until the cluster is recovered: 'tetralog journal check' says which copy is furthest, and 'tetralog journal restore' begins a new journal from it."
-const RETRY = 'Reads go on; write again when it is back.'
+  "Nothing is written until the cluster is recovered: 'tetralog journal check' shows which copy is the most advanced, and 'tetralog journal restore' starts a new journal from it."
+const RETRY = 'Reads still work; retry the write when it is back.'
 const CLONE =
   "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'."
 
@@ -21,14 +21,14 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
   return new CodedError(fields, { reason, item }) as unknown as JournalError
 }
 
-/** `cause` is what a call of the journal has thrown, or words for why it is of no use. */
+/** `cause` is the error that a journal call threw, or a description of why its result is unusable. */
 export function unavailable(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
-  const why = String(messageOf(cause) || code || 'it has failed').replace(/\.$/, '')
+  const why = String(messageOf(cause) || code || 'the call failed').replace(/\.$/, '')
   return journalError('away', `${nameOf(journal)} is unavailable: ${why}. ${RETRY}`)
 }
 
-/** Returns the error of a node that reaches the journal, but always after another node. */
+/** The node can reach the journal, but loses every race for the next entry. */
 export function tooSlow(journal: Journal, timeoutMs: number): JournalError {
   return journalError(
     'away',
@@ -36,15 +36,16 @@ export function tooSlow(journal: Journal, timeoutMs: number): JournalError {
   )
 }
 
-/** Returns the error of an unavailable journal for a caller that has no store to read from. */
+/** Replaces the advice in an `unavailable()` error, for a caller that has no open store to keep reading from. */
 export function withAdvice(error: unknown, advice: string): JournalError {
   return journalError('away', (error as Error).message.replace(RETRY, advice))
 }
 
+/** A request needs newer data than this node has, and the node cannot catch up. */
 export function staleCopy(reason: NodeProblem['reason']): JournalError {
   return journalError(
     reason === 'local' ? 'behind' : reason,
-    'This node lacks what the request has seen, and does not follow its journal now: try again, or another node.',
+    'This node lacks data that the request has already seen, and does not follow its journal at the moment: try again, or use another node.',
   )
 }
 
@@ -56,7 +57,7 @@ export function shortened(journal: Journal, last: number, item: number): Journal
   )
 }
 
-/** Says that the log has events after those of the journal's last item. `found` is what the engine has said. */
+/** The node's log has events beyond the journal's last entry. `found` is the engine's description of them. */
 export function shorterThanLog(journal: Journal, last: number, found: string): JournalError {
   return journalError(
     'shortened',
@@ -73,8 +74,8 @@ export function changed(journal: Journal, item: number, found: string): JournalE
   )
 }
 
-/** Says that a journal was begun with another store, or with another copy of this one. */
-export function ofAnother(journal: Journal, what: string): JournalError {
+/** The journal was started from another store, or from a different copy of this one. */
+export function foreignJournal(journal: Journal, what: string): JournalError {
   return journalError(
     'changed',
     `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Recreate', 'recreate')} Otherwise give each store a name of its own.`,
@@ -82,11 +83,12 @@ export function ofAnother(journal: Journal, what: string): JournalError {
   )
 }
 
+/** The journal lacks entries that this directory needs, so it must be replaced by a clone. */
 export function behind(journal: Journal, item: number, found: string): JournalError {
   return journalError('behind', `${nameOf(journal)} ${found}. ${CLONE}`, item)
 }
 
-/** `problems` says what each node has answered, and is empty if none was found. */
+/** `problems` lists why each peer could not be cloned, and is empty if no peer was found. */
 export function notCloned(journal: Journal, problems: string): JournalError {
   const why = problems.replace(/\.$/, '') || 'no running node reports a usable address'
   return journalError(
@@ -118,21 +120,23 @@ const MAC_FAULTS: Readonly<Record<MacFault, string>> = {
   unknown:
     "has the MAC of a key that is not in this node's ring. Unless it is forged, add that key and restart the node",
   unprotected:
-    'has no MAC. Unless it is forged, the journal was begun before the store was protected, and a new one is needed',
+    'has no MAC. Unless it is forged, the journal was started before the store was protected, and a new one is needed',
 }
 
-/** Says why an item's MAC is refused. */
 export const describeMacFault = (item: number, fault: MacFault): string =>
   `entry ${item} ${MAC_FAULTS[fault]}`
 
-/** Returns the error for an item in a journal that a node follows. */
+/** An entry has an unacceptable MAC in a journal that the node is already following. */
 export function refusedItem(journal: Journal, item: number, fault: MacFault): JournalError {
   const found = describeMacFault(item, fault)
   if (fault === 'forged') return changed(journal, item, found)
   return journalError('changed', `${nameOf(journal)} cannot be followed: ${found}.`, item)
 }
 
-/** The same for the first item that is read. There the keys are more likely wrong than the journal. */
+/**
+ * The first entry that a node reads has an unacceptable MAC. Wrong keys are the likely cause, so this is usually
+ * ERR_KEY.
+ */
 export function refusedFirst(journal: Journal, item: number, fault: MacFault): TetralogError {
   const error = refusedItem(journal, item, fault)
   return fault === 'forged' ? error : keyError(fault, error.message)
@@ -141,7 +145,7 @@ export function refusedFirst(journal: Journal, item: number, fault: MacFault): T
 export function withoutJournal(path: string): JournalError {
   return journalError(
     'missing',
-    `The store at ${path} is written by a process that has no journal: close it there, and open the store with the same journal everywhere.`,
+    `The store at ${path} is open for writing in a process that has no journal: close it there, and open the store with the same journal everywhere.`,
   )
 }
 
@@ -151,6 +155,7 @@ export const isUnavailable = (error: unknown): boolean =>
 export const isBehind = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'behind'
 
+/** Converts an error to the form in which `stats().cluster.problem` shows it. */
 export function problemOf(error: Error): NodeProblem {
   const { reason } = error as JournalError
   const isOfJournal = hasCode(error, 'ERR_JOURNAL') && reason !== 'missing'

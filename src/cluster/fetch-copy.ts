@@ -8,7 +8,7 @@ import type { Progress } from '../types/index.js'
 import { receiveCopy } from './copy-receiver.js'
 import { COPY_TYPE } from './copy-stream.js'
 
-/** A server sends a heartbeat every second. */
+/** The timeout for a silent connection. A working server sends something every second. */
 const SILENCE_MS = 30_000
 const PROBLEM_BYTES = 16 * 1024
 
@@ -17,10 +17,10 @@ export interface CopyOptions {
   readonly onProgress: ((progress: Progress) => void) | undefined
 }
 
-/** The source has given no usable copy. Another source may. */
+/** The source did not deliver a usable copy. The caller may try another source. */
 export class CopyError extends Error {}
 
-/** Fills a folder from a server. `names` says how the caller supplies credentials, for messages. */
+/** Downloads a copy into `folder`. `names` has the caller's names for the credential options, for use in messages. */
 export async function fetchCopy(
   address: Address,
   folder: string,
@@ -28,26 +28,26 @@ export async function fetchCopy(
   names: CredentialNames,
 ): Promise<void> {
   const server = address.url.href.replace(/\/$/, '')
-  const answer = await ask(server, address, signal, names).catch((error: Error) => {
+  const response = await requestCopy(server, address, signal, names).catch((error: Error) => {
     throw new CopyError(`${server} ${error.message}`)
   })
   try {
-    await receiveCopy(answer, folder, onProgress)
+    await receiveCopy(response, folder, onProgress)
   } catch (error) {
     const { message, code, syscall } = error as NodeJS.ErrnoException
     const isCut = code === 'ECONNRESET' || code === 'ETIMEDOUT'
     if (syscall !== undefined && !isCut) throw error
     const why = isCut ? 'the connection was cut' : message
-    throw new CopyError(`the clone from ${server} has failed: ${why}`, { cause: error })
+    throw new CopyError(`the clone from ${server} failed: ${why}`, { cause: error })
   } finally {
-    answer.destroy()
+    response.destroy()
   }
 }
 
 type CredentialNames = Readonly<Record<'token' | 'ca', string>>
 
-/** Its errors follow the name of the server. */
-async function ask(
+/** Requests the copy. Error messages are predicates, which the caller appends to the server's URL. */
+async function requestCopy(
   server: string,
   { token, ca, cert, key }: Address,
   signal: AbortSignal | undefined,
@@ -66,43 +66,43 @@ async function ask(
     agent: false,
     timeout: SILENCE_MS,
   })
-  let answer: IncomingMessage | undefined
-  // Those after the head of the answer reach its reader too.
+  let response: IncomingMessage | undefined
+  // Without a listener, a late error would crash the process. The reader of the response receives it too.
   request.on('error', () => {})
   request.on('timeout', () =>
-    (answer ?? request).destroy(new Error(`it was silent for ${SILENCE_MS / 1000} seconds`)),
+    (response ?? request).destroy(new Error(`it was silent for ${SILENCE_MS / 1000} seconds`)),
   )
   try {
-    answer = (await once(request, 'response'))[0] as IncomingMessage
+    response = (await once(request, 'response'))[0] as IncomingMessage
   } catch (error) {
     const refusal = certificateRefusal(server, error as Error, request.socket, cert)
-    if (refusal !== undefined) throw new Error(`sends no copy. ${refusal.message}`)
+    if (refusal !== undefined) throw new Error(`sent no copy. ${refusal.message}`)
     const { message, code } = error as NodeJS.ErrnoException
     const why = (message || code || '').split(';')[0] as string
-    const cure = /certificate/.test(why)
-      ? `use the name that its certificate has, and give the one that it is signed with by ${names.ca}`
-      : 'check that it runs, and whether its URL begins with http:// or https://'
-    throw new Error(`cannot be reached (${why}): ${cure}`)
+    const advice = /certificate/.test(why)
+      ? `use the host name in its certificate, and pass the signing authority's certificate with ${names.ca}`
+      : 'check that it is running, and whether its URL begins with http:// or https://'
+    throw new Error(`cannot be reached (${why}): ${advice}`)
   }
-  const { statusCode } = answer
-  if (statusCode === 200 && answer.headers['content-type'] === COPY_TYPE) return answer
-  const detail = await detailOf(answer)
+  const { statusCode } = response
+  if (statusCode === 200 && response.headers['content-type'] === COPY_TYPE) return response
+  const detail = await detailOf(response)
   if (statusCode === 401 || statusCode === 403) {
     throw new Error(
-      `needs the permission 'admin' to send a copy: give a token that has it with ${names.token}`,
+      `needs the permission 'admin' to send a copy: pass a token that has it with ${names.token}`,
     )
   }
   throw new Error(
     detail === undefined || statusCode === 404
-      ? `answers ${statusCode}, and does not look like a Tetralog node: check the URL`
-      : `refuses: ${detail}`,
+      ? `answered ${statusCode}, and does not look like a Tetralog node: check the URL`
+      : `refused: ${detail}`,
   )
 }
 
-async function detailOf(answer: IncomingMessage): Promise<string | undefined> {
+async function detailOf(response: IncomingMessage): Promise<string | undefined> {
   let text = ''
   try {
-    for await (const chunk of answer) {
+    for await (const chunk of response) {
       text += chunk
       if (text.length > PROBLEM_BYTES) return undefined
     }

@@ -1,5 +1,5 @@
-// Forwards a node's appends to the node that currently writes, so that the two do not race for each item. If that fails, the
-// node puts them itself: their retry headers keep them from being stored twice.
+// Forwards a node's appends to the node that is currently writing, so that the two do not race for each entry. If
+// forwarding fails, the node puts the appends itself, and their deduplication tokens prevent duplicates.
 
 import type { TetralogError } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
@@ -10,23 +10,23 @@ import { isWriterFailure } from '../rpc/written.js'
 import { FORWARD } from './calls.js'
 import { Peers } from './peers.js'
 
-const ANSWER_MS = 2000
+const REPLY_MS = 2000
 const NOTHING = new Uint8Array()
 
 export class Forwarding {
-  /** Whether appends are with another node. Later ones wait for them. */
+  /** Whether forwarded appends are in flight. Later appends wait for them, to keep their order. */
   isBusy = false
   readonly #native: NativeNode
   readonly #peers: Peers
   readonly #reach: (item: number) => Promise<void>
 
-  /** `reach` resolves when this node's copy has an item. */
+  /** `reach` must resolve when this node has applied the given entry. */
   constructor(native: NativeNode, settings: PeerAddress, reach: (item: number) => Promise<void>) {
     this.#native = native
     this.#peers = new Peers(
       settings,
       (url) =>
-        `Appends cannot be sent to the node at ${url}, so this node competes with it for the journal, which is slower.`,
+        `Appends cannot be sent to the node at ${url}, so this node writes them to the journal itself.`,
     )
     this.#reach = reach
   }
@@ -35,16 +35,18 @@ export class Forwarding {
     return this.#peers.mayTry(url)
   }
 
-  /** Lets the node at an address validate the pending appends. Never rejects. */
+  /**
+   * Sends the pending appends to the node `to` at `url`. Any that get no outcome return to the backlog. Never rejects.
+   */
   async forward(url: string, to: string, journal: string): Promise<void> {
     this.isBusy = true
     let outcomes: Uint8Array = NOTHING
     try {
       const rpc = await this.#peers.connect(url)
       const call = rpc.call(FORWARD, { to, journal, submission: this.#native.lend() })
-      const answer = await within(ANSWER_MS, call, undefined)
-      if (answer === undefined) throw new Error('no answer')
-      // Its callers read what they have written, and decide again on what has refused them.
+      const answer = await within(REPLY_MS, call, undefined)
+      if (answer === undefined) throw new Error('no reply')
+      // Catch up first, so that callers can read their own writes, or the events that made their append conflict.
       await this.#reach(answer.item)
       outcomes = verdictsOf(answer.outcomes)
       if (outcomes.length < answer.outcomes.length) this.#peers.avoid(url)
@@ -60,7 +62,7 @@ export class Forwarding {
   }
 }
 
-/** Returns the outcomes before the first one that is a failure of the other node. */
+/** Returns the outcomes up to the first failure that the other node is to blame for. The rest must be tried again. */
 function verdictsOf(bytes: Uint8Array): Uint8Array {
   const outcomes = new Outcomes(bytes)
   while (

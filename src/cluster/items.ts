@@ -1,10 +1,10 @@
-// The encoding of journal items. Each names the one before it, and carries a change of the engine or a part of one.
-// docs/format.md has the layout.
+// Encodes and decodes journal entries. Each entry has the hash of its predecessor, and carries one of the engine's
+// changes or a part of one. docs/format.md specifies the layout.
 import { createHash, randomFillSync } from 'node:crypto'
 import { type ItemKeys, type MacFault, macFault, TRAILER_BYTES, writeTrailer } from './item-macs.js'
 
 const FORMAT = { plain: 1, withMac: 2 } as const
-/** The newest format of items that this version reads. */
+/** The newest entry format that this version can read. */
 export const ITEM_FORMAT = FORMAT.withMac
 
 const MARK = Buffer.from('TETRAITM')
@@ -14,23 +14,28 @@ const KINDS = ['beginning', 'change', 'part'] as const
 const FLAGS = { hasAppends: 1, expires: 2 } as const
 
 export const ITEM_MAX_BYTES = 1_000_000
-/** The first of several parts is small, because it races with the items of other nodes. Those wait for the rest. */
+/**
+ * The first part of a split change is small, so that it can win the race against other nodes. They then wait for the
+ * remaining parts.
+ */
 const FIRST_PART_BYTES = 4096
 const MAX_PARTS = 2 ** 16
 
 export interface Item {
-  /** A `change` is complete with the `part`s right before it. */
+  /** A split change consists of `part` entries, followed directly by one `change` entry. */
   readonly kind: (typeof KINDS)[number]
-  /** Number of parts before it. */
+  /** The number of earlier parts of the same change. */
   readonly part: number
   readonly n: number
-  /** The ids of the journal and of the node that has put it, in hex. */
+  /** The id of the journal, in hex. */
   readonly journal: string
+  /** The id of the node that put the entry, in hex. */
   readonly author: string
-  /** The hash of the last item with our mark before it, in hex. */
+  /** The hash of the previous entry, ignoring stray messages, in hex. */
   readonly chain: string
-  /** Whether the change has events of appends, and whether a retention rule hides events with it. */
+  /** Whether the change contains appended events. */
   readonly hasAppends: boolean
+  /** Whether the change expires events under a retention rule. */
   readonly expires: boolean
   readonly body: Uint8Array
 }
@@ -41,7 +46,7 @@ export const randomId = (): string => randomFillSync(Buffer.alloc(16)).toString(
 
 const overheadOf = (keys: ItemKeys): number => HEADER_BYTES + (keys.length > 0 ? TRAILER_BYTES : 0)
 
-/** Encodes an item. No two results are equal, so a node knows its own item by the bytes. */
+/** Encodes an entry. It includes random bytes, so a node can recognise its own entry by comparing bytes. */
 export function encodeItem(item: Item, keys: ItemKeys): Uint8Array {
   const [key] = keys
   const out = Buffer.allocUnsafe(overheadOf(keys) + item.body.length).fill(0, 0, HEADER_BYTES)
@@ -60,10 +65,10 @@ export function encodeItem(item: Item, keys: ItemKeys): Uint8Array {
   return out
 }
 
-/** Whether a message lacks our mark. */
+/** Returns whether a message lacks Tetralog's magic bytes, which means that another program wrote it. */
 export const isStray = (item: Uint8Array): boolean => !MARK.equals(item.subarray(0, MARK.length))
 
-/** A message with our mark may be of a `newer` format, `damaged`, or not fit the keys. */
+/** Decodes an entry, or returns the reason why it cannot be used. */
 export function decodeItem(
   item: Uint8Array,
   keys: ItemKeys,
@@ -91,7 +96,10 @@ export function decodeItem(
   }
 }
 
-/** Returns the body of the item that has a change from `offset` on, and at most `itemBytes`. */
+/**
+ * Returns the slice of a change that goes into the next entry, starting at `offset`. The entry stays within
+ * `itemBytes`, unless the change would then need too many parts.
+ */
 export function bodyAt(
   change: Uint8Array,
   offset: number,

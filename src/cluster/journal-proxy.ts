@@ -1,4 +1,5 @@
-// A proxy for a journal in another thread. The journal is an object of the program, so its calls run in the program's thread.
+// Lets the writer thread of a shared store use the journal. The journal is an object that the application created, so
+// its methods must run in the application's thread.
 import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../base/describe.js'
@@ -21,7 +22,7 @@ type Reply =
   | { readonly progressOf: number }
   | 'wake'
 
-/** The settings of a node as they cross to a thread. The port has to be transferred. */
+/** A node's settings in a form that can be posted to a thread. `port` must be in the transfer list. */
 export interface ProxiedSettings {
   readonly port: MessagePort
   readonly label: string | undefined
@@ -33,20 +34,21 @@ export interface ProxiedSettings {
     | undefined
 }
 
-/** Copies bytes that may be a view of a larger buffer, which would be sent whole. */
-const own = (bytes: Uint8Array): Uint8Array =>
+/** Copies bytes that are a view of a larger buffer, because posting the view would send the whole buffer. */
+const unshared = (bytes: Uint8Array): Uint8Array =>
   bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
 
+/** The application's side of the proxy. It runs the calls that arrive on the returned port. */
 export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): ProxiedSettings {
   const { port1: here, port2: port } = new MessageChannel()
   let unwatch: (() => void) | undefined
   const reply = (message: Reply): void => here.postMessage(message)
   const run = async (method: Method, given: unknown[]): Promise<unknown> => {
     const value: unknown = await Reflect.apply(journal[method], journal, given)
-    // Nobody reads these results, and a driver's result may not cross to a thread.
+    // These results are unused, and a driver may return something that cannot be posted to a thread.
     if (method === 'prune' || method === 'close') return undefined
     return Array.isArray(value)
-      ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && own(item) }))
+      ? value.map(({ n, item }: JournalItem) => ({ n, item: isUint8Array(item) && unshared(item) }))
       : value
   }
   here.on('message', (request: Request) => {
@@ -76,6 +78,7 @@ export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): Proxie
   }
 }
 
+/** The writer thread's side of the proxy. Returns settings whose journal sends its calls through the port. */
 export function journalFromProxy({
   port,
   label,
@@ -119,7 +122,8 @@ export function journalFromProxy({
     label,
     acceptsOptions: true,
     maxItemBytes,
-    put: (n, item, hashBefore, options) => call('put', [n, own(item), own(hashBefore)], options),
+    put: (n, item, hashBefore, options) =>
+      call('put', [n, unshared(item), unshared(hashBefore)], options),
     read: (after, options) => call('read', [after], options),
     last: (options) => call('last', [], options),
     prune: (below, options) => call('prune', [below], options),

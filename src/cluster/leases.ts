@@ -1,5 +1,6 @@
-// Leases: names that one node holds at a time. A lease is a value in the state log, and what is saved under it has that value
-// as its fencing token. So a node that has lost its lease changes nothing, however late it learns that.
+// Leases give one node at a time the right to a name. A lease is a value in the state log, and every write made under
+// it is conditional on that value, its fencing token. So a node that has lost its lease cannot change anything, however
+// late it finds out.
 
 import { isOutdatedDecision } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -13,22 +14,22 @@ import type { Members } from './members.js'
 
 export const LEASES = 'claim/'
 export const CONSUMER_LEASES = 'consumer/'
-/** How often a node that waits for a lease checks whether the owner has gone silent. */
+/** How often a node that waits for a lease checks whether the holder has gone silent. */
 const POLL_MS = 500
 
-interface Stored {
+interface LeaseRecord {
   readonly node: string
   readonly run: string
-  /** Differs each time that the name is taken. */
+  /** A random id, which is new each time the lease is acquired. */
   readonly lease: string
 }
 
-/** A name that this node has. */
+/** A lease that this node holds. */
 export interface Lease {
   readonly fencingToken: FencingToken
-  /** Aborted when another node has taken it. */
+  /** Aborted when another node takes over the lease. */
   readonly lost: AbortSignal
-  /** Releases the lease, if nobody else here uses it. Never rejects. */
+  /** Releases the lease once its last user on this node has called this. Never rejects. */
   release(): Promise<void>
 }
 
@@ -41,9 +42,9 @@ interface HeldLease {
 export interface LeasesOptions {
   readonly state: StateLog
   readonly members: Members
-  /** When the copy last had all items. */
+  /** Returns when this node was last up to date with the journal. */
   currentAt(): number
-  /** Resolves when the other nodes know that this one runs. */
+  /** Resolves once the journal has a recent report from this node, so that the others consider it alive. */
   reported(): Promise<void>
   catchUp(): Promise<void>
 }
@@ -67,28 +68,28 @@ export class Leases {
     return this.#held.get(name)?.fencingToken
   }
 
-  /** Returns an identifier of the lease, if another running node holds the name. */
-  async elsewhere(name: string): Promise<string | undefined> {
+  /** Returns the id of the lease if another live node holds it, and undefined otherwise. */
+  async heldElsewhere(name: string): Promise<string | undefined> {
     return this.#liveLease(await this.#options.state.get('node', LEASES + name))
   }
 
-  /** Returns the id of the other running node that holds a name. */
+  /** Returns the id of the holder if another live node holds the lease, and undefined otherwise. */
   async nodeOf(name: string): Promise<string | undefined> {
     const value = await this.#options.state.get('node', LEASES + name)
-    return value && this.#liveLease(value) && (decodeRecord(value) as Stored).node
+    return value && this.#liveLease(value) && (decodeRecord(value) as LeaseRecord).node
   }
 
   #liveLease(value: Uint8Array | undefined): string | undefined {
     if (value === undefined) return undefined
     const { members, currentAt } = this.#options
-    const { node, run, lease } = decodeRecord(value) as Stored
+    const { node, run, lease } = decodeRecord(value) as LeaseRecord
     return run === members.run || members.isGone(node, run, currentAt()) ? undefined : lease
   }
 
-  /** Takes a name. Returns undefined if another node has it, unless that is preempted. */
+  /** Acquires a lease. Returns undefined if another node holds it, unless `preempt` is set. */
   take(name: string, { preempt = false } = {}): Promise<Lease | undefined> {
     return this.#locks.run(name, async () => {
-      const held = this.#held.get(name) ?? (await this.#lease(name, preempt))
+      const held = this.#held.get(name) ?? (await this.#acquire(name, preempt))
       if (held === undefined) return undefined
       held.users++
       const release = (): Promise<void> => this.#locks.run(name, () => this.#release(name, held))
@@ -96,13 +97,13 @@ export class Leases {
     })
   }
 
-  /** Does some work with a name, when that is free. It begins again if the name is lost meanwhile. */
+  /** Waits for a lease, and runs `work` while holding it. If the lease is lost meanwhile, it starts again. */
   async during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void> {
     for (;;) {
       const lease = await this.take(name)
       if (lease === undefined) {
-        await this.change(name, undefined)
-        // Fails when the journal is unavailable, so that this does not wait for ever.
+        await this.waitForChange(name, undefined)
+        // This throws if the journal is unavailable, which keeps the loop from waiting for ever.
         await this.#options.catchUp()
         continue
       }
@@ -116,14 +117,14 @@ export class Leases {
     }
   }
 
-  async #lease(name: string, preempt: boolean): Promise<HeldLease | undefined> {
+  async #acquire(name: string, preempt: boolean): Promise<HeldLease | undefined> {
     const { state, members, reported } = this.#options
     const value = encodeRecord({
       node: members.id,
       run: members.run,
       lease: randomId(),
-    } satisfies Stored)
-    if (!preempt && (await this.elsewhere(name)) !== undefined) return undefined
+    } satisfies LeaseRecord)
+    if (!preempt && (await this.heldElsewhere(name)) !== undefined) return undefined
     await reported()
     const stored = await state.change('node', LEASES + name, (present) =>
       !preempt && this.#liveLease(present) ? present : value,
@@ -141,7 +142,7 @@ export class Leases {
   async #release(name: string, held: HeldLease): Promise<void> {
     if (--held.users > 0 || this.#held.get(name) !== held) return
     this.#held.delete(name)
-    // A failure here is left to `sweep()`.
+    // If this fails, `sweep()` removes the value later.
     await this.#remove(held.fencingToken).catch(() => {})
   }
 
@@ -154,8 +155,8 @@ export class Leases {
       })
   }
 
-  /** Resolves when a name may have become free or changed hands, or the signal is aborted. */
-  async change(name: string, signal: AbortSignal | undefined): Promise<void> {
+  /** Resolves when the lease changes or the signal is aborted, and after `POLL_MS` at the latest. */
+  async waitForChange(name: string, signal: AbortSignal | undefined): Promise<void> {
     const done = new AbortController()
     const listener = (changed: string): void => void (changed === name && done.abort())
     this.#listeners.add(listener)
@@ -167,7 +168,7 @@ export class Leases {
     this.#listeners.delete(listener)
   }
 
-  /** Handles a change of a lease. */
+  /** Called when a lease's value has changed. Detects a lost lease, and wakes callers that wait for it. */
   async changed(valueName: string): Promise<void> {
     const name = valueName.slice(LEASES.length)
     const held = this.#held.get(name)
@@ -183,14 +184,16 @@ export class Leases {
     for (const listener of [...this.#listeners]) listener(name)
   }
 
-  /** Removes the leases of this node that nobody here uses, as after a call whose outcome was unknown. */
+  /**
+   * Removes this node's unused leases. They are left behind by a failed release, or a write with an unknown outcome.
+   */
   async sweep(): Promise<void> {
     const { state, members } = this.#options
     for await (const page of state.list('node', LEASES)) {
       for (const { name, value } of page) {
         const own = name.slice(LEASES.length)
         if (
-          (decodeRecord(value) as Stored).node !== members.id ||
+          (decodeRecord(value) as LeaseRecord).node !== members.id ||
           this.#held.has(own) ||
           this.#locks.isLocked(own)
         )

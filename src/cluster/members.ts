@@ -1,4 +1,5 @@
-// Cluster membership: each node reports itself in a value of the state log.
+// Cluster membership. Each node regularly writes a report, its heartbeat, to the state log. The others use the reports
+// to decide whether it is alive, and whether their own clocks are right.
 
 import { hostname } from 'node:os'
 import { dateNow, now } from '../base/platform.js'
@@ -10,33 +11,35 @@ import type { AppliedIndex } from './chain.js'
 import { ITEM_FORMAT, randomId } from './items.js'
 
 export const REPORTS = 'report/'
-/** A node that has been silent for this long loses its leases, and later counts as unavailable. */
+/** A node loses its leases after this much silence. */
 const GONE_MS = 10_000
+/** A node is listed as `away` after this much silence. */
 export const AWAY_MS = 30_000
-/** A clock that differs from those of the others by more is wrong. */
+/** A clock counts as wrong if it differs from most others by more than this. */
 const SKEW_MS = 10_000
 
 export interface Report {
-  /** Differs each time that the node is opened. */
+  /** A random id, which is new each time the node is opened. */
   readonly run: string
   readonly host: string
   readonly url?: string | undefined
-  /** The last item that is on its disk for good, and the id of the journal with that item. */
+  /** The last entry that is durable on the node's disk. */
   readonly item: number
+  /** The id of the journal that `item` refers to. */
   readonly journal: string
   readonly at: number
-  /** The newest format of items that it reads. */
+  /** The newest entry format that the node can read. */
   readonly format: number
-  /** Whether it reads tombstones that redact tags. */
+  /** Whether the node can read tombstones that redact tags. */
   readonly redactsTags?: true
   readonly isClosed?: true | undefined
 }
 
-interface Known {
+interface Member {
   readonly report: Report
-  /** When it came here, by this machine's monotonic clock. */
+  /** When the report arrived, on this machine's monotonic clock. */
   seenAt: number
-  /** Milliseconds by which that node's clock is ahead of this one. Known if the report came without delay. */
+  /** How far that node's clock is ahead of this one. It is unknown until a report arrives without delay. */
   readonly aheadMs: number | undefined
 }
 
@@ -45,7 +48,7 @@ export class Members {
   readonly run = randomId()
   readonly #state: StateLog
   readonly #url: string | undefined
-  readonly #known = new Map<string, Known>()
+  readonly #members = new Map<string, Member>()
   #hasWarned = false
 
   constructor(state: StateLog, id: string, url: string | undefined) {
@@ -60,26 +63,28 @@ export class Members {
     }
   }
 
-  /** Reads a report that has changed. It `isFresh` if this node had the items before it a moment ago. */
+  /**
+   * Reloads a changed report. `isFresh` means that it arrived without delay, so its timestamp shows that node's clock.
+   */
   async changed(name: string, isFresh: boolean): Promise<void> {
     this.#note(name, await this.#state.get('node', name), isFresh)
     if (this.#hasWarned || !this.isClockOff) return
     this.#hasWarned = true
     warn(
       'TETRALOG_CLOCK_OFF',
-      `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: set it. Until then this node applies no retention rules.`,
+      `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: correct it. Until then, this node applies no retention rules.`,
     )
   }
 
   #note(name: string, value: Uint8Array | undefined, isFresh: boolean): void {
     const id = name.slice(REPORTS.length)
     if (value === undefined) {
-      this.#known.delete(id)
+      this.#members.delete(id)
       return
     }
     const report = decodeRecord(value) as Report
-    const aheadMs = isFresh ? report.at - dateNow() : this.#known.get(id)?.aheadMs
-    this.#known.set(id, { report, seenAt: now(), aheadMs })
+    const aheadMs = isFresh ? report.at - dateNow() : this.#members.get(id)?.aheadMs
+    this.#members.set(id, { report, seenAt: now(), aheadMs })
   }
 
   report(
@@ -91,23 +96,26 @@ export class Members {
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)
   }
 
-  /** Whether the others know of this run. */
+  /** Whether the journal has a report from this run of the node. */
   get hasReported(): boolean {
-    return this.#known.get(this.id)?.report.run === this.run
+    return this.#members.get(this.id)?.report.run === this.run
   }
 
   get reports(): ReadonlyMap<string, Report> {
-    return new Map([...this.#known].map(([id, { report }]) => [id, report]))
+    return new Map([...this.#members].map(([id, { report }]) => [id, report]))
   }
 
   urlOf(id: string): string | undefined {
-    const report = this.#known.get(id)?.report
+    const report = this.#members.get(id)?.report
     return report?.isClosed ? undefined : report?.url
   }
 
-  /** Whether a run of a node has ended, or was silent for long when this node last had all items. */
+  /**
+   * Returns whether a run of a node has ended or gone silent. Silence is measured up to `currentAt`, when this node was
+   * last up to date, because a node that is behind cannot tell whether the other has reported since.
+   */
   isGone(id: string, run: string, currentAt: number): boolean {
-    const known = this.#known.get(id)
+    const known = this.#members.get(id)
     return (
       known?.report.run !== run ||
       known.report.isClosed === true ||
@@ -115,18 +123,18 @@ export class Members {
     )
   }
 
-  /** Counts silence from now on, because the others may not have reached the journal either. */
-  forgive(): void {
-    for (const known of this.#known.values()) known.seenAt = now()
+  /** Restarts the silence timers of all nodes, after a period in which they may have been unable to report. */
+  resetSilence(): void {
+    for (const known of this.#members.values()) known.seenAt = now()
   }
 
-  #isAway({ report, aheadMs = 0 }: Known): boolean {
+  #isAway({ report, aheadMs = 0 }: Member): boolean {
     return report.isClosed === true || dateNow() + aheadMs - report.at >= AWAY_MS
   }
 
-  /** Whether the clocks of most other nodes that run are far from this one. */
+  /** Whether this clock differs too much from those of most other live nodes. */
   get isClockOff(): boolean {
-    const others = [...this.#known].filter(
+    const others = [...this.#members].filter(
       ([id, known]) =>
         id !== this.id && known.aheadMs !== undefined && now() - known.seenAt < AWAY_MS,
     )
@@ -136,21 +144,25 @@ export class Members {
   }
 
   /**
-   * Whether the last reports of all other nodes that may run are far from this clock, and none has come since the store was
-   * opened. Those nodes are dead or this clock is wrong: their next reports, or their silence, will show which.
+   * Whether the last reports of all other nodes are far from this clock, and none has sent a fresh one since the store
+   * was opened. Either those nodes are dead or this clock is wrong. Their next reports, or their silence, will show
+   * which.
    */
   get isClockInDoubt(): boolean {
-    const others = [...this.#known].filter(
+    const others = [...this.#members].filter(
       ([id, { report, seenAt }]) => id !== this.id && !report.isClosed && now() - seenAt < AWAY_MS,
     )
-    const isFar = ({ report, aheadMs }: Known): boolean =>
+    const isFar = ({ report, aheadMs }: Member): boolean =>
       aheadMs === undefined && Math.abs(dateNow() - report.at) >= AWAY_MS
     return others.length > 0 && others.every(([, known]) => isFar(known))
   }
 
-  /** The time by which timers are due. A node whose clock is wrong goes by the median of all clocks, so that no timer fires early. */
+  /**
+   * The time by which timers become due. A node with a wrong clock uses the median of all clocks, and one that is in
+   * doubt goes no further than the latest report, so that no timer fires early.
+   */
   get trustedTime(): number {
-    const others = [...this.#known].filter(
+    const others = [...this.#members].filter(
       ([id, { seenAt }]) => id !== this.id && now() - seenAt < AWAY_MS,
     )
     if (this.isClockInDoubt)
@@ -161,7 +173,7 @@ export class Members {
   }
 
   list(): NodeInfo[] {
-    const nodes = [...this.#known].map(([id, known]) => {
+    const nodes = [...this.#members].map(([id, known]) => {
       const { host, url, item, at } = known.report
       return { id, host, url, item, reportedAt: at, away: this.#isAway(known) }
     })

@@ -1,4 +1,5 @@
-// The id of a directory, such as a node's. No copy of it has the same: a backup lacks the file, and any other copy has another inode.
+// Gives a directory an id that none of its copies share. The id is a hash of a file's random content and its inode: a
+// backup lacks the file, and any other copy has a different inode.
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../base/errors.js'
@@ -8,7 +9,9 @@ export const NODE_FILE = 'NODE'
 
 export const nodeIdOf = (directory: string): Promise<string> => directoryIdOf(directory, NODE_FILE)
 
-/** Makes the file if it is missing. The caller has the lock of the store. */
+/**
+ * Returns the id from the file `name`, and creates that file if it is missing. The caller must hold the store's lock.
+ */
 export async function directoryIdOf(directory: string, name: string): Promise<string> {
   const path = join(directory, name)
   try {

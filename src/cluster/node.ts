@@ -1,5 +1,5 @@
-// A node's main loop: it reads the journal, and puts or forwards what waits. Safety depends on the journal's order alone. The
-// times here only decide who waits for how long.
+// A node's main loop. It applies new journal entries, and puts or forwards the writes that are waiting. Safety depends
+// only on the order of the journal. The times in this file affect only how long callers wait.
 
 import { fromData, toData } from '../base/error-data.js'
 import { closed, fromNative, hasCode } from '../base/errors.js'
@@ -25,16 +25,17 @@ import { Proposer } from './proposer.js'
 import type { Replica } from './replica.js'
 import type { TimeoutJournal } from './timeout-journal.js'
 
-/** An idle node makes sure this often that the journal is as it was. */
+/** How often a node catches up, and checks that the journal has not lost or changed entries. */
 const CHECK_MS = 1000
-/** A journal without `watch` is read this often, and less often after as many reads that brought nothing. */
+/** How often a journal without `watch()` is polled. */
 const POLL_MS = 100
-const POLLS = 50
-/** The first and the longest pause after a failure. */
+/** After this many empty reads in a row, polling becomes five times slower. */
+const POLLS_BEFORE_SLOWING = 50
+/** The first and the longest backoff after a failure. */
 const PAUSES_MS = [20, 500] as const
-/** A node counts as the writer for this long after its last events. */
+/** A node counts as the current writer for this long after its last append. */
 const WRITER_MS = 1000
-/** Others wait this long for the next part of a large change. */
+/** How long other nodes wait for the next part of a split change before they put their own entries. */
 const PART_MS = 2000
 const TICK_MS = 50
 const NEVER_MS = 2 ** 32 - 1
@@ -49,7 +50,9 @@ export interface NodeDependencies extends NodeContext {
   onRecovery(): void
 }
 
-/** A caller who waits until the copy has an item, or all that the journal has at the call. */
+/**
+ * A caller that waits until the node has applied `item`, or, without one, everything that the journal had at the call.
+ */
 interface Waiter {
   readonly item: number | undefined
   readonly since: number
@@ -58,7 +61,7 @@ interface Waiter {
 }
 
 export class Node {
-  /** The error that keeps it from following the journal. */
+  /** The error that currently keeps the node from following the journal. */
   failure: Error | undefined
   readonly #dependencies: NodeDependencies
   readonly #native: NativeNode
@@ -72,14 +75,15 @@ export class Node {
   #ticker: NodeJS.Timeout | undefined
   #endSleep: (() => void) | undefined
   #isWoken = false
-  #hasNews = false
+  #mayHaveEntries = false
   #emptyReads = 0
-  /** When the journal is checked next. 0 says that nothing else may be done before. */
+  /** When the next check of the journal is due. 0 means that the check must succeed before anything else is done. */
   #checkAt = 0
-  /** When a step has last succeeded, and since when the store closes. */
+  /** When a step last succeeded. */
   #progressAt = now()
+  /** When the store started to close. */
   #closingAt = Number.POSITIVE_INFINITY
-  /** When another node has last taken the number of this one's item. */
+  /** When this node last lost the race for an entry. */
   #lostAt = Number.NEGATIVE_INFINITY
   #isStopped = false
   #warned: string | undefined
@@ -93,31 +97,34 @@ export class Node {
     journal.onReading = replica.progress.read
     this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
     this.#unwatch = journal.tryWatch(() => {
-      this.#hasNews = true
+      this.#mayHaveEntries = true
       this.#wake()
     })
     this.#running = this.#run()
   }
 
-  /** Whether it has had all items since it began, or since its last problem. */
+  /** Whether the node has caught up since it started, or since its last failure. */
   get hasCaughtUp(): boolean {
     return this.#checkAt > 0
   }
 
-  /** Says that the engine has work. */
+  /** Wakes the loop because there is work, and starts the timer that enforces timeouts. */
   notify(): void {
     if (this.#isStopped) return
-    this.#ticker ??= setInterval(() => this.#giveUp(), TICK_MS)
+    this.#ticker ??= setInterval(() => this.#rejectOverdue(), TICK_MS)
     this.#wake()
   }
 
-  /** Resolves when the copy has an item, or all that the journal has now. Rejects like an append if it cannot. */
+  /**
+   * Resolves when the node has applied `item`, or by default everything that the journal has now. It times out as an
+   * append does.
+   */
   catchUp(item?: number): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#isStopped) throw closed()
       if (item !== undefined && item <= this.#replica.appliedIndex.n) return resolve()
       this.#waiters.add({ item, since: now(), resolve, reject })
-      this.#hasNews = true
+      this.#mayHaveEntries = true
       this.notify()
     })
   }
@@ -128,7 +135,7 @@ export class Node {
   }
 
   async #run(): Promise<void> {
-    // Whoever has made it sets its listeners first.
+    // Yield once, so that the creator can finish setting up its listeners.
     await undefined
     for (let pauseMs: number = PAUSES_MS[0]; !this.#isStopped; ) {
       try {
@@ -144,11 +151,12 @@ export class Node {
     }
   }
 
+  /** Does the most urgent piece of work, or sleeps if there is none. */
   async #step(): Promise<void> {
     const replica = this.#replica
-    if (this.#proposer.unsettledSince !== undefined) return this.#settle()
+    if (this.#proposer.unsettledSince !== undefined) return this.#retryPut()
     if (this.#checkAt === 0) return this.#check()
-    await this.#answerWaiters()
+    await this.#serveWaiters()
     const [appends = 0, decisions = 0] = this.#native.waiting()
     const withAppends = appends > 0 && !this.#forwards()
     const isHeld = replica.isWithinChange && now() - replica.partAt < PART_MS
@@ -160,8 +168,8 @@ export class Node {
       return this.#put(withAppends)
     }
     if (now() >= this.#checkAt) return this.#check()
-    if (this.#hasNews || replica.known > replica.appliedIndex.n) return this.#read()
-    const pollMs = this.#emptyReads < POLLS ? POLL_MS : 5 * POLL_MS
+    if (this.#mayHaveEntries || replica.known > replica.appliedIndex.n) return this.#read()
+    const pollMs = this.#emptyReads < POLLS_BEFORE_SLOWING ? POLL_MS : 5 * POLL_MS
     const idleAt = now()
     await this.#sleep(
       Math.min(
@@ -170,36 +178,37 @@ export class Node {
       ),
       true,
     )
-    if (now() - idleAt > 4 * this.#proposer.putMs) this.#backoff.rested()
-    this.#hasNews ||= !this.#isWoken
+    if (now() - idleAt > 4 * this.#proposer.putMs) this.#backoff.notePause()
+    this.#mayHaveEntries ||= !this.#isWoken
   }
 
-  /** Goes on with a put that has thrown. Nothing else may be applied before. */
-  async #settle(): Promise<void> {
+  /** Retries a put whose outcome is unknown. No other entry may be applied until it is resolved or abandoned. */
+  async #retryPut(): Promise<void> {
     const { progress } = this.#replica
-    // A change may be dropped only when its callers have their errors. Otherwise it could be stored twice.
+    // Fail the callers before dropping their change. Otherwise it would be proposed again, and could be stored twice.
     const since = Math.max(this.#proposer.unsettledSince ?? 0, progress.forWriters)
     if (
       this.failure !== undefined &&
       !(isUnavailable(this.failure) && now() - since < this.#dependencies.timeoutMs)
     ) {
-      this.#giveUp()
+      this.#rejectOverdue()
       return this.#proposer.drop()
     }
     progress.setBack('reads')
-    // The put cannot distinguish a journal that has lost the node's applied index from one that is slow.
+    // Check the journal first, because a put alone cannot distinguish a slow journal from one that has lost entries.
     await this.#replica.lastIndex()
     await this.#replica.compare(true)
     await this.#proposer.putNext(false)
   }
 
+  /** Catches up, and verifies that the journal still matches what this node has applied. */
   async #check(): Promise<void> {
     const replica = this.#replica
     try {
       if (this.#checkAt === 0) await replica.compare(true)
       await replica.catchUp(() => {
         this.#progressAt = now()
-        this.#answerReached()
+        this.#resolveReached()
       })
       await replica.compare(false)
       if (this.#checkAt === 0) await this.#proposer.checkLog()
@@ -218,12 +227,13 @@ export class Node {
 
   async #read(): Promise<void> {
     const { n } = this.#replica.appliedIndex
-    this.#hasNews = false
+    this.#mayHaveEntries = false
     const hasRead = await this.#replica.applyNext()
     this.#emptyReads = hasRead ? 0 : this.#emptyReads + 1
-    if (hasRead) this.#backoff.used()
-    // A read may return a part of what is there. A journal that has more, and returns nothing, is asked in earnest.
-    if (hasRead) this.#hasNews = true
+    if (hasRead) this.#backoff.noteOtherWriter()
+    // A read may return only some of the new entries, so read again. If it returns nothing although more entries are
+    // known to exist, run a full check.
+    if (hasRead) this.#mayHaveEntries = true
     if (!hasRead && this.#replica.known > n) this.#checkAt = now()
     this.#progressAt = now()
   }
@@ -231,21 +241,23 @@ export class Node {
   async #put(withAppends: boolean): Promise<void> {
     if (!(await this.#proposer.putNext(withAppends))) {
       this.#lostAt = now()
-      this.#backoff.used()
+      this.#backoff.noteOtherWriter()
       if (now() < this.#checkAt) return
-      // A node that is far behind would otherwise send its change again after each read.
+      // Catch up fully. A node that is far behind would otherwise upload its change again after each read.
       this.#replica.progress.setBack('reads')
       return this.#check()
     }
     this.#progressAt = now()
-    const gapMs = this.#backoff.after(this.#proposer.putMs)
-    // The callers that have got their outcomes append again meanwhile, and share the next item.
+    const gapMs = this.#backoff.pauseAfter(this.#proposer.putMs)
+    // Yield, so that callers who just got their outcomes can append again and share the next entry.
     if (gapMs === 0) return new Promise((resolve) => setImmediate(resolve))
     await wait(gapMs)
-    this.#backoff.rested()
+    this.#backoff.notePause()
   }
 
-  /** Whether the appends that wait are for another node, to which they are then sent. */
+  /**
+   * Forwards the waiting appends if another node is writing. Returns true if this node must not put them itself now.
+   */
   #forwards(): boolean {
     const forwarding = this.#forwarding
     if (forwarding === undefined || forwarding.isBusy) return forwarding !== undefined
@@ -260,17 +272,17 @@ export class Node {
     return true
   }
 
-  async #answerWaiters(): Promise<void> {
+  async #serveWaiters(): Promise<void> {
     if (this.#waiters.size === 0) return
     const asking = [...this.#waiters].filter(({ item }) => item === undefined)
     if (asking.length > 0) await this.#replica.catchUp()
     for (const waiter of asking) if (this.#waiters.delete(waiter)) waiter.resolve()
     for (const { item = 0 } of this.#waiters)
       this.#replica.known = Math.max(this.#replica.known, item)
-    this.#answerReached()
+    this.#resolveReached()
   }
 
-  #answerReached(): void {
+  #resolveReached(): void {
     for (const waiter of this.#waiters) {
       if (
         waiter.item !== undefined &&
@@ -310,19 +322,19 @@ export class Node {
   async #fail(error: Error): Promise<void> {
     const before = this.failure && problemOf(this.failure).reason
     const problem = problemOf(error)
-    // A fault of the journal is still reported while the journal is unavailable.
+    // Keep reporting a fault in the journal's contents, even if the journal then becomes unavailable.
     const stays =
       problem.reason === 'away' && before !== undefined && before !== 'away' && before !== 'local'
     if (!stays) this.failure = error
     this.#checkAt = 0
-    this.#giveUp()
+    this.#rejectOverdue()
     if (!stays && problem.reason !== before) {
       publishNodeChange({
         path: this.#dependencies.directory,
         item: this.#replica.appliedIndex.n,
         problem,
       })
-      // Whoever recovers the journal compares the applied indexes of the nodes.
+      // Save the applied index, because an operator who recovers the journal compares those of all nodes.
       if (problem.reason !== 'away') await this.#replica.save().catch(() => {})
     }
     const isLasting =
@@ -335,8 +347,11 @@ export class Node {
     )
   }
 
-  /** Fails the work and the callers that have waited too long without progress, and all of them if waiting is of no use. */
-  #giveUp(): void {
+  /**
+   * Rejects the writes and waiters that have made no progress for `timeoutMs`. If the failure is one that waiting
+   * cannot fix, it rejects all of them.
+   */
+  #rejectOverdue(): void {
     if (this.#isStopped) return
     const { timeoutMs } = this.#dependencies
     const { failure } = this
@@ -370,7 +385,7 @@ export class Node {
     }
   }
 
-  /** Says why a call times out although no call of the journal has failed. */
+  /** Returns the error for a call that timed out although no journal call has failed. */
   #timeoutError(): Error {
     const { journal, timeoutMs } = this.#dependencies
     if (now() - this.#lostAt < timeoutMs / 2) return tooSlow(journal, timeoutMs)
@@ -383,12 +398,12 @@ export class Node {
     )
   }
 
-  /** Lets nothing wait longer from now on than one call may, unless the journal answers. */
+  /** From now on, all waiting calls fail together once the journal has made no progress for one timeout. */
   beginClosing(): void {
     this.#closingAt = Math.min(this.#closingAt, now())
   }
 
-  /** Ends when all work has its outcome. */
+  /** Waits until every pending write has an outcome, and then stops the loop and closes the journal. */
   async close(): Promise<void> {
     this.beginClosing()
     while ((this.#native.waiting()[2] ?? 0) > 0) {
@@ -404,7 +419,7 @@ export class Node {
       this.#unwatch?.()
     } finally {
       await Promise.all([this.#dependencies.journal.close(), this.#running])
-      // The next start rereads what came after the saved applied index.
+      // A failure is harmless, because the next start replays the entries after the saved applied index.
       await this.#replica.save().catch(() => {})
       this.#native.stop()
     }

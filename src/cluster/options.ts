@@ -23,7 +23,7 @@ export function checkedJournal(journal: unknown, argument: string): Journal {
     if (label === undefined || typeof label === 'string') return journal as Journal
     throw invalidArgument(`${argument}.label`, `must be a string, not ${describe(label)}`)
   }
-  // A text may be an address with a password.
+  // Never quote a string, because it may be a URL with a password.
   const given =
     typeof journal === 'string'
       ? 'a string'
@@ -32,7 +32,7 @@ export function checkedJournal(journal: unknown, argument: string): Journal {
         : describe(journal)
   throw invalidArgument(
     argument,
-    `must be a journal, as postgresJournal() of 'tetralog/postgres' returns one, not ${given}`,
+    `must be a journal, such as the result of postgresJournal() from 'tetralog/postgres', not ${given}`,
   )
 }
 
@@ -45,7 +45,7 @@ export function nodeSettings({
     if (link === undefined && journalTimeoutMs === undefined) return undefined
     throw invalidArgument(
       `options.${link === undefined ? 'journalTimeoutMs' : 'link'}`,
-      'is for a node of a cluster: give options.journal too',
+      'is for a node of a cluster: set options.journal too',
     )
   }
   const fields =

@@ -1,4 +1,5 @@
-// RPC connections to other nodes. Their calls fail when a connection is lost, because callers can use the journal instead.
+// RPC connections to other nodes. They do not reconnect: a call fails with its connection, and the caller falls back to
+// the journal.
 
 import type { TetralogError } from '../base/errors.js'
 import { now } from '../base/platform.js'
@@ -10,7 +11,7 @@ import { singleConnection } from '../rpc/dialer.js'
 import { NetworkDialer } from '../rpc/network-dialer.js'
 
 const DIAL_MS = 1000
-/** A node that has failed is left alone for this long. */
+/** After a failure, a node is not contacted again for this long. */
 const AVOID_MS = 5000
 
 export class Peers {
@@ -21,7 +22,7 @@ export class Peers {
   readonly #warned = new Set<string>()
   readonly #closing = new AbortController()
 
-  /** `consequence` says in a warning what happens without the connection. */
+  /** `consequence` returns the sentence with which a warning explains the effect of the missing connection. */
   constructor(settings: PeerAddress, consequence: (url: string) => string) {
     this.#settings = settings
     this.#consequence = consequence
@@ -52,7 +53,7 @@ export class Peers {
     )
   }
 
-  /** Closes the connection to a node that has failed, perhaps with an error. */
+  /** Closes the connection to a failed node, and avoids that node for a while. */
   avoid(url: string, error?: unknown): void {
     this.#avoided.set(url, now() + AVOID_MS)
     this.#clients.get(url)?.then(
@@ -63,7 +64,7 @@ export class Peers {
     if (error !== undefined) this.#warn(url, error as TetralogError)
   }
 
-  /** Warns once of a configuration mistake. A node that is down is not one. */
+  /** Warns once about a configuration mistake. A node that is merely down causes no warning. */
   #warn(url: string, { code, message }: TetralogError): void {
     const isMistake =
       code === 'ERR_FORBIDDEN' ||

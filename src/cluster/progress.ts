@@ -1,23 +1,27 @@
-// Decides whether the calls that wait on a node are making progress. Their timeout counts from the last progress.
+// Tracks when the calls that wait on a node last made progress. Their timeout counts from that moment.
 import { now } from '../base/platform.js'
 
-/** After this many setbacks a node is too slow for its cluster, and its writes time out although bytes move. */
+/**
+ * After this many setbacks the node is too slow for its cluster, and its writes time out even though bytes are moving.
+ */
 const MAX_SETBACKS = 3
 
 export class Progress {
-  /** When the node last came closer to the end of its journal. */
+  /** When the node last got closer to the end of the journal. */
   readAt = Number.NEGATIVE_INFINITY
   #uploadAt = Number.NEGATIVE_INFINITY
   #usefulReadAt = Number.NEGATIVE_INFINITY
-  /** Times that a put has not succeeded after the node had caught up, and times that an upload has begun again. */
+  /**
+   * How often a put failed after the node had caught up (`reads`), and how often an upload had to restart (`uploads`).
+   */
   #setbacks = { reads: 0, uploads: 0 }
 
-  /** The last progress for callers that wait until the node has caught up. */
+  /** The time of the last progress for callers that wait for the node to catch up. */
   get forReaders(): number {
     return Math.max(this.readAt, this.#uploadAt)
   }
 
-  /** The last progress for writes. */
+  /** The time of the last progress for writes. */
   get forWriters(): number {
     return Math.max(this.#usefulReadAt, this.#uploadAt)
   }
@@ -35,7 +39,7 @@ export class Progress {
     this.#setbacks[kind]++
   }
 
-  /** Notes that a change is stored, or that nothing waits. */
+  /** Forgets the setbacks. Called when a change is stored, or when nothing is waiting. */
   reset(): void {
     this.#setbacks = { reads: 0, uploads: 0 }
   }

@@ -1,4 +1,4 @@
-// Proposes a node's pending changes to the journal, one at a time, and settles their outcomes.
+// Puts a node's pending changes into the journal, one at a time, and finds out whether each was stored.
 
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, wait } from '../base/platform.js'
@@ -13,79 +13,82 @@ import type { Progress } from './progress.js'
 import type { Replica } from './replica.js'
 
 const ALL = 0xffff_ffff
-/** How often a put is retried when the journal refuses it but has no item with that number. */
+/** How often a put is attempted when the journal refuses it, yet returns no entry with that number. */
 const MAX_REFUSALS = 3
-/** A refusal that comes sooner says nothing about the speed of the line. */
+/** A put that is refused sooner than this is not used to measure throughput. */
 const REFUSAL_MS = 1000
-/** The largest item until the speed of the line is known. */
+/** The size limit of an entry until the throughput has been measured. */
 const FIRST_ITEM_BYTES = 65_536
 
-/** A change of which an item may be in the journal. */
-interface UnderWay {
+/** A change that is being put. Some of its entries may already be in the journal. */
+interface InFlightChange {
   readonly proposal: NativeProposal
-  /** When the change began, or its last part was stored. */
+  /** When the change was proposed, or its latest part was stored. */
   since: number
   part: number
-  /** The number of the change's bytes that are stored. */
+  /** How many bytes of the change are stored. */
   offset: number
-  /** The item that is being put, and where its body ends in the change. It stays the same until it is settled. */
+  /** The entry that is being put, and where its body ends in the change. Retries must send exactly these bytes. */
   next?: { readonly item: JournalItem; readonly end: number } | undefined
 }
 
 export class Proposer {
-  /** Milliseconds that the last put has taken. */
+  /** The duration of the last put. */
   putMs = 0
-  readonly #own: NodeContext
+  readonly #context: NodeContext
   readonly #journal: Journal
   readonly #native: NativeNode
   readonly #replica: Replica
   readonly #progress: Progress
   readonly #itemSize: BatchSize
-  #underWay: UnderWay | undefined
-  /** The last item whose put has given true. It confirms all before it. */
+  #inFlight: InFlightChange | undefined
+  /** The hash of the last entry whose put returned true. That also proves that all earlier entries are durable. */
   #confirmed = ''
-  /** Whether outcomes wait for that, because their item was only found by reading. */
-  #isOwing = false
+  /**
+   * Whether outcomes are held back until a later put succeeds. Their entry was only found by reading, so it may not
+   * have reached the journal's standby yet.
+   */
+  #awaitsConfirmation = false
 
-  constructor(own: NodeContext, replica: Replica, progress: Progress) {
+  constructor(context: NodeContext, replica: Replica, progress: Progress) {
     this.#progress = progress
-    this.#itemSize = new BatchSize(FIRST_ITEM_BYTES, own.journal.maxItemBytes ?? ITEM_MAX_BYTES)
-    this.#own = own
-    this.#journal = own.journal
-    this.#native = own.native
+    this.#itemSize = new BatchSize(FIRST_ITEM_BYTES, context.journal.maxItemBytes ?? ITEM_MAX_BYTES)
+    this.#context = context
+    this.#journal = context.journal
+    this.#native = context.native
     this.#replica = replica
   }
 
-  /** Whether the outcomes of earlier work are still to come from here. */
+  /** Whether earlier writes are still waiting for their outcomes. */
   get isBusy(): boolean {
-    return this.#underWay !== undefined || this.#isOwing
+    return this.#inFlight !== undefined || this.#awaitsConfirmation
   }
 
-  /** Since when nobody knows whether the journal has the item under way. */
+  /** Since when it has been unknown whether the change in flight is stored. Undefined if there is none. */
   get unsettledSince(): number | undefined {
-    return this.#underWay?.since
+    return this.#inFlight?.since
   }
 
-  /** Gives up the change under way, whose callers have had their errors. If it is stored, it comes like any other. */
+  /** Abandons the change in flight. If it was stored after all, it is later applied like another node's. */
   drop(): void {
-    if (this.#underWay?.part) this.#progress.setBack('uploads')
-    this.#underWay = undefined
+    if (this.#inFlight?.part) this.#progress.setBack('uploads')
+    this.#inFlight = undefined
     this.#native.lose()
   }
 
-  /** Puts the next change, or goes on with the one under way. Returns false if another node was faster. */
+  /** Puts the next change, or continues the one in flight. Returns false if another node won the race. */
   async putNext(withAppends: boolean): Promise<boolean> {
-    if (this.#underWay === undefined) {
+    if (this.#inFlight === undefined) {
       const proposal = await this.#validate(withAppends)
       if (proposal === undefined) return true
-      this.#underWay = { proposal, since: now(), part: 0, offset: 0 }
+      this.#inFlight = { proposal, since: now(), part: 0, offset: 0 }
     }
-    const underWay = this.#underWay
+    const inFlight = this.#inFlight
     for (;;) {
-      // The bytes of an item that is sent again bring nobody further.
-      const onProgress = underWay.next === undefined ? this.#progress.uploaded : undefined
-      underWay.next ??= this.#encode(underWay)
-      const { item, end } = underWay.next
+      // Resending an entry does not count as progress.
+      const onProgress = inFlight.next === undefined ? this.#progress.uploaded : undefined
+      inFlight.next ??= this.#encode(inFlight)
+      const { item, end } = inFlight.next
       const found = await this.#settle(item, onProgress)
       if (typeof found !== 'boolean') {
         this.drop()
@@ -94,15 +97,15 @@ export class Proposer {
       }
       await this.#replica.applyOwn(item, found)
       if (found) this.#confirmed = this.#replica.appliedIndex.hash
-      if (end === underWay.proposal.change.length) {
-        this.#isOwing = !found
-        this.#underWay = undefined
+      if (end === inFlight.proposal.change.length) {
+        this.#awaitsConfirmation = !found
+        this.#inFlight = undefined
         this.#progress.reset()
         return true
       }
-      Object.assign(underWay, {
+      Object.assign(inFlight, {
         next: undefined,
-        part: underWay.part + 1,
+        part: inFlight.part + 1,
         offset: end,
         since: now(),
       })
@@ -110,16 +113,17 @@ export class Proposer {
     }
   }
 
-  /** Throws if the log has more than the items that were applied. */
+  /** Throws if the local log has events that no applied entry accounts for. */
   async checkLog(): Promise<void> {
     await this.#propose(0, 0)
   }
 
-  /** Returns the change to put. Undefined if all outcomes could leave without one. */
+  /** Validates the waiting writes, and returns the change to put. Returns undefined if their outcomes need no entry. */
   async #validate(withAppends: boolean): Promise<NativeProposal | undefined> {
     let proposal = await this.#propose(withAppends ? ALL : 0, ALL)
     if (this.#needsItem(proposal)) return proposal
-    // A refusal counts only if this copy has all that was stored before the call. Callers may receive "not written" meanwhile.
+    // A rejection is valid only on an up-to-date copy, so catch up and validate again. The proposal is dropped first,
+    // so that callers who time out meanwhile learn that nothing was written.
     this.#native.lose()
     await this.#replica.catchUp()
     proposal = await this.#propose(proposal.appends, proposal.decisions)
@@ -128,11 +132,14 @@ export class Proposer {
     return undefined
   }
 
-  /** A receipt of events that were found in the log depends on items that may not be safe yet. A later put confirms them. */
+  /**
+   * Returns whether a proposal needs an entry. Even an empty one does if its outcomes depend on entries that may not be
+   * durable yet, as the receipts of duplicates can. A successful put confirms those entries.
+   */
   #needsItem({ isEmpty, hasReceipts }: NativeProposal): boolean {
     return (
       !isEmpty ||
-      this.#isOwing ||
+      this.#awaitsConfirmation ||
       (hasReceipts && this.#confirmed !== this.#replica.appliedIndex.hash)
     )
   }
@@ -147,11 +154,11 @@ export class Proposer {
     }
   }
 
-  #encode({ proposal: { change, hasAppends, expires }, part, offset }: UnderWay) {
+  #encode({ proposal: { change, hasAppends, expires }, part, offset }: InFlightChange) {
     const { journal, chain, n: before } = this.#replica.appliedIndex
-    const { keys } = this.#own
+    const { keys } = this.#context
     const body = bodyAt(change, offset, this.#itemSize.bytes, keys)
-    const [n, author, end] = [before + 1, this.#own.id, offset + body.length]
+    const [n, author, end] = [before + 1, this.#context.id, offset + body.length]
     const kind = end === change.length ? 'change' : 'part'
     const item = encodeItem(
       { kind, part, n, journal, author, chain, hasAppends, expires, body },
@@ -161,8 +168,8 @@ export class Proposer {
   }
 
   /**
-   * Returns true if the journal has confirmed the item, false if it was found there, and otherwise the items that took its
-   * number.
+   * Puts an entry. Returns true if the journal confirmed it, and false if it was refused because an earlier attempt had
+   * stored it. If another node won the race, returns the entries that were read from that number on.
    */
   async #settle(
     { n, item }: JournalItem,
@@ -186,7 +193,7 @@ export class Proposer {
         onProgress,
       })
     const beganAt = now()
-    const trace = { path: this.#own.directory, item: n, bytes: item.length }
+    const trace = { path: this.#context.directory, item: n, bytes: item.length }
     const isStored = await (channels.journal.hasSubscribers
       ? traced(channels.journal, trace, put)
       : put()

@@ -1,4 +1,5 @@
-// Forwards the calls of a pull consumer to the node that runs it: over the link if there is one, else through the journal.
+// Forwards the calls of a pull consumer to the node that runs it, over the link if possible, and otherwise through the
+// journal.
 
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { unlessAborted } from '../base/loop/abort.js'
@@ -13,17 +14,17 @@ import type { Cluster } from './cluster.js'
 import { CONSUMER_LEASES } from './leases.js'
 import { Peers } from './peers.js'
 
-/** A forwarded call waits for events at most this long, so that a silent node is noticed. */
+/** A forwarded call waits at most this long for events, so that a silent node is detected. */
 const WAIT_MS = 5000
-const ANSWER_MS = 4000
+const REPLY_MS = 4000
 
-/** An address may lead to another node than the one that has reported it, so the call names its receiver. */
+/** The receiver is named, because its address may lead to a different node. */
 interface ForwardedPull {
   readonly node: string
   readonly request: PullRequest
 }
 
-/** The consumer's error is a result here, to distinguish it from a failure of the link. */
+/** A consumer's error is returned as a result, to distinguish it from a failure of the link. */
 type ForwardedReply = { readonly reply: OwnerReply } | { readonly error: ErrorData }
 
 export const FORWARD_PULL: CallDeclaration<ForwardedPull, ForwardedReply | undefined> = {
@@ -33,6 +34,7 @@ export const FORWARD_PULL: CallDeclaration<ForwardedPull, ForwardedReply | undef
   lasts: 'long',
 }
 
+/** Handles a forwarded call. Returns undefined if it was meant for another node. */
 export async function answerForwarded(
   { pullConsumers }: ConsumerContext,
   { members }: Cluster,
@@ -65,7 +67,7 @@ export class PullForwarder implements OtherNodes {
   async request(given: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
     const waitMs = given.to === 'receive' ? Math.min(given.waitMs, WAIT_MS) : 0
     const request = { ...given, waitMs }
-    const answer = await this.#overLink(request, waitMs + ANSWER_MS, signal)
+    const answer = await this.#overLink(request, waitMs + REPLY_MS, signal)
     if (answer === undefined) return this.#throughJournal(request, signal)
     if ('error' in answer) throw fromData(answer.error)
     return answer.reply
@@ -92,7 +94,7 @@ export class PullForwarder implements OtherNodes {
     }
   }
 
-  /** Such a request cannot be withdrawn, so what it receives after an abort is released. */
+  /** A request in the journal cannot be cancelled, so any events that it receives after an abort are released. */
   async #throughJournal(request: PullRequest, signal?: AbortSignal): Promise<OwnerReply> {
     const { name } = request
     const timeout = AbortSignal.timeout(3 * WAIT_MS)

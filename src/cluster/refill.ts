@@ -1,4 +1,5 @@
-// A node whose repair has replaced events by stubs gets them back from its journal, if that has the whole log.
+// Recovers a node whose repair replaced events by stubs. If the journal still has the whole log, the node empties its
+// own log and replays the journal.
 
 import type { Integrity } from '../base/integrity.js'
 import { parseJson } from '../base/platform.js'
@@ -8,7 +9,10 @@ import { emptyLog, type NativeOpening, type NativeStore } from '../native/bindin
 import { appliedIndexIn, bootstrapEntryOf, type KeyedJournal } from './chain.js'
 import { decodeItem } from './items.js'
 
-/** Whether a node has lost events since it joined a journal that has all that the node has applied. */
+/**
+ * Returns whether the node has lost data to damage, and the journal has everything that it had applied, from entry 1
+ * on.
+ */
 export async function canRefill(
   engine: NativeStore,
   { journal, keys }: KeyedJournal,
@@ -31,7 +35,7 @@ export async function canRefill(
   )
 }
 
-/** Empties the log of a closed node, so that it reads its journal from the start. */
+/** Moves the log of a closed node aside, so that the node replays its journal from the start. */
 export async function prepareRefill(
   path: string,
   integrity: Integrity | undefined,

@@ -1,4 +1,5 @@
-// Removes dead nodes. A node is a member only through its report, so removing one takes no agreement, and endangers no write.
+// Removes dead nodes. Membership is only a report in the state log and no quorum depends on it, so removing a node
+// needs no agreement and cannot endanger a write.
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import type { StoreContext } from '../log/context.js'
@@ -27,17 +28,17 @@ export async function removeNodeHere(
   if (id === members.id || node?.away === false) {
     throw invalidArgument(
       'id',
-      `is that of a running node: stop it first. A killed node counts as running for ${AWAY_MS / 1000} seconds`,
+      `belongs to a running node: stop it first. A killed node counts as running for ${AWAY_MS / 1000} seconds`,
     )
   }
   const wasListed = node !== undefined
   await effect.commit([{ kind: 'node', name, value: undefined, restsOn: -1 }], wasListed)
-  // The commit resolves before the list has seen it.
+  // The commit resolves before the member list is updated, so update it now.
   await members.changed(name, false)
   return wasListed
 }
 
-/** Removes the dead nodes whose address this one has taken over, as after the loss of a disk. */
+/** Removes dead nodes that had this node's address, as happens when a node is recreated after losing its disk. */
 export async function removeReplaced(members: Members, state: StateLog): Promise<void> {
   const own = members.urlOf(members.id)
   if (own === undefined) return

@@ -1,4 +1,4 @@
-// A node's copy, as far as it has come in the journal. Its calls must not overlap.
+// Applies journal entries to a node's copy of the store, and tracks how far it has got. Calls must not overlap.
 
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
@@ -12,26 +12,28 @@ import { hashOf, isStray } from './items.js'
 import { Progress } from './progress.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
-/** Reads in a row that may bring nothing although the journal has more, as those of a replica that lags. */
+/**
+ * How many reads in a row may return nothing although the journal has more entries, as reads from a lagging server do.
+ */
 const MAX_EMPTY_READS = 20
-const AGAIN_MS = 100
-/** The last item is compared again after this long. */
+const RETRY_MS = 100
+/** How often an idle node compares its last applied entry with the journal's. */
 const COMPARE_MS = 10_000
 
 export type ChangedValues = readonly (readonly [kind: StateKind, name: string])[]
 
-/** Those who have to know what is applied. */
+/** Receives notifications from a `Replica`. */
 export interface ReplicaListener {
-  /** Resolves when what reads the log has had the events that another node's rule is about to hide. */
+  /** Called before an expiry is applied. Must resolve once projections have received the events that it will hide. */
   beforeExpiry(): Promise<void>
   applied(changes: readonly Change[], values: ChangedValues): Promise<void>
-  /** A part of a large change has come. No node can put anything else until the change is complete. */
+  /** Called when a part of a split change has arrived. No node can report until that change is complete. */
   part(): void
 }
 
-/** A node's applied index as it is saved, with its last compaction. */
+/** The applied index as it is saved in the state log. */
 export interface Saved extends AppliedIndex {
-  /** Returns the last compaction of any node that this one has followed. */
+  /** Identifies the latest compaction, by any node, that this node has carried out too. */
   readonly compacted?: string | undefined
 }
 
@@ -42,29 +44,34 @@ interface Step {
 
 export class Replica {
   compacted: string | undefined
-  /** The highest item that the journal is known to have. */
+  /** The highest entry that the journal is known to have. */
   known: number
-  /** When this copy last had all that the journal had, and when a part of a large change came last. */
+  /** When this copy was last up to date with the journal. */
   currentAt = now()
+  /** When a part of a split change last arrived. */
   partAt = Number.NEGATIVE_INFINITY
-  /** The last item that is on this node's disk for good. */
+  /** The last entry that is durable on this node's disk. */
   saved: number
-  /** The node that has put the newest events, and when they came here. */
+  /** The node that appended the newest events, and when they were applied here. */
   writer: { readonly id: string; readonly at: number } | undefined
-  /** Bytes of the changes that were applied since the opening. */
+  /** The total size of the changes applied since the store was opened. */
   bytes = 0
   readonly progress = new Progress()
   #chain: Chain
   #compared = { n: 0, at: 0 }
-  readonly #own: NodeContext
+  readonly #context: NodeContext
   readonly #journal: Journal
   readonly #native: NativeNode
   readonly #listener: ReplicaListener
 
-  constructor(own: NodeContext, { compacted, ...appliedIndex }: Saved, listener: ReplicaListener) {
-    this.#own = own
-    this.#journal = own.journal
-    this.#native = own.native
+  constructor(
+    context: NodeContext,
+    { compacted, ...appliedIndex }: Saved,
+    listener: ReplicaListener,
+  ) {
+    this.#context = context
+    this.#journal = context.journal
+    this.#native = context.native
     this.#listener = listener
     this.#chain = chainAt(appliedIndex)
     this.compacted = compacted
@@ -76,12 +83,12 @@ export class Replica {
     return this.#chain.appliedIndex
   }
 
-  /** Whether the last item is a part of a change that is not complete. */
+  /** Whether the last entry is part of an incomplete change. */
   get isWithinChange(): boolean {
     return this.#chain.parts.length > 0
   }
 
-  /** Applies what the journal has next. Returns whether there was something. */
+  /** Reads and applies the next batch of entries. Returns whether there were any. */
   async applyNext(): Promise<boolean> {
     const askedAt = now()
     const items = await this.#journal.read(this.appliedIndex.n)
@@ -90,16 +97,16 @@ export class Replica {
     return items.length > 0
   }
 
-  /** Returns the number of the journal's last item. Throws if this copy has more. */
+  /** Returns the number of the journal's last entry. Throws if this copy has applied more than that. */
   async lastIndex(): Promise<number> {
     let last = await this.#journal.last()
-    // A server that has just been replaced may answer once more.
-    if (last < this.appliedIndex.n) last = await wait(AGAIN_MS).then(() => this.#journal.last())
+    // Ask twice, because a server that has just been replaced may give one last stale answer.
+    if (last < this.appliedIndex.n) last = await wait(RETRY_MS).then(() => this.#journal.last())
     if (last < this.appliedIndex.n) throw shortened(this.#journal, last, this.appliedIndex.n)
     return last
   }
 
-  /** Applies all that the journal has at this call. `onStep` is called whenever the copy has come further. */
+  /** Applies everything that the journal has at the time of the call, and calls `onStep` after each batch. */
   async catchUp(onStep?: () => void): Promise<void> {
     const askedAt = now()
     const last = await this.lastIndex()
@@ -119,28 +126,26 @@ export class Replica {
   }
 
   /**
-   * Throws if the journal has another item than this copy has applied last. Unless `isDue`, that is not read again and again.
-   * Returns false if the journal has given nothing.
+   * Throws if the last applied entry differs from the journal's entry with that number. A recent comparison of the same
+   * entry is not repeated, unless `force` is set. Returns false if the journal returned no entry.
    */
-  async compare(isDue: boolean): Promise<boolean> {
+  async compare(force: boolean): Promise<boolean> {
     const { n, hash } = this.appliedIndex
-    if (!isDue && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return true
+    if (!force && this.#compared.n === n && now() - this.#compared.at < COMPARE_MS) return true
     const [first] = await this.#journal.read(n - 1, FIRST_ITEM)
     if (first !== undefined && first.n > n + 1) throw pruned(this.#journal, n + 1, first.n)
     if (first?.n === n && hashOf(first.item) !== hash) {
-      throw changed(
-        this.#journal,
-        n,
-        'its entry there differs from the one that this node has applied',
-      )
+      throw changed(this.#journal, n, 'its entry there differs from the one that this node applied')
     }
     this.#compared = { n, at: now() }
     return first !== undefined
   }
 
-  /** Goes on in a journal that was restored from a copy like this one, if that is what it has become. */
+  /**
+   * Switches to the journal's new history if it was restored from a copy identical to this one. Returns whether it was.
+   */
   async followRestored(): Promise<boolean> {
-    const appliedIndex = await restoredAppliedIndex(this.#own, this.appliedIndex).catch(
+    const appliedIndex = await restoredAppliedIndex(this.#context, this.appliedIndex).catch(
       (error: unknown) => {
         if (!isUnavailable(error)) throw error
       },
@@ -152,14 +157,14 @@ export class Replica {
     return true
   }
 
-  /** Applies items of the journal, as far as they follow. */
+  /** Applies entries in order. If one does not follow its predecessor, it applies those before it and throws. */
   async take(items: readonly JournalItem[]): Promise<void> {
     this.known = Math.max(this.known, items.at(-1)?.n ?? 0)
     if (items[0] !== undefined && isStray(items[0].item)) await this.#beforeStray()
     const steps: Step[] = []
     try {
       for (const item of items) {
-        const step = follow(this.#own, steps.at(-1)?.chain ?? this.#chain, item)
+        const step = follow(this.#context, steps.at(-1)?.chain ?? this.#chain, item)
         if (step.change?.expires) {
           await this.#apply(steps.splice(0))
           await this.#listener.beforeExpiry()
@@ -174,7 +179,7 @@ export class Replica {
       this.progress.read()
   }
 
-  /** A stray message does not say which item it follows, so the last one has to be seen again. */
+  /** A stray message has no hash of its predecessor, so verify the last applied entry against the journal instead. */
   async #beforeStray(): Promise<void> {
     for (let empty = 1; !(await this.compare(true)); await wait(empty++)) {
       if (empty === MAX_EMPTY_READS)
@@ -182,10 +187,10 @@ export class Replica {
     }
   }
 
-  /** Applies the item that this node has just put. If it ends the engine's proposal, that is kept. */
+  /** Applies the entry that this node has just put. If it completes the engine's proposal, the proposal is accepted. */
   async applyOwn(item: JournalItem, isConfirmed: boolean): Promise<void> {
     this.known = Math.max(this.known, item.n)
-    await this.#apply([follow(this.#own, this.#chain, item)], isConfirmed)
+    await this.#apply([follow(this.#context, this.#chain, item)], isConfirmed)
     if (isConfirmed) this.currentAt = now()
   }
 
@@ -198,14 +203,14 @@ export class Replica {
       if (changes.length > 0) {
         const bytes = changes.map((change) => change.bytes)
         values = parseJson(
-          await this.#native.apply(bytes, this.#text(chain), false, isConfirmed),
+          await this.#native.apply(bytes, this.#encodeIndex(chain), false, isConfirmed),
         ) as ChangedValues
       }
     } catch (thrown) {
       const error = fromNative(thrown) as Error
       if (!hasCode(error, 'ERR_JOURNAL')) throw error
       if (steps.length === 1) throw changed(this.#journal, chain.appliedIndex.n, error.message)
-      // One of them fails again, and is named.
+      // Apply them one by one, so that the error names the entry that fails.
       for (const step of steps) await this.#apply([step])
       return
     }
@@ -218,13 +223,13 @@ export class Replica {
     await this.#listener.applied(changes, values)
   }
 
-  /** Saves the applied index, which is otherwise saved with values. */
+  /** Saves the applied index now. Otherwise it is saved only together with state values. */
   async save(): Promise<void> {
-    await this.#native.apply([], this.#text(this.#chain), true, undefined)
+    await this.#native.apply([], this.#encodeIndex(this.#chain), true, undefined)
     this.saved = this.#chain.settled.n
   }
 
-  #text({ settled }: Chain): string {
+  #encodeIndex({ settled }: Chain): string {
     return stringifyJson({ ...settled, compacted: this.compacted } satisfies Saved)
   }
 }

@@ -1,5 +1,5 @@
-// Requests to the node that holds a lease, and its replies. They are rare, and go through the journal as values, so they need
-// no RPC connection between the nodes.
+// Sends requests to the node that holds a lease. Such requests are rare, so they and their replies travel through the
+// journal as state values, and need no connection between the nodes.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
@@ -11,22 +11,22 @@ export const REQUESTS = 'question/'
 /** How often a node that waits for a reply checks whether the other node still holds the lease. */
 const POLL_MS = 500
 
-/** Undefined says that nobody is there to answer. */
+/** Undefined means that no node was there to handle the request. */
 export type Reply = { readonly value: unknown } | undefined
 
-/** `question` is the request. The reply replaces it, and the requester removes it. */
-type Stored =
+/** The stored value. It starts as the request, the holder replaces it with the reply, and the requester removes it. */
+type RequestRecord =
   | { readonly name: string; readonly question: unknown }
   | { readonly answer?: Reply; readonly error?: ErrorData }
 
 export class NodeRequests {
-  /** Replies to a request about a lease that this node holds. */
+  /** Handles a request about a lease that this node holds. */
   onRequest: ((name: string, question: unknown) => Promise<Reply>) | undefined
   readonly #state: StateLog
   readonly #leases: Leases
   readonly #prefix: string
   /** This node's pending requests, each with the function that wakes its caller. */
-  readonly #open = new Map<string, () => void>()
+  readonly #pending = new Map<string, () => void>()
 
   constructor(state: StateLog, leases: Leases, node: string) {
     this.#state = state
@@ -34,19 +34,27 @@ export class NodeRequests {
     this.#prefix = `${REQUESTS}${node}/`
   }
 
-  /** Sends a request to the node that holds a lease. Returns undefined if none does, or it loses the lease before it replies. */
+  /**
+   * Sends a request to the holder of a lease. Returns undefined if no other node holds it, if the holder loses it
+   * before replying, or if the signal is aborted.
+   */
   async ask(name: string, question: unknown, signal: AbortSignal | undefined): Promise<Reply> {
-    const lease = await this.#leases.elsewhere(name)
+    const lease = await this.#leases.heldElsewhere(name)
     if (lease === undefined) return undefined
     const own = this.#prefix + randomId()
-    this.#open.set(own, () => {})
+    this.#pending.set(own, () => {})
     try {
-      await this.#state.set('node', own, encodeRecord({ name, question } satisfies Stored), -1)
+      await this.#state.set(
+        'node',
+        own,
+        encodeRecord({ name, question } satisfies RequestRecord),
+        -1,
+      )
       while (!signal?.aborted) {
-        const changed = new Promise<void>((resolve) => this.#open.set(own, resolve))
-        const hasIt = (await this.#leases.elsewhere(name)) === lease
+        const changed = new Promise<void>((resolve) => this.#pending.set(own, resolve))
+        const hasIt = (await this.#leases.heldElsewhere(name)) === lease
         const bytes = await this.#state.get('node', own)
-        const stored = bytes && (decodeRecord(bytes) as Stored)
+        const stored = bytes && (decodeRecord(bytes) as RequestRecord)
         if (stored !== undefined && !('name' in stored)) {
           if (stored.error !== undefined) throw fromData(stored.error)
           return stored.answer
@@ -56,28 +64,31 @@ export class NodeRequests {
       }
       return undefined
     } finally {
-      this.#open.delete(own)
-      // A failure here is left to `sweep()`.
+      this.#pending.delete(own)
+      // If this fails, `sweep()` removes the value later.
       this.#state.set('node', own, undefined, -1).catch(() => {})
     }
   }
 
-  /** Handles an incoming request or reply. */
+  /**
+   * Called when a request's value has changed. Wakes the requester, or handles the request if this node holds the
+   * lease.
+   */
   async changed(name: string): Promise<void> {
-    if (name.startsWith(this.#prefix)) return this.#open.get(name)?.()
+    if (name.startsWith(this.#prefix)) return this.#pending.get(name)?.()
     const value = this.#leases.hasAny ? await this.#state.get('node', name) : undefined
-    const stored = value && (decodeRecord(value) as Stored)
+    const stored = value && (decodeRecord(value) as RequestRecord)
     if (
       stored === undefined ||
       !('name' in stored) ||
       this.#leases.fencingTokenOf(stored.name) === undefined
     )
       return
-    // Not awaited, because the node has to go on with the journal for it.
+    // This must not be awaited: the caller is the loop that applies entries, which the reply itself needs.
     void Promise.resolve(this.onRequest?.(stored.name, stored.question))
       .then(
-        (answer): Stored => ({ answer }),
-        (error: unknown): Stored => ({ error: toData(error) }),
+        (answer): RequestRecord => ({ answer }),
+        (error: unknown): RequestRecord => ({ error: toData(error) }),
       )
       .then((answer) =>
         this.#state
@@ -87,11 +98,11 @@ export class NodeRequests {
       .catch(() => {})
   }
 
-  /** Removes the requests of this node that nobody waits for. */
+  /** Removes this node's abandoned requests. */
   async sweep(): Promise<void> {
     for await (const page of this.#state.list('node', this.#prefix)) {
       for (const { name } of page)
-        if (!this.#open.has(name)) await this.#state.set('node', name, undefined, -1)
+        if (!this.#pending.has(name)) await this.#state.set('node', name, undefined, -1)
     }
   }
 }

@@ -1,7 +1,8 @@
-// Fair locking for `execute()` among nodes: a ticket lock whose tickets are values, in the order of the journal.
+// Makes commands on different nodes take turns, instead of conflicting until they run out of attempts. This is a ticket
+// lock for `execute()`: each ticket is a state value, and the journal determines their order.
 //
-// Nobody takes a ticket until there is a conflict, so decisions without contention cost nothing. While a key has tickets, all
-// its callers take one. Safety never depends on tickets, because every append is still validated against its conditions.
+// Tickets are taken only after a conflict, so uncontended commands cost nothing. While a key has tickets, all of its
+// callers take one. Safety never depends on tickets, because every append is still checked against its conditions.
 import { mayBeWritten } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { within } from '../base/loop/time.js'
@@ -11,18 +12,18 @@ import type { StateLog } from '../log/state/state-log.js'
 import { randomId } from './items.js'
 
 export const TICKETS = 'ticket/'
-/** The others go on after a ticket has been first for this long, because its node may be gone. */
+/** A ticket is removed after being first in the queue for this long, because its node may have died. */
 const HOLD_MS = 3000
 const PRESENT = new Uint8Array(1)
 
 /** The tickets of one key. */
 interface Queue {
-  /** Their names, the oldest first. */
+  /** The names of the tickets, oldest first. */
   readonly tickets: Set<string>
-  /** When the first one has become the first. */
+  /** When the first ticket reached the front. */
   firstSince: number
   readonly onChange: Set<() => void>
-  /** Tells the callers of this node that they need not queue any more. */
+  /** Clears the key's contention mark, so that this node's callers stop queueing. */
   readonly unmark: () => void
 }
 
@@ -31,7 +32,7 @@ const prefixOf = (key: string): string => `${TICKETS}${markOf(key)}/`
 export class Tickets {
   readonly #state: StateLog
   readonly #contention: Contention
-  /** By prefix. */
+  /** The queues, by the common prefix of their tickets' names. */
   readonly #queues = new Map<string, Queue>()
 
   constructor(state: StateLog, contention: Contention) {
@@ -39,12 +40,12 @@ export class Tickets {
     this.#state = state
   }
 
-  /** Whether callers of any node wait for a key. */
+  /** Returns whether callers on any node are queueing for a key. */
   isContended(key: string): boolean {
     return this.#queues.size > 0 && this.#queues.has(prefixOf(key))
   }
 
-  /** Takes a ticket and waits until it is the first. Returns the function that releases it. */
+  /** Takes a ticket and waits for its turn. Returns the function that releases the ticket. */
   async take(key: string, signal: AbortSignal | undefined): Promise<() => void> {
     const prefix = prefixOf(key)
     const own = prefix + randomId()
@@ -66,18 +67,18 @@ export class Tickets {
       return () => this.#remove(own)
     } catch (error) {
       this.#remove(own)
-      // Whatever became of the ticket, the caller's events are not written.
+      // Even if the ticket may have been stored, the caller's events certainly were not.
       throw mayBeWritten(error) ? Object.assign(error as Error, { written: false }) : error
     }
   }
 
   #remove(name: string): void {
     this.#note(name, false)
-    // A failure here is left to `sweep()`.
+    // If this fails, `sweep()` removes the value later.
     this.#state.set('node', name, undefined, -1).catch(() => {})
   }
 
-  /** Handles a ticket that a node has taken or released. */
+  /** Called when any node has taken or released a ticket. */
   async changed(name: string): Promise<void> {
     this.#note(name, (await this.#state.get('node', name)) !== undefined)
   }
@@ -107,12 +108,12 @@ export class Tickets {
     }
   }
 
-  /** Removes the tickets that nodes have left behind. */
+  /** Removes abandoned tickets. */
   async sweep(): Promise<void> {
     for (const { tickets, firstSince } of [...this.#queues.values()]) {
       if (now() - firstSince >= 2 * HOLD_MS) for (const name of [...tickets]) this.#remove(name)
     }
-    // Those from before this node was opened are removed by the next sweep.
+    // Load the tickets from before this node was opened, so that a later sweep removes them.
     for await (const page of this.#state.list('node', TICKETS))
       for (const { name } of page) await this.changed(name)
   }

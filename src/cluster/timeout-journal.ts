@@ -1,4 +1,5 @@
-// Wraps a journal so that calls without progress time out with ERR_JOURNAL. The journal may be third-party code.
+// Wraps a journal, which may be third-party code. Calls that make no progress time out, results are validated, and
+// every failure becomes ERR_JOURNAL.
 import { isUint8Array } from 'node:util/types'
 import { closed } from '../base/errors.js'
 import { clearTimeout, now, setTimeout } from '../base/platform.js'
@@ -6,12 +7,14 @@ import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js
 import { BatchSize } from './batch-size.js'
 import { unavailable } from './errors.js'
 
-/** The least time that a call gets. One that is given up is made again, and then waits for the same server. */
-const LEAST_MS = 10_000
+/**
+ * The shortest timeout of a journal call. Giving up sooner would not help, since the retry waits for the same server.
+ */
+const MIN_TIMEOUT_MS = 10_000
 const CLOSING_MS = 1000
-const READ_BYTES = { first: 256 * 1024, most: 16 * 1024 * 1024 } as const
+const READ_BYTES = { first: 256 * 1024, max: 16 * 1024 * 1024 } as const
 
-/** For a read of which only the first item is used. */
+/** The options for a read that needs only one entry. */
 export const FIRST_ITEM: JournalCallOptions = { maxBytes: 0 }
 
 const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && (value as number) >= 0
@@ -20,7 +23,8 @@ const isItem = (one: Partial<JournalItem> | undefined): boolean =>
   isCount(one?.n) && isUint8Array(one?.item)
 
 /**
- * Returns undefined if the journal cannot be watched. Hints only save time, so neither this nor what it returns fails.
+ * Subscribes to a journal's hints of new entries, and returns the function that unsubscribes, or undefined if the
+ * journal cannot be watched. Hints are only an optimisation, so neither function ever throws.
  */
 export function tryWatch(journal: Journal, wake: () => void): (() => void) | undefined {
   const quietly = (call: () => unknown): unknown => {
@@ -34,7 +38,8 @@ export function tryWatch(journal: Journal, wake: () => void): (() => void) | und
   }
   const unwatch = quietly(() => journal.watch?.(wake))
   if (typeof unwatch === 'function') return () => void quietly(() => unwatch())
-  // What is not as the type says is not relied on, and must not keep the process alive.
+  // `watch()` may wrongly have returned a promise. Unsubscribe when it resolves, so that it cannot keep the process
+  // alive.
   quietly(async () => ((await unwatch) as () => unknown)())
   return undefined
 }
@@ -42,13 +47,13 @@ export function tryWatch(journal: Journal, wake: () => void): (() => void) | und
 export class TimeoutJournal implements Journal {
   readonly label: string | undefined
   readonly maxItemBytes: number | undefined
-  /** Whether a call has succeeded or made progress. */
+  /** Whether any call has succeeded or made progress. */
   hasAnswered = false
-  /** Is called while the bytes of a slow read arrive. */
+  /** Called while the bytes of a slow read are arriving. */
   onReading: (() => void) | undefined
   readonly #journal: Journal
   readonly #timeoutMs: number
-  readonly #readSize = new BatchSize(READ_BYTES.first, READ_BYTES.most)
+  readonly #readSize = new BatchSize(READ_BYTES.first, READ_BYTES.max)
   readonly #calls = new Set<(error: unknown) => void>()
   #isClosed = false
 
@@ -65,25 +70,27 @@ export class TimeoutJournal implements Journal {
     hashBefore: Uint8Array,
     { onProgress }: JournalCallOptions = {},
   ): Promise<boolean> {
-    const isAnswer = (value: unknown): boolean => typeof value === 'boolean'
+    const isValid = (value: unknown): boolean => typeof value === 'boolean'
     return this.#call(
       'put',
       (options) => this.#journal.put(n, item, hashBefore, ...this.#optional(options)),
-      isAnswer,
+      isValid,
       onProgress,
     )
   }
 
-  /** Leaves out what the caller has had. Without `maxBytes` it asks for what the line carries in a moment. */
+  /**
+   * Drops any entries up to `after` that the journal returns. `maxBytes` defaults to what transfers in under a second.
+   */
   async read(
     after: number,
     { maxBytes = this.#readSize.bytes }: JournalCallOptions = {},
   ): Promise<readonly JournalItem[]> {
-    const isAnswer = (value: unknown): boolean => Array.isArray(value) && value.every(isItem)
+    const isValid = (value: unknown): boolean => Array.isArray(value) && value.every(isItem)
     const read = (options: JournalCallOptions) =>
       this.#journal.read(after, ...this.#optional({ ...options, maxBytes }))
     const beganAt = now()
-    const items = await this.#call('read', read, isAnswer, this.onReading).catch((error) => {
+    const items = await this.#call('read', read, isValid, this.onReading).catch((error) => {
       this.#readSize.shrink()
       throw error
     })
@@ -114,7 +121,7 @@ export class TimeoutJournal implements Journal {
     return tryWatch(this.#journal, wake)
   }
 
-  /** Ends the calls under way, and refuses further ones. */
+  /** Rejects running and future calls, and closes the journal. */
   async close(): Promise<void> {
     if (this.#isClosed) return
     for (const fail of [...this.#calls]) fail(closed())
@@ -129,7 +136,10 @@ export class TimeoutJournal implements Journal {
     await ended.catch(() => {})
   }
 
-  /** Returns the last arguments of a call. A journal that expects none may send its arguments to another process. */
+  /**
+   * Passes options only to a journal that accepts them. Others may send all their arguments to another process, which
+   * fails for a function.
+   */
   #optional(options: JournalCallOptions): [JournalCallOptions?] {
     return this.#journal.acceptsOptions === true ? [options] : []
   }
@@ -137,9 +147,9 @@ export class TimeoutJournal implements Journal {
   #call<T>(
     name: string,
     call: (options: JournalCallOptions) => Promise<T>,
-    isAnswer: (value: unknown) => boolean,
+    isValid: (value: unknown) => boolean,
     onMove?: () => void,
-    limitMs = Math.max(this.#timeoutMs, LEAST_MS),
+    limitMs = Math.max(this.#timeoutMs, MIN_TIMEOUT_MS),
   ): Promise<T> {
     if (this.#isClosed) return Promise.reject(closed())
     return new Promise<T>((resolve, reject) => {
@@ -157,7 +167,7 @@ export class TimeoutJournal implements Journal {
       }
       const take = (value: T): void => {
         this.hasAnswered = true
-        if (isAnswer(value)) resolve(value)
+        if (isValid(value)) resolve(value)
         else
           reject(
             unavailable(

@@ -1,8 +1,8 @@
-// Validates the arguments of both journals. No message repeats an address, because it may have a password.
+// Validates the settings of both built-in journals. No message quotes an address, because it may contain a password.
 import { describe, isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 
-/** Names a value that may be an address. */
+/** Describes a value for an error message, without quoting strings. */
 export function kindOf(value: unknown): string {
   return typeof value === 'string' ? 'a string' : describe(value)
 }
@@ -12,7 +12,7 @@ export function plainObject(value: unknown, argument: string): object {
   throw invalidArgument(argument, `must be a plain object, not ${kindOf(value)}`)
 }
 
-/** Validates the name of a journal. The rule is the same for both, and fits the subjects and streams of NATS. */
+/** Validates a journal's name. Both journals allow only what is valid in NATS subjects and stream names. */
 export function journalName(value: unknown): string {
   if (typeof value === 'string' && /^[\w-]{1,64}$/.test(value)) return value
   throw invalidArgument(
@@ -21,7 +21,9 @@ export function journalName(value: unknown): string {
   )
 }
 
-/** Returns a copy of the options for a client. `refused` are those that the address sets. */
+/**
+ * Returns a copy of the options for the client library. `refused` lists options that belong in the setting `address`.
+ */
 export function clientOptions(
   value: unknown,
   refused: readonly string[],
@@ -36,22 +38,22 @@ export function clientOptions(
 
 export interface Address {
   readonly scheme: string
-  /** The user and the password as they were written, or nothing. */
+  /** The user and password as written in the URL, or an empty string. */
   readonly credentials: string
-  /** Each with its port, if it has one. */
+  /** The hosts, including any ports. */
   readonly hosts: readonly string[]
   /** The path and the query. */
   readonly rest: string
 }
 
-/** Parses a URL that may have several comma-separated hosts. Returns undefined if the text is no URL. */
+/** Parses a URL that may have several comma-separated hosts. Returns undefined if it is malformed. */
 export function addressOf(text: string): Address | undefined {
   const parts = /^([a-z]+):\/\/(?:([^/?#]*)@)?([^/?#]*)([^#]*)$/.exec(text.trim())
   if (parts === null) return undefined
   const [, scheme = '', credentials = '', list = '', rest = ''] = parts
   const hosts = list.split(',')
   const isHost = (host: string) => host !== '' && URL.canParse(`any://${host}`)
-  // A password with a bare '/' would pass for a port and a path, and be shown.
+  // A password with an unescaped '/' would be mistaken for a port and a path, and then appear in messages.
   if (/^[^=]*@/.test(rest) || (list !== '' && !hosts.every(isHost))) return undefined
   return { scheme, credentials, hosts, rest }
 }

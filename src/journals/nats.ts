@@ -1,4 +1,4 @@
-// The entry 'tetralog/nats': a journal in a stream of NATS JetStream. The number of an item is its sequence in the stream.
+// A journal in a NATS JetStream stream. The number of an entry is its sequence number in the stream.
 import { createConnection, type Socket } from 'node:net'
 import { type JetStreamManager, jetstreamManager, type StreamInfo } from '@nats-io/jetstream'
 import {
@@ -24,38 +24,53 @@ import {
   reasonOf,
 } from './journal.js'
 
+/** The settings of {@link natsJournal}. */
 export interface NatsJournalSettings {
-  /** The server URLs, such as `nats://user:password@host:4222` or `nats://token@host`. With `tls://`, TLS is required. */
+  /**
+   * The URLs of the NATS servers, as an array or separated by commas. List all servers of a cluster: the journal uses
+   * the first that responds, and moves to another if it fails.
+   *
+   * A URL may contain a user and password (`nats://user:password@host:4222`) or a token (`nats://token@host`). Escape
+   * special characters in them with `encodeURIComponent()`. Use `tls://` to require TLS. The scheme defaults to
+   * `nats://`, and the port to 4222.
+   */
   readonly servers: string | readonly string[]
-  /** Identifies the store within the account: 1 to 64 characters from a to z, digits, `-` or `_`. */
+  /**
+   * The name of the journal, which must be the same on all nodes of a store. Several stores can share a NATS account
+   * under different names. It has 1 to 64 characters: ASCII letters, digits, `-` and `_`.
+   */
   readonly name: string
   /**
-   * Passed to `connect()` of `@nats-io/transport-node`, such as `{ tls: { caFile } }` or `{ authenticator }`. Settings in a URL
-   * take precedence.
+   * Options for `connect()` of `@nats-io/transport-node`, such as `{ tls: { caFile } }` or `{ authenticator }`.
+   *
+   * Credentials in a URL take precedence. Setting `servers` or `port` here is an error. `reconnect` and
+   * `waitOnFirstConnect` are ignored, because the journal reconnects by itself.
    */
   readonly options?: object | undefined
 }
 
-/** Codes of JetStream's errors. */
+/** JetStream error codes. */
 const NO_MESSAGE = 10037
 const NAME_IN_USE = 10058
 const NO_STREAM = 10059
 const WRONG_SEQUENCE = [10071, 10164]
 const NO_CLUSTER = 10074
 
-/** An item with its headers. */
+/** The largest entry, plus room for its headers. */
 const MESSAGE_MAX_BYTES = ITEM_MAX_BYTES + 1024
 /**
- * The largest item that nodes put. It is read in base64, which has to fit the default max_payload at a leaf node or gateway,
- * and to pass a line of 100 kB/s within the server's write_deadline of 10 seconds.
+ * The largest entry that nodes put. Entries are read as base64, which must fit the default max_payload of a leaf node
+ * or gateway, and must cross a 100 kB/s connection within the server's write_deadline of 10 seconds.
  */
 const PUT_MAX_BYTES = 500_000
 const READ_MAX_ITEMS = 1024
-/** How long a server may take before the next one is tried beside it. */
+/** How long to wait for one server before also trying the next. */
 const HEAD_START_MS = 250
-/** Ends a handshake that hangs after the greeting, which cannot be aborted. */
+/** The timeout for a handshake that hangs after the server's greeting, where it cannot be aborted. */
 const CONNECT_MS = 20_000
-/** The client demands a timeout for each request. The liveness rule ends requests, so it is never reached. */
+/**
+ * The client requires a timeout for each request. This one never expires, since silent connections are replaced anyway.
+ */
 const NEVER_MS = 2 ** 31 - 1
 
 const codeOf = (error: unknown) => (error as { code?: number }).code ?? 0
@@ -72,17 +87,21 @@ interface Server {
 
 const hostnameOf = (host: string) => new URL(`nats://${host}`).hostname.replace(/[[\]]/g, '')
 
-/** The client names no host for an IP address, so Node.js would check the certificate against `localhost`. */
+/**
+ * Adds the host to the TLS options. The client omits it for an IP address, and Node.js would then check the certificate
+ * against `localhost`.
+ */
 function optionsOf({ host, options }: Server, offersTls: boolean): ConnectionOptions {
   if (!options.tls && !(offersTls && options.tls !== null)) return options
   return { ...options, tls: { host: hostnameOf(host), ...options.tls } as TlsOptions }
 }
 
 /**
- * Resolves with whether a server's greeting offers TLS. The client cannot end a connection that still waits for one: with a frozen
- * server each attempt would leave a socket, and the process could not exit.
+ * Reads a server's greeting on a socket of our own, and returns whether it offers TLS. The client cannot close a
+ * connection that is still waiting for the greeting. With a frozen server, each attempt would leak a socket and keep
+ * the process from exiting.
  */
-function handshakeRequest({ host, options }: Server, signal: AbortSignal): Promise<boolean> {
+function readGreeting({ host, options }: Server, signal: AbortSignal): Promise<boolean> {
   if (options.tls?.handshakeFirst) return Promise.resolve(true)
   const socket = createConnection(Number(new URL(`nats://${host}`).port || 4222), hostnameOf(host))
   signal.addEventListener('abort', () => socket.destroy())
@@ -93,11 +112,11 @@ function handshakeRequest({ host, options }: Server, signal: AbortSignal): Promi
       if (text.includes('\n') || !'INFO'.startsWith(text.slice(0, 4)))
         resolve(/"tls_(required|available)": *true/.test(text))
     })
-    socket.on('close', () => reject(new Error('the connection has ended before the handshake')))
+    socket.on('close', () => reject(new Error('the connection closed before the handshake')))
   }).finally(() => socket.destroy())
 }
 
-/** Returns a connection to the first server that answers. */
+/** Connects to the first server that responds. Each server gets a head start before the next one is tried. */
 async function dial(
   servers: readonly Server[],
   signal: AbortSignal,
@@ -106,7 +125,7 @@ async function dial(
   const attempts: Promise<[Server, NatsConnection]>[] = []
   for (const server of servers) {
     if (isDone || signal.aborted) break
-    const attempt = handshakeRequest(server, signal)
+    const attempt = readGreeting(server, signal)
       .then((offersTls) => connect(optionsOf(server, offersTls)))
       .then(
         (client): [Server, NatsConnection] => {
@@ -128,8 +147,11 @@ async function dial(
   })
 }
 
-/** A cluster with fewer than three servers up gets no stream: one with fewer replicas would keep them for good. */
-async function makeStream({ streams }: JetStreamManager, name: string): Promise<StreamInfo> {
+/**
+ * Returns the stream, and creates it if it is missing. That fails in a cluster with fewer than three servers up,
+ * because a stream created with fewer replicas would keep that number for good.
+ */
+async function ensureStream({ streams }: JetStreamManager, name: string): Promise<StreamInfo> {
   const { stream, subject } = namesOf(name)
   try {
     return await streams.info(stream)
@@ -153,12 +175,12 @@ async function makeStream({ streams }: JetStreamManager, name: string): Promise<
   } catch (error) {
     if (codeOf(error) === NAME_IN_USE) return streams.info(stream)
     throw new Error(
-      `the stream ${stream} is missing, and could not be made (a cluster needs three servers for it): ${reasonOf(error)}`,
+      `the stream ${stream} is missing, and could not be created (a cluster needs three servers for it): ${reasonOf(error)}`,
     )
   }
 }
 
-/** Returns what is unsafe, as far as a client can see it. No server reports its sync_interval. */
+/** Returns the unsafe settings that a client can detect. Servers do not report their sync_interval. */
 function problemsOf({ info: server }: NatsConnection, { config, state }: StreamInfo): string[] {
   const isOld = /^2\.\d\./.test(server?.version ?? '')
   const hasLimit = [config.max_msgs, config.max_bytes].some((limit) => limit > 0)
@@ -198,13 +220,13 @@ function problemsOf({ info: server }: NatsConnection, { config, state }: StreamI
     ],
     [
       state.messages === 0 && state.last_seq > 0,
-      'was emptied, and takes no entries: delete its stream to begin a new one',
+      'was emptied, and accepts no entries: delete its stream to start a new one',
     ],
   ]
-  return checks.filter(([isSo]) => isSo).map(([, problem]) => problem)
+  return checks.filter(([applies]) => applies).map(([, problem]) => problem)
 }
 
-interface Got {
+interface MessageResponse {
   readonly message?: { readonly seq: number; readonly data?: string }
   readonly error?: { readonly err_code: number; readonly description: string }
 }
@@ -215,31 +237,34 @@ async function connectionOf(
   { session, wake, warn }: ConnectContext,
 ): Promise<Connection> {
   const { stream, subject, hint } = namesOf(name)
-  // The client's own figures count complete messages only, so they do not advance during a large one.
+  // Count bytes on the socket. The client counts only complete messages, so it shows no progress during a large one.
   const socket = (client as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport
     ?.socket
-  // Hints do not count: they may come although the stream does not answer.
+  // Ignore traffic on the connection that listens, because hints may arrive even though the stream does not respond.
   session.traffic = () => ({
     received: wake === undefined ? (socket?.bytesRead ?? client.stats().inBytes) : 0,
     sent: client.stats().outBytes,
   })
   void client
     .closed()
-    .then((error) => session.end(error ?? new Error('the server has ended the connection')))
+    .then((error) => session.end(error ?? new Error('the server closed the connection')))
   const manager = await jetstreamManager(client, { checkAPI: false, timeout: NEVER_MS })
   const publisher = manager.jetstream()
-  let info = await makeStream(manager, name)
+  let info = await ensureStream(manager, name)
   problemsOf(client, info).forEach(warn)
   if (wake !== undefined) client.subscribe(hint, { callback: () => wake() })
 
-  /** Asks the leader: a direct get may be answered by a replica that lags. The client's own call decodes byte by byte. */
+  /**
+   * Gets one message from the stream's leader, since a direct get may be served by a lagging replica. It bypasses the
+   * client's own method, which slowly decodes byte by byte.
+   */
   async function get(request: object): Promise<JournalItem | undefined> {
     const answer = await client.request(
       `$JS.API.STREAM.MSG.GET.${stream}`,
       stringifyJson(request),
       { timeout: NEVER_MS },
     )
-    const { message, error } = answer.json<Got>()
+    const { message, error } = answer.json<MessageResponse>()
     if (message) return { n: message.seq, item: Buffer.from(message.data ?? '', 'base64') }
     if (error?.err_code === NO_MESSAGE) return undefined
     throw Object.assign(new Error(error?.description), { code: error?.err_code })
@@ -254,18 +279,18 @@ async function connectionOf(
   }
 
   async function put(n: number, item: Uint8Array, hashBefore: Uint8Array): Promise<boolean> {
-    // The item before is read each time: the stream may have lost the one that was put here, and got another.
+    // Check the previous entry every time. Even if this node put it, the stream may have lost it and stored another.
     if (n === 1) {
       if (hashBefore.length > 0 || (await state()).last_seq > 0) return false
     } else {
       const before = await get({ seq: n - 1 })
       if (before === undefined || !hashOf(before.item).equals(hashBefore)) return false
     }
-    // Older servers take an expected sequence of 0 for none, except that of a subject.
+    // Older servers ignore an expected stream sequence of 0, but honour an expected subject sequence of 0.
     const expect = { lastSequence: n - 1, ...(n === 1 && { lastSubjectSequence: 0 }) }
     try {
       const { seq } = await publisher.publish(subject, item, { expect, timeout: NEVER_MS })
-      if (seq !== n) throw new Error(`the stream has stored entry ${n} as ${seq}`)
+      if (seq !== n) throw new Error(`the stream stored entry ${n} as ${seq}`)
     } catch (error) {
       if (WRONG_SEQUENCE.includes(codeOf(error))) return false
       throw error
@@ -274,10 +299,12 @@ async function connectionOf(
     return true
   }
 
-  /** The size of the largest item of the last batch, by which the next ones are estimated. */
+  /** The size of the largest entry in the last batch, which serves as an estimate for the next ones. */
   let largest = 1
 
-  /** Asks for several items at once: as many as fit `maxBytes` by the estimate, and 16 MiB whatever their size. */
+  /**
+   * Requests entries in parallel: as many as are estimated to fit `maxBytes`, and never more than could exceed 16 MiB.
+   */
   async function read(after: number, maxBytes: number): Promise<JournalItem[]> {
     const items: JournalItem[] = []
     let [total, next] = [0, after + 1]
@@ -303,8 +330,8 @@ async function connectionOf(
   }
 
   /**
-   * A leader that is cut off answers queries for up to 20 seconds. Only a write proves that it still leads, and a purge that
-   * keeps everything is one that changes nothing.
+   * A leader that is cut off keeps answering queries for up to 20 seconds. Only a write proves that it is still the
+   * leader, so this first sends a purge that keeps every message.
    */
   async function last(): Promise<number> {
     if (info.config.num_replicas > 1 && !info.config.deny_purge)
@@ -313,20 +340,20 @@ async function connectionOf(
   }
 
   async function peek(): Promise<number> {
-    // A stream that was emptied keeps its sequence.
+    // An emptied stream still reports its last sequence number.
     const { messages, last_seq } = await state()
     return messages === 0 ? 0 : last_seq
   }
 
   async function prune(below: number): Promise<boolean> {
     const seq = Math.min(below, await peek())
-    // A purge up to 0 or 1 is one of everything.
+    // The server would take a purge up to 0 or 1 as a purge of everything.
     if (seq > 1) await manager.streams.purge(stream, { seq })
     return false
   }
 
-  /** Any failure ends the connection, because its server may be cut off from the others. */
-  const ending =
+  /** Wraps a call so that any failure closes the connection, because its server may be cut off from the others. */
+  const closingOnError =
     <A extends unknown[], T>(call: (...args: A) => Promise<T>) =>
     (...args: A) =>
       call(...args).catch((error) => {
@@ -335,14 +362,14 @@ async function connectionOf(
       })
   return {
     canListen: true,
-    put: ending(async (n, item, hashBefore) => ({
+    put: closingOnError(async (n, item, hashBefore) => ({
       isStored: await put(n, item, hashBefore),
       owesHint: false,
     })),
-    read: ending(read),
-    last: ending(last),
-    peek: ending(peek),
-    prune: ending(prune),
+    read: closingOnError(read),
+    last: closingOnError(last),
+    peek: closingOnError(peek),
+    prune: closingOnError(prune),
   }
 }
 
@@ -365,7 +392,7 @@ function serversOf(value: unknown, options: object): Server[] {
         : undefined
     if (!address?.hosts[0] || !/^(nats|tls)$/.test(address.scheme) || !/^\/?$/.test(address.rest))
       throw wrong()
-    // The client takes neither credentials nor the wish for TLS from a URL.
+    // The client ignores a URL's credentials and its tls:// scheme, so pass them as options.
     const [user, ...others] = address.credentials.split(':')
     let login: object
     try {
@@ -390,9 +417,36 @@ function serversOf(value: unknown, options: object): Server[] {
 }
 
 /**
- * Returns a journal (replication log) in the stream `tetralog-NAME`, which is created if it is missing. Requires the packages
- * `@nats-io/transport-node` and `@nats-io/jetstream`. It opens up to three connections on first use, and keeps the process
- * alive until it is closed.
+ * Creates a journal in a NATS JetStream stream. Pass it to `Store.open()` as `journal` on each machine to replicate a
+ * store between them. It needs the packages `@nats-io/transport-node` and `@nats-io/jetstream`.
+ *
+ * The journal uses the stream `tetralog-NAME`, and creates it if it is missing. In a NATS cluster the stream gets three
+ * replicas, so three servers must be up at that time. Never purge the stream, and never set `max_age`, `deny_purge` or
+ * a limit that discards messages.
+ *
+ * Use NATS 2.15 or later, with `sync_interval: always` on every server. Without that setting, a power failure can lose
+ * acknowledged writes, and a client cannot detect that it is missing. Other unsafe settings cause the warning
+ * `TETRALOG_JOURNAL_UNSAFE`.
+ *
+ * This function does not connect. The journal opens three connections as it needs them, replaces those that fail, and
+ * keeps the process alive until it is closed. Closing the store closes the journal too.
+ *
+ * @param settings The servers, the name of the journal, and options for the client.
+ * @returns The journal, for the option `journal` of `Store.open()`.
+ * @throws `ERR_INVALID_ARGUMENT` if a setting is missing, unknown or malformed.
+ *
+ * @example
+ * ```ts
+ * import { Store } from 'tetralog'
+ * import { natsJournal } from 'tetralog/nats'
+ *
+ * // Call this on each machine.
+ * export function openNode(): Promise<Store> {
+ *   const servers = ['one', 'two', 'three'].map((host) => `nats://${host}:4222`)
+ *   const journal = natsJournal({ servers, name: 'shop' })
+ *   return Store.open('./data', { journal })
+ * }
+ * ```
  */
 export function natsJournal(settings: NatsJournalSettings): Journal
 export function natsJournal(...args: [NatsJournalSettings]): Journal {
@@ -406,7 +460,7 @@ export function natsJournal(...args: [NatsJournalSettings]): Journal {
     const [server, client] = await dial(order, signal)
     signal.throwIfAborted()
     const others = () => order.filter((other) => other !== server)
-    // A server is tried last while it has not answered for the stream, and after a connection with it has ended.
+    // Move a server to the end of the list until it has answered for the stream, and again when its connection closes.
     const demote = () => {
       order = [...others(), server]
     }

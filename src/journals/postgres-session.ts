@@ -1,11 +1,12 @@
-// Runs statements with the journal's settings, and leaves none on a connection that a pooler shares with other clients.
+// Runs SQL statements with the journal's settings. Behind a pooler the settings last for one transaction, so that they
+// do not leak to other clients of the same server connection.
 import type pg from 'pg'
 
 export type Row = readonly (string | null)[]
 export type Value = string | Buffer
 
 export interface Statement {
-  /** It is prepared under this name, on a connection of the journal's own. */
+  /** The name under which the statement is prepared. It is ignored behind a pooler. */
   readonly name?: string
   readonly text: string
   readonly values?: Value[]
@@ -14,20 +15,20 @@ export interface Statement {
 export interface Result {
   /** The rows of the statement, as text. */
   readonly rows: Row[]
-  /** Whether it was committed, and the one after it has failed. */
+  /** Whether the statement was committed, but the `after` statement failed. */
   readonly hasAfterFailed: boolean
 }
 
 export interface PostgresSession {
-  /** Whether a pooler is between, which may run each transaction on another server connection. */
+  /** Whether the connection goes through a pooler, which may run each transaction on a different server connection. */
   readonly isPooled: boolean
-  /** Runs a statement in a transaction of its own, and `after` in the next one, all in one round trip. Calls must not overlap. */
+  /** Runs `statement` in one transaction and `after` in the next, in a single round trip. Calls must not overlap. */
   run(statement: Statement, after?: Statement): Promise<Result>
 }
 
 /**
- * The lock timeout ends puts that wait behind one whose standby is down: each would keep a process of the server. Plans have
- * to use the index also while the statistics say that the table is empty.
+ * The lock timeout ends puts that are queued behind a commit whose standby is down, since each would occupy a server
+ * process. Scans are disabled so that plans use the index even while the statistics say that the table is empty.
  */
 const settings = (isLocal: boolean) => `
   SELECT set_config('lock_timeout', '3000', ${isLocal}), set_config('client_min_messages', 'warning', ${isLocal}),
@@ -39,21 +40,24 @@ const BEGIN = { name: 'tetralog_start', text: 'BEGIN ISOLATION LEVEL READ COMMIT
 const COMMIT = { name: 'tetralog_commit', text: 'COMMIT' }
 const LOCAL_SETTINGS = { text: settings(true) }
 
-/** The name is not sent in the handshake, because PgBouncer would pass it on to clients that have none. */
+/**
+ * The application name is set here, because PgBouncer would pass a name from the handshake on to clients that have
+ * none.
+ */
 const SESSION = `
   SET default_transaction_isolation = 'read committed'; ${settings(false)};
   SELECT set_config('application_name', 'tetralog', false) WHERE current_setting('application_name') = ''`
 
-/** Several statements in one round trip. `pg` calls these methods, as it does for a cursor. */
+/** Sends several statements in one round trip. `pg` calls these methods, as it does those of a cursor. */
 class Batch implements pg.Submittable {
-  /** `pg` wraps it for its option `query_timeout`. */
+  /** `pg` wraps this callback to implement its option `query_timeout`. */
   callback: (error?: Error) => void = () => {}
-  /** The rows of each statement that has completed, and of the next one. */
+  /** The rows of each completed statement, followed by those of the running one. */
   readonly rows: Row[][] = [[]]
   readonly #statements: readonly Statement[]
   readonly #prepared: Set<string> | undefined
 
-  /** Without `prepared`, no statement gets a name. */
+  /** `prepared` has the statements already prepared on this connection. Without it, all statements are unnamed. */
   constructor(statements: readonly Statement[], prepared: Set<string> | undefined) {
     this.#statements = statements
     this.#prepared = prepared
@@ -89,10 +93,13 @@ class Batch implements pg.Submittable {
   }
 }
 
-/** `backend` is the result of `pg_backend_pid()`. A pooler announces an id of its own in the handshake. */
+/**
+ * `backend` is the result of `pg_backend_pid()`. A pooler is detected because it announces a different id in the
+ * handshake.
+ */
 export async function sessionOf(client: pg.Client, backend: string): Promise<PostgresSession> {
   const isPooled = Number(backend) !== (client as { processID?: number }).processID
-  // Otherwise the server's session ends with this connection, so settings and plans are made once.
+  // Without a pooler the server session belongs to this connection, so settings and prepared statements can stay in it.
   const prepared = isPooled ? undefined : new Set<string>()
   if (!isPooled) await client.query(SESSION)
   const run: PostgresSession['run'] = (statement, after) =>
@@ -105,7 +112,7 @@ export async function sessionOf(client: pg.Client, backend: string): Promise<Pos
         const rows = batch.rows[preamble.length] ?? []
         if (!error || isCommitted) return resolve({ rows, hasAfterFailed: Boolean(error) })
         if (!isPooled) return reject(error)
-        // The pooler gets its server connection back when the transaction has ended.
+        // End the transaction, so that the pooler can reuse its server connection.
         const fail = () => reject(error)
         client.query('ROLLBACK').then(fail, fail)
       }

@@ -1,8 +1,9 @@
-// Creates the journal's table, and hides it from the roles through which a service publishes tables over HTTP.
+// Creates the journal's table, and hides it from the roles through which services like PostgREST publish tables over
+// HTTP.
 import { reasonOf } from './journal.js'
 import type { PostgresSession, Row } from './postgres-session.js'
 
-/** Items are compressed already, so the server need not try. */
+/** EXTERNAL storage turns off the server's compression, because entries are already compressed. */
 const CREATE = [
   `CREATE TABLE tetralog_journal (
     name text NOT NULL, n bigint NOT NULL, hash bytea NOT NULL, item bytea NOT NULL, PRIMARY KEY (name, n))`,
@@ -12,8 +13,8 @@ const CREATE = [
 const EXISTS = `SELECT 1 WHERE to_regclass('tetralog_journal') IS NOT NULL`
 
 /**
- * The roles of PostgREST, Supabase and Neon that can use the table. Row security would be no way to keep them out: it would show
- * an empty journal to every node whose role does not own the table.
+ * Finds the roles of PostgREST, Supabase and Neon that can use the table. Row security cannot keep them out, because it
+ * would also show an empty journal to every node whose role does not own the table.
  */
 const EXPOSED = `
   SELECT quote_ident(rolname) FROM pg_roles AS candidate
@@ -33,10 +34,10 @@ async function create(run: Run): Promise<void> {
   try {
     for (const text of CREATE) await run(text)
   } catch (error) {
-    // Another node may have been first.
+    // Another node may have created it first.
     if ((await run(EXISTS)).length > 0) return
     throw new Error(
-      `the table tetralog_journal is missing, and could not be made: ${reasonOf(error)}`,
+      `the table tetralog_journal is missing, and could not be created: ${reasonOf(error)}`,
     )
   }
 }
@@ -51,7 +52,7 @@ export async function prepareTable(
   await create(run)
   let roles = await exposed()
   if (roles !== '' && (await run(MAY_REVOKE)).length > 0) {
-    // It fails if another node does the same at this moment.
+    // This fails if another node revokes at the same moment, so check the result instead.
     await run(revoke(roles)).catch(() => {})
     roles = await exposed()
   }

@@ -7,7 +7,7 @@ import { getBuiltinModule } from '../base/platform.js'
 import { isUint8 } from '../base/validate/bytes.js'
 import type { Fields } from '../base/validate/options.js'
 
-/** All in PEM. */
+/** Certificates and a private key, all as PEM text. */
 export interface TlsSettings {
   readonly ca: string | undefined
   readonly cert: string | undefined
@@ -15,15 +15,15 @@ export interface TlsSettings {
 }
 
 export interface Address extends TlsSettings {
-  /** The server's address, without anything after its path. */
+  /** The server's URL, without credentials, query or fragment. */
   readonly url: URL
   readonly token: string | undefined
 }
 
-/** Whether a word is the address of a server, and no path. */
+/** Returns whether a string is a server's URL, as opposed to a path. */
 export const isServerUrl = (word: string): boolean => /^https?:\/\//i.test(word)
 
-/** `options` names the object that takes the token. */
+/** Validates a server's URL. `options` is the name of the object that takes the token, for error messages. */
 export function checkedAddress(address: unknown, argument: string, options: string): URL {
   const text = address instanceof URL ? address.href : address
   if (typeof text !== 'string' || !isServerUrl(text) || !URL.canParse(text)) {
@@ -36,7 +36,7 @@ export function checkedAddress(address: unknown, argument: string, options: stri
   if (url.username !== '' || url.password !== '' || url.search !== '' || url.hash !== '') {
     throw invalidArgument(
       argument,
-      `has more than a host and a path: a token belongs in ${options}.token`,
+      `must have only a host and a path: pass a token in ${options}.token`,
     )
   }
   return url
@@ -46,11 +46,11 @@ export function checkedToken(token: unknown, argument: string): string | undefin
   if (token === undefined) return undefined
   const text = typeof token === 'string' ? plainLine(token) : ''
   if (/^[!-~]+$/.test(text)) return text
-  // The message must not show it.
+  // Never quote the token in the message.
   throw invalidArgument(argument, 'must be a string without spaces or line breaks, and not empty')
 }
 
-/** Returns the text of a file, if that is in PEM. */
+/** Returns a file's contents as text if they are PEM, and undefined otherwise. */
 function pemOf(given: unknown): string | undefined {
   const text = plainText(
     isUint8(given) ? Buffer.from(given) : typeof given === 'string' ? given : '',
@@ -58,7 +58,7 @@ function pemOf(given: unknown): string | undefined {
   return text.includes('-----BEGIN') ? text : undefined
 }
 
-/** Returns certificates in PEM. Node.js ignores all other forms without an error. */
+/** Validates certificates and converts them to PEM, because Node.js silently ignores any other format. */
 function checkedCertificates(given: unknown, argument: string): string | undefined {
   if (given === undefined) return undefined
   const pem = pemOf(given)
@@ -73,7 +73,7 @@ function checkedCertificates(given: unknown, argument: string): string | undefin
   }
 }
 
-/** No message shows the key. */
+/** Validates a private key against its certificate. No message quotes the key. */
 function checkedKey(given: unknown, cert: string, options: string): string {
   const { createPrivateKey, X509Certificate } = getBuiltinModule('node:crypto')
   const key = pemOf(given) ?? ''
@@ -110,7 +110,7 @@ export function checkedCredentials(
   if ((cert === undefined) !== (given.key === undefined)) {
     throw invalidArgument(
       `${options}.${cert === undefined ? 'cert' : 'key'}`,
-      'is missing: a client certificate and its key go together',
+      'is missing: pass a client certificate and its key together',
     )
   }
   return {

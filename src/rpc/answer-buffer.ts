@@ -1,4 +1,4 @@
-// Reused memory in which a server gathers the batches of several short reads, which it sends as one byte string.
+// A pooled buffer in which a server collects the batches of several short reads, to send them as one byte string.
 import { TurnBudget } from '../base/loop/turn-budget.js'
 import { isLast } from '../log/read/batch.js'
 import { ANSWER_BYTES } from '../log/read/session.js'
@@ -6,10 +6,10 @@ import { EngineBytes } from './messages.js'
 import type { Reads } from './open-reads.js'
 import { borrow, giveBack } from './spare-buffers.js'
 
-/** The bytes after which further reads are left out. */
+/** Once the buffer has this many bytes, no further read is added. */
 const FULL_BYTES = 256 << 10
 
-/** The server's time for groups of reads in one turn of its event loop. */
+/** Limits the time that the server spends on grouped reads in one turn of its event loop. */
 export const groupBudget = new TurnBudget(0.75)
 
 export class AnswerBuffer {
@@ -25,12 +25,12 @@ export class AnswerBuffer {
     return this.#length >= FULL_BYTES
   }
 
-  /** Whether the latest `addBatch()` has added the last batch of its read. */
+  /** Whether the batch from the latest `addBatch()` was the last of its read. */
   get endsRead(): boolean {
     return this.#endsRead
   }
 
-  /** Adds bytes that the caller fills, or returns undefined if they do not fit. */
+  /** Reserves bytes for the caller to fill. Returns undefined if they do not fit. */
   reserve(length: number): Buffer | undefined {
     const end = this.#length + length
     if (end > this.#bytes.length) return undefined
@@ -38,14 +38,14 @@ export class AnswerBuffer {
     return this.#bytes.subarray(end - length, end)
   }
 
-  /** Removes what was added since it had a length. */
+  /** Truncates the buffer to an earlier length. */
   rollBack(length: number): void {
     this.#length = length
   }
 
   /**
-   * Adds the first batch of a read, and returns its length. Returns 0 if the read fails, would wait, or finds no room: its client
-   * then makes it alone. With an `id` the read stays open for the next batches.
+   * Adds the first batch of a read, and returns its length. Returns 0 if the read fails, would block or does not fit,
+   * and the client then sends that read separately. With an `id`, the read stays open for further batches.
    */
   addBatch(reads: Reads, spec: Uint8Array, id?: number): number {
     this.#endsRead = false
@@ -61,7 +61,7 @@ export class AnswerBuffer {
     }
   }
 
-  /** Returns the bytes for a message. Their memory is used again once that is encoded. */
+  /** Returns the bytes for a message. The buffer goes back to the pool once the message is encoded. */
   finish(): EngineBytes {
     const [bytes, length] = [this.#bytes, this.#length]
     return new EngineBytes({

@@ -1,5 +1,6 @@
-// Authenticates a connection between the processes of a protected store. Whoever can write its files can also read `LINK`, or
-// name another socket there, so both sides prove that they have a key of the ring. docs/internals/rpc.md has the steps.
+// Authenticates connections between the processes of a protected store. An attacker who can write the store's files can
+// also read the secret in `LINK`, or point it to another socket. So both sides must prove that they have a key of the
+// ring. docs/internals/rpc.md describes the steps.
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { keyError } from '../base/errors.js'
 import type { KeyRing } from '../base/secrets.js'
@@ -8,10 +9,10 @@ import { deriveKey, keyId, writeMac } from '../native/binding.js'
 const CONTEXT = 'tetralog 2026-12-26 connection key'
 const CHALLENGE_BYTES = 32
 const [MAC_AT, COUNTER_AT] = [4, 20]
-/** A record is its length (u32), a MAC of all that follows, its number (u64), and messages. */
+/** A record consists of its length (u32), a MAC of the rest, its sequence number (u64), and messages. */
 export const RECORD_HEADER_BYTES = 28
 
-/** A random value, and the ids of the keys that its sender offers or has chosen. All in hex. */
+/** A nonce, and the ids of the keys that the sender offers or has chosen, all in hex. */
 export interface Challenge {
   readonly nonce: string
   readonly keyIds: readonly string[]
@@ -29,11 +30,11 @@ function commonKey(keys: KeyRing, { keyIds }: Challenge): Uint8Array {
   if (key !== undefined) return key
   throw keyError(
     'unknown',
-    'This process and the one that writes the store have no key in common: give both the same key ring.',
+    'This process and the one that writes the store have no key in common: pass the same key ring to both.',
   )
 }
 
-/** The writer's side. Throws ERR_KEY if the caller has no key of the ring. */
+/** The writer's step of the handshake. Throws ERR_KEY if the two sides have no key in common. */
 export function answerChallenge(
   keys: KeyRing,
   offered: Challenge | undefined,
@@ -46,18 +47,21 @@ export function answerChallenge(
   return { challenge, records: new Records(key, offered, challenge, 'writer') }
 }
 
-/** The caller's side. Throws ERR_KEY if the writer has no keys, or is of a version that knows none. */
+/** The caller's step of the handshake. Throws ERR_KEY if the writer has no keys, or is too old to support them. */
 export function takeAnswer(keys: KeyRing, own: Challenge, answer: Challenge | undefined): Records {
   if (answer === undefined) {
     throw keyError(
       'unprotected',
-      'The process that writes the store has no keys, so the store is not protected, or the process is not to be trusted: end it. Use Store.protect() only if the store never had MACs.',
+      'The process that writes the store has no keys, so the store is not protected, or the process is not to be trusted: stop it. Use Store.protect() only if the store never had MACs.',
     )
   }
   return new Records(commonKey(keys, answer), own, answer, 'caller')
 }
 
-/** Wraps messages in records. Each direction has a key and a counter, so a relay can only pass everything on in order. */
+/**
+ * Wraps messages in authenticated records. Each direction has its own key and counter, so a relay cannot change,
+ * reorder or replay them.
+ */
 export class Records {
   readonly #sending: Uint8Array
   readonly #receiving: Uint8Array
@@ -81,7 +85,7 @@ export class Records {
     return record
   }
 
-  /** Returns the messages of the next record. Throws if it is not that. */
+  /** Verifies a record and returns its messages. Throws if it is forged or out of order. */
   open(record: Buffer): Buffer {
     writeMac(this.#receiving, record.subarray(COUNTER_AT), this.#expected)
     const isNext =

@@ -1,14 +1,20 @@
-// Recognises that a server has not accepted the certificate of its client.
+// Detects that a connection failed because the server rejected the client's certificate.
 
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import { type ErrorData, unreachable } from '../base/error-data.js'
 import { dateNow, getBuiltinModule } from '../base/platform.js'
 
-/** The TLS alerts for that. Node.js writes "alert unknown ca", Bun "ALERT_UNKNOWN_CA", and Deno "alert: UnknownCA". */
+/**
+ * The TLS alerts for a rejected certificate. Node.js writes "alert unknown ca", Bun "ALERT_UNKNOWN_CA", and Deno
+ * "alert: UnknownCA".
+ */
 const ALERT = /alert[ _:]+(certificate[ _]?[a-z]+|[a-z]+[ _]?certificate|unknown[ _]?ca)/i
 
-/** Explains the error of a socket that has had no answer. Returns undefined if the client's certificate is not to blame. */
+/**
+ * Explains a socket error that occurred before any response. Returns undefined if the client's certificate is not the
+ * cause.
+ */
 export function certificateRefusal(
   url: string,
   { message, code }: NodeJS.ErrnoException,
@@ -21,25 +27,26 @@ export function certificateRefusal(
     message: `${server} ${problem}.`,
     needed: 'read',
   })
-  const cure = 'use a valid one from the authority that it trusts'
+  const advice = 'use a valid one from the authority that it trusts'
   const alert = ALERT.exec(message)?.[1]
   if (alert !== undefined) {
     return cert === undefined
-      ? final('requires a client certificate: give one with the options cert and key')
-      : final(`refuses the client certificate (${alert}): ${cure}`)
+      ? final('requires a client certificate: pass one with the options cert and key')
+      : final(`refuses the client certificate (${alert}): ${advice}`)
   }
   const hasHungUp = (code === 'ECONNRESET' || code === 'EPIPE') && (socket as TLSSocket)?.authorized
   if (cert === undefined || !hasHungUp) return undefined
   const { validTo } = new (getBuiltinModule('node:crypto').X509Certificate)(cert)
   if (Date.parse(validTo) < dateNow())
     return final(`refuses the client certificate, which expired on ${validTo}: renew it`)
-  // Node.js refuses without an alert. A crash looks the same, and must not end a client's subscriptions.
+  // A Node.js server rejects a certificate without an alert, which looks the same as a crash. A crash must not end the
+  // client's subscriptions, so this error is retryable.
   return {
     ...unreachable(url, ''),
-    message: `${server} hangs up after the TLS handshake, so it probably refuses the client certificate: ${cure}.`,
+    message: `${server} hung up after the TLS handshake, so it probably refuses the client certificate: ${advice}.`,
   }
 }
 
-/** Whether a message is one of those above. */
+/** Returns whether an error message came from `certificateRefusal()`. */
 export const isAboutCertificate = (message: string): boolean =>
   message.includes('client certificate')

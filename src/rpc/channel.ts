@@ -1,4 +1,5 @@
-// A channel carries messages both ways, over a socket, a WebSocket or a port between threads. Those of one tick go together.
+// A channel carries messages in both directions over a socket, a WebSocket or a port between threads. Messages sent in
+// the same tick are written together.
 import type { Socket } from 'node:net'
 import type { MessagePort } from 'node:worker_threads'
 import { nextTick } from '../base/platform.js'
@@ -6,23 +7,23 @@ import { RECORD_HEADER_BYTES, type Records } from './authentication.js'
 import { decode, type Message, Splitter } from './messages.js'
 import { giveBack } from './spare-buffers.js'
 
-/** The most bytes of a message between processes of a directory, which is that of the largest saved state. */
+/** The size limit of a message between local processes. It fits the largest saved state. */
 export const LOCAL_MAX_BYTES = 520 << 20
-/** The same over the network, which is that of the largest append. */
+/** The size limit of a message over the network. It fits the largest append. */
 export const NETWORK_MAX_BYTES = 72 << 20
-/** Messages from this size on are not copied together with others. */
+/** Messages of at least this size are written separately, to avoid copying them. */
 const ALONE_BYTES = 64 << 10
 
-/** A stream of bytes. It keeps no process alive. */
+/** A byte stream. It does not keep the process alive. */
 export interface Transport {
-  /** Calls back when the bytes have left this process. */
+  /** Writes bytes, and calls `done` when they have left this process. */
   write(bytes: Buffer, done: () => void): void
   listen(onBytes: (bytes: Buffer) => void, onEnd: () => void): void
-  /** Returns the bytes that have arrived, if `listen` gets them only in larger parts. */
+  /** Returns the total bytes received. A transport needs this if `listen` delivers only complete frames. */
   bytesRead?(): number
-  /** Stops taking bytes, or goes on. */
+  /** Pauses or resumes reading. */
   pause(isPaused: boolean): void
-  /** Ends it after what was written. */
+  /** Closes the stream after flushing what was written. */
   end(): void
   destroy(): void
 }
@@ -31,20 +32,20 @@ export interface Receiver {
   receive(message: Message): void
   /** Called once, when the channel has ended. */
   ended(): void
-  /** Called when bytes have left. */
+  /** Called after each write has left this process. */
   sent?(): void
-  /** Returns a message that goes before those of a tick. */
+  /** May return a message to send ahead of the current tick's messages. */
   first?(): Buffer | undefined
 }
 
 export class Channel {
-  /** All bytes that were sent. */
+  /** The total size of the messages passed to `send()`. */
   sentBytes = 0
   receiver: Receiver | undefined
   readonly #transport: Transport
   readonly #splitter: Splitter
   #maxBytes: number
-  /** Set once messages come and go in records with a MAC. `inner` cuts a record into its messages. */
+  /** Set once the channel is authenticated. `inner` splits a record into its messages. */
   #keyed: { readonly records: Records; readonly inner: Splitter } | undefined
   #waiting: Buffer[] = []
   #unsent = 0
@@ -79,14 +80,14 @@ export class Channel {
     return this.#keyed !== undefined
   }
 
-  /** Adds a MAC to all further messages, and ends at the first one that arrives without a right one. */
+  /** Adds a MAC to all further messages, and closes the channel if one arrives without a valid MAC. */
   authenticate(records: Records): void {
     this.#flush()
     this.#keyed = { records, inner: new Splitter(LOCAL_MAX_BYTES) }
     this.maxBytes = this.#maxBytes
   }
 
-  /** Bytes that were sent, and have not left this process. */
+  /** The bytes that are queued and have not yet left this process. */
   get unsentBytes(): number {
     return this.#unsent
   }
@@ -95,7 +96,7 @@ export class Channel {
     return this.#transport.bytesRead?.() ?? this.#received
   }
 
-  /** The bytes of a message that is not complete yet. */
+  /** The bytes received so far of an incomplete message. */
   get partialBytes(): number {
     return this.#splitter.partialBytes
   }
@@ -108,7 +109,7 @@ export class Channel {
         else this.#keyed.inner.add(this.#keyed.records.open(one), this.#deliver)
       })
     } catch {
-      // It is unknown where the next message begins.
+      // Framing is lost, so the channel cannot continue.
       this.destroy()
     }
   }
@@ -159,14 +160,16 @@ export class Channel {
     return this.#pausedFor.calls || this.#pausedFor.memory
   }
 
-  /** Takes no bytes while there is a reason: the connection's own calls and answers, or the memory of all. */
+  /**
+   * Sets or clears one reason to stop reading: this connection's backlog (`calls`), or the server's `memory` budget.
+   */
   pause(reason: 'calls' | 'memory', isDue: boolean): void {
     if (this.#pausedFor[reason] === isDue) return
     this.#pausedFor[reason] = isDue
     this.#transport.pause(this.isPaused)
   }
 
-  /** Ends it after the messages so far. */
+  /** Closes the channel after flushing the queued messages. */
   end(): void {
     this.#flush()
     this.#transport.end()
@@ -196,7 +199,7 @@ export function overSocket(socket: Socket): Transport {
 export function overPort(port: MessagePort): Transport {
   return {
     write(bytes, done) {
-      // A view would take all of its buffer along.
+      // Copy the bytes, because posting a view would send its whole buffer.
       const own = new Uint8Array(bytes)
       port.postMessage(own, [own.buffer])
       done()

@@ -1,4 +1,8 @@
-// The RPC client. It keeps each call until it is answered, and sends it again over the next connection.
+// The RPC client. A store uses RPC when its writer is elsewhere: in another thread or process of a shared directory, or
+// on a server. Connections break and writers change, so the client keeps each call until it is answered, and resends it
+// over the next connection. Deduplication in the writer makes that safe.
+//
+// A `Dialer` makes the connections, and `connection.ts` is the server's side. See docs/internals/rpc.md.
 
 import { isUint8Array } from 'node:util/types'
 import { diverged, type ErrorData, fromData, limitsChanged, toData } from '../base/error-data.js'
@@ -16,28 +20,31 @@ import { type Established, type Peer, type Status, seenOf, takeMark } from './ha
 import { Heartbeat } from './heartbeat.js'
 import { encode, KIND, type Message } from './messages.js'
 import { PendingCall, type RemoteCall, type RemoteOptions } from './pending-call.js'
-import type { WithEvents } from './read-backs.js'
+import type { OutcomesWithEvents } from './read-backs.js'
 import { RetryHeaders } from './retry-headers.js'
 import { afterRetry, outcomesAfterRetry } from './written.js'
 
-/** Calls that are under way at a time, without those that last. The others wait here, so that the server need not refuse them. */
-const MAX_UNDER_WAY = 1024
+/** The limit on short calls in flight. Further ones queue in the client, so that the server need not reject them. */
+const MAX_IN_FLIGHT = 1024
 /**
- * A network may let connections be made, and never a large call through. After this many attempts, all silence counts towards the
- * call's timeout, and each further attempt takes a share of it.
+ * A faulty network may allow connections but drop every large call, which would then be retried for ever. So after this
+ * many attempts, traffic no longer resets a call's timeout, and each further attempt uses up 1/`MAX_ATTEMPTS` of it.
  */
 const FREE_ATTEMPTS = 3
 const MAX_ATTEMPTS = 50
-/** The timeout of calls while their store closes. */
+/** The timeout for calls while the store is closing. */
 const CLOSING_MS = 5000
-/** The pause after a writer could not open the store for lack of space. */
+/** The pause before reconnecting after a writer failed to open the store because the disk is full. */
 const REDIAL_MS = 1000
 /** A node on this machine counts as stalled after this much silence. */
 const STALLED_MS = 10_000
-/** Failures after which another node may be able to write. */
-const OF_A_NODE = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
+/** Errors that are specific to one node, so that another node may still be able to write. */
+const NODE_FAILURES = ['ERR_JOURNAL', 'ERR_DISK_FULL', 'ERR_POISONED', 'ERR_READ_ONLY'] as const
 
-/** Returns undefined if that is unknown: an older server says only whether there are limits. */
+/**
+ * Returns whether the tokens of two connections have different limits. Returns undefined if that is unknown, because an
+ * older server reports only whether there are limits.
+ */
 function haveOtherLimits(one: Peer, other: Peer): boolean | undefined {
   if (!one.isLimited || !other.isLimited) return !one.isLimited !== !other.isLimited
   if (one.limits === undefined || other.limits === undefined) return undefined
@@ -45,15 +52,18 @@ function haveOtherLimits(one: Peer, other: Peer): boolean | undefined {
 }
 
 export class RpcClient {
-  /** What the other side has said at the last connection, and since. */
+  /** The other side's response to the latest handshake. */
   peer!: Peer
+  /** The other side's latest status. */
   status!: Status
   info!: string
-  /** Called when the remote log is no longer the one that this side has seen. */
+  /** Called when the server's log turns out to lack events that this client has seen, as after a restore. */
   onDiverged: (() => void) | undefined
-  /** Each is called when the client has reconnected with a token that may cover other events. */
+  /** Listeners that are called when the client has reconnected with a token that may cover different events. */
   readonly onLimitsChanged = new Set<() => void>()
-  /** Whether this side has read or written values, of which the status has no count. */
+  /**
+   * Whether this client has read or written state values. The status does not count those, so failover needs to know.
+   */
   hasUsedValues = false
   readonly #dialer: Dialer
   readonly #closing = new AbortController()
@@ -62,22 +72,22 @@ export class RpcClient {
   #timeoutMs: number
   #established: Established | undefined
   #heartbeat: Heartbeat | undefined
-  /** The way past the connection, if the writer is a thread of this process. */
+  /** Submits appends directly to the engine, bypassing the connection, if the writer is a thread of this process. */
   #direct: Submissions | undefined
   #dialing: Promise<void> | undefined
-  /** Why the last dialing was given up. */
+  /** The error with which the last attempt to reconnect gave up. */
   #refusal: ErrorData | undefined
   /** The error of the latest divergence. */
   #divergence: ErrorData | undefined
   #changesOfLimits = 0
-  /** Ends the search for a node that follows its journal. */
+  /** Cancels the search for a healthy node. */
   #search: AbortController | undefined
-  /** In the order of the calls. */
+  /** The unanswered calls, in the order in which they were made. */
   readonly #pending = new Map<number, PendingCall>()
   readonly #unsent = new Set<PendingCall>()
   #lastId = 0
-  #underWay = 0
-  /** Number of calls that keep the process alive. */
+  #inFlight = 0
+  /** The number of pending calls that keep the process alive. */
   #alive = 0
   #ticker: NodeJS.Timeout | undefined
 
@@ -94,7 +104,7 @@ export class RpcClient {
     return this.#dialing === undefined ? 'disconnected' : 'reconnecting'
   }
 
-  /** Why this side may not receive what others write. */
+  /** Why this client may currently miss what others write, or undefined if all is well. */
   get problem(): string | undefined {
     if (this.#closing.signal.aborted) return closed().message
     if (this.#established === undefined) return (this.#refusal ?? this.silence).message
@@ -107,7 +117,7 @@ export class RpcClient {
     this.#listeners.push(listener)
   }
 
-  /** Whether calls or followers wait. */
+  /** Whether any call or follower is waiting. */
   get isNeeded(): boolean {
     return this.#pending.size > 0
   }
@@ -135,20 +145,20 @@ export class RpcClient {
       const ticker = this.#startTicker()
       if (declared.lasts !== 'long-lived' && this.#alive++ === 0) ticker.ref()
       if (this.#established === undefined) this.#redial()
-      else if (declared.lasts === undefined) this.#sendSome()
+      else if (declared.lasts === undefined) this.#sendQueued()
       else this.#send(pending)
     })
   }
 
-  /** Gives up the call that has these arguments, because all its appends are aborted. */
+  /** Cancels the call with these arguments. Used when all of its appends have been aborted. */
   drop(args: unknown): void {
     for (const pending of this.#pending.values())
       if (pending.args === args) this.#fail(pending, toData(appendAborted(undefined, false)))
   }
 
   /**
-   * Returns a function that throws if the log has been replaced since this call, as by a restore, or if the token's limits have
-   * changed. A follower goes on within the new limits.
+   * Returns a function that throws if, since this call, the log has diverged or the token's limits have changed. For a
+   * follower it ignores changed limits, because the follower continues within the new ones.
    */
   guardLog(isFollower = false): () => void {
     const [before, changes] = [this.#divergence, this.#changesOfLimits]
@@ -158,8 +168,8 @@ export class RpcClient {
     }
   }
 
-  /** Makes a call that matters only to the present connection, and whose answer nobody needs. */
-  tell(name: string, given?: unknown): void {
+  /** Sends a call on the current connection only. It is never resent, and its response is ignored. */
+  sendOneWay(name: string, given?: unknown): void {
     this.#established?.channel.send(encode(KIND.call, this.#nextId(), [name, given]))
   }
 
@@ -168,12 +178,12 @@ export class RpcClient {
     return this.#lastId
   }
 
-  /** The error of a call that nobody has answered. */
+  /** The error for a call that got no response. */
   get silence(): ErrorData {
     return this.#dialer.silence()
   }
 
-  /** Returns the appends that have no outcomes yet, for another RPC client to send. So they count as sent. */
+  /** Returns the unanswered appends, so that another RPC client can send them. From then on they count as sent. */
   lendAppends(): Uint8Array[] {
     const appends = [...this.#pending.values()].filter(({ declared }) => declared === APPEND_CALL)
     for (const pending of appends) {
@@ -183,15 +193,16 @@ export class RpcClient {
     return appends.map(({ args }) => args as Uint8Array)
   }
 
-  /** The writer's engine, if it is in this process and has all appends so far. */
+  /** The writer's engine, if it is in this process and no earlier call is still waiting to be sent. */
   get directEngine(): Submissions['native'] {
     return this.#unsent.size === 0 ? (this.#direct?.native ?? null) : null
   }
 
+  /** Starts using a new connection, and resends the pending calls. */
   #use(established: Established): void {
     const { channel, peer } = established
     if (peer.hasDiverged === true) {
-      // All that waits depends on events that are gone.
+      // Every pending call may depend on events that no longer exist.
       this.onDiverged?.()
       this.#divergence = diverged(this.status.newest)
       for (const pending of this.#pending.values()) this.#fail(pending, this.#divergence)
@@ -207,28 +218,28 @@ export class RpcClient {
     this.#direct = direct?.native === null ? undefined : direct
     channel.receiver = {
       receive: (message) => this.#receive(message, established),
-      ended: () => this.#lose(established),
+      ended: () => this.#onDisconnect(established),
     }
-    // The listeners may make calls, which must not overtake those that wait.
+    // Notify later, because calls made by the listeners must not overtake the pending ones.
     if (hasOtherLimits !== false)
       queueMicrotask(() => {
         for (const listener of this.onLimitsChanged) listener()
       })
     if (!channel.isOpen) {
-      this.#lose(established)
+      this.#onDisconnect(established)
       return
     }
     for (const pending of this.#unsent)
       if (pending.declared.lasts === 'long-lived') this.#send(pending)
     for (const pending of this.#unsent) {
-      if (pending.declared.lasts !== undefined || this.#underWay < MAX_UNDER_WAY)
+      if (pending.declared.lasts !== undefined || this.#inFlight < MAX_IN_FLIGHT)
         this.#send(pending)
     }
     if (this.#isWatched) this.#startTicker()
     this.#changed()
   }
 
-  /** Ends the calls that depend on what the last token could see: those that were begun, and appends with conditions. */
+  /** Fails the calls that depend on what the previous token could see: those already sent, and conditional appends. */
   #failWithEarlierLimits(): void {
     this.#changesOfLimits++
     for (const pending of this.#pending.values()) {
@@ -244,7 +255,7 @@ export class RpcClient {
     this.info = status.info ?? this.info
   }
 
-  /** Searches for another node while this one does not follow its journal. */
+  /** Notifies the watchers. While the connected node is unhealthy, it also searches for a healthy one to move to. */
   #changed(): void {
     const established = this.#established
     if (established === undefined || this.status.problem === undefined) {
@@ -262,13 +273,14 @@ export class RpcClient {
     for (const listener of this.#listeners) listener()
   }
 
-  #lose(established: Established): void {
+  /** Handles a lost connection: queues its calls to be resent, and reconnects if necessary. */
+  #onDisconnect(established: Established): void {
     if (this.#established !== established) return
     this.#established = undefined
     this.#heartbeat = undefined
     this.#direct?.close()
     this.#direct = undefined
-    this.#underWay = 0
+    this.#inFlight = 0
     this.#unsent.clear()
     for (const pending of this.#pending.values()) {
       if (pending.isSent && pending.attempts > FREE_ATTEMPTS)
@@ -294,12 +306,12 @@ export class RpcClient {
         else this.#use(established)
       },
       (error: unknown) => {
-        // The next call tries again.
+        // The next call will try to connect again.
         this.#dialing = undefined
         this.#refusal = toData(error)
-        const mayPass = hasCode(error, 'ERR_DISK_FULL')
+        const isTransient = hasCode(error, 'ERR_DISK_FULL')
         for (const pending of this.#pending.values()) {
-          if (!mayPass || !pending.hasNoTimeout) this.#fail(pending, toData(error))
+          if (!isTransient || !pending.hasNoTimeout) this.#fail(pending, toData(error))
         }
         if (this.#pending.size > 0)
           void pause(REDIAL_MS).then(() => this.#established ?? this.#redial())
@@ -309,9 +321,9 @@ export class RpcClient {
     this.#changed()
   }
 
-  #sendSome(): void {
+  #sendQueued(): void {
     for (const pending of this.#unsent) {
-      if (this.#underWay >= MAX_UNDER_WAY) return
+      if (this.#inFlight >= MAX_IN_FLIGHT) return
       this.#send(pending)
     }
   }
@@ -328,7 +340,7 @@ export class RpcClient {
       if (bytes.length > maxBytes)
         throw limitExceeded(isAppend ? 'events' : 'value', 'bytes', maxBytes, bytes.length)
     } catch (error) {
-      // What a server passes on for a client may be anything.
+      // Fail only this call. A server may be relaying arguments from its own client, which can be anything.
       this.#settle(pending).reject(error)
       return
     }
@@ -336,7 +348,7 @@ export class RpcClient {
     pending.isSent = true
     const isRepeated = pending.attempts++ > 0
     pending.options.onSend?.()
-    if (pending.declared.lasts === undefined) this.#underWay++
+    if (pending.declared.lasts === undefined) this.#inFlight++
     if (direct === undefined) {
       established.channel.send(bytes as Buffer)
       return
@@ -346,7 +358,7 @@ export class RpcClient {
       this.#receive({ kind, id: pending.id, value }, established)
     direct.append(bytes).then(
       (outcomes) => answer(KIND.result, outcomes),
-      // A writer that closes ends the connection too.
+      // A closing writer also closes the connection, and the append is then resent to the next writer.
       (error: unknown) => toData(error).code !== 'ERR_CLOSED' && answer(KIND.error, toData(error)),
     )
   }
@@ -358,13 +370,14 @@ export class RpcClient {
       this.#takeStatus(value as Status)
       if (this.status.problem !== problem) this.#changed()
     } else if (kind === KIND.mark) takeMark(established.peer, value)
-    else if (kind === KIND.callback) void this.#answer(id, value as [number, never], established)
+    else if (kind === KIND.callback)
+      void this.#runCallback(id, value as [number, never], established)
     else {
       const pending = this.#pending.get(id)
       if (pending !== undefined && kind === KIND.result) this.#takeResult(pending, value)
       else if (pending !== undefined && kind === KIND.error)
         this.#takeError(pending, value as ErrorData)
-      this.#sendSome()
+      this.#sendQueued()
     }
   }
 
@@ -374,44 +387,47 @@ export class RpcClient {
       this.#settle(pending).resolve(result as never)
       return
     }
-    const sent = result as Uint8Array | WithEvents
+    const sent = result as Uint8Array | OutcomesWithEvents
     const outcomes = isUint8Array(sent) ? sent : sent[0]
     if (!isUint8Array(sent)) pending.options.readBack?.take(sent)
     this.#settle(pending).resolve(
       (pending.attempts > 1 ? outcomesAfterRetry(outcomes) : outcomes) as never,
     )
     if (this.peer.canResign && hasError(outcomes, 'ERR_POISONED')) this.#leavePoisoned()
-    else if (this.#dialer.hasAlternatives && OF_A_NODE.some((code) => hasError(outcomes, code)))
+    else if (this.#dialer.hasAlternatives && NODE_FAILURES.some((code) => hasError(outcomes, code)))
       this.#established?.channel.destroy()
   }
 
   #takeError(pending: PendingCall, error: ErrorData): void {
     const { ownHeader, attempts, declared, options } = pending
     const needsNewer = error.isUnknownCall === true && declared.since === undefined
-    if (this.peer.canResign && needsNewer) this.tell('resign')
+    if (this.peer.canResign && needsNewer) this.sendOneWay('resign')
     else if (ownHeader !== undefined && attempts === 1 && typeof error.horizon === 'number') {
-      // It has not run, and no other attempt exists.
+      // The writer rejected the call because this machine's clock is behind its deduplication horizon. The call has not
+      // run and has no other attempt, so it is safe to resend with a later time.
       pending.ownHeader = this.#headers.after(error.horizon, ownHeader)
       pending.attempts = 0
-      if (declared.lasts === undefined) this.#underWay--
+      if (declared.lasts === undefined) this.#inFlight--
       this.#send(pending)
     } else {
       const known = attempts > 1 && declared.writes !== undefined ? afterRetry(error) : error
       this.#reject(pending, known, options.signal?.aborted)
-      const isOfNode = declared.writes !== undefined && OF_A_NODE.includes(error.code as never)
-      if (isOfNode && this.#dialer.hasAlternatives) this.#established?.channel.destroy()
+      const isNodeFailure =
+        declared.writes !== undefined && NODE_FAILURES.includes(error.code as never)
+      if (isNodeFailure && this.#dialer.hasAlternatives) this.#established?.channel.destroy()
     }
   }
 
-  /** A writer that is poisoned writes nothing more. The next one recovers the log, and gets all further calls. */
+  /** Asks a poisoned writer to resign, since it cannot write any more. The next writer recovers the log. */
   #leavePoisoned(): void {
     const established = this.#established as Established
-    this.tell('resign')
+    this.sendOneWay('resign')
     established.channel.end()
-    this.#lose(established)
+    this.#onDisconnect(established)
   }
 
-  async #answer(
+  /** Runs a callback from the writer, and sends the reply. */
+  async #runCallback(
     id: number,
     [of, request]: [number, never],
     { channel }: Established,
@@ -425,7 +441,9 @@ export class RpcClient {
     }
   }
 
-  /** Stops a call. One that is under way may be done all the same, so its answer is waited for. */
+  /**
+   * Handles an aborted call. One that was already sent may still take effect, so it normally waits for its response.
+   */
   #stop(pending: PendingCall): void {
     const { signal, hasNoTimeout } = pending.options
     const reason: unknown = signal?.reason
@@ -438,16 +456,17 @@ export class RpcClient {
     else if (!pending.isSent || hasNoTimeout) this.#fail(pending, this.silence, true)
   }
 
+  /** Removes a call from the bookkeeping, and returns it for the caller to resolve or reject. */
   #settle(pending: PendingCall): PendingCall {
     if (!this.#pending.delete(pending.id)) return pending
     this.#unsent.delete(pending)
     if (pending.onAbort !== undefined) offAbort(pending.options.signal, pending.onAbort)
-    if (pending.isSent && pending.declared.lasts === undefined) this.#underWay--
+    if (pending.isSent && pending.declared.lasts === undefined) this.#inFlight--
     if (pending.declared.lasts !== 'long-lived' && --this.#alive === 0) this.#ticker?.unref()
     return pending
   }
 
-  /** Rejects a call that has no answer. */
+  /** Rejects a call that got no response. If it may have been executed, the error has `written: 'unknown'`. */
   #fail(pending: PendingCall, error: ErrorData, isAborted = false): void {
     this.#reject(pending, { ...error, written: pending.mayBeWritten && 'unknown' }, isAborted)
   }
@@ -455,12 +474,13 @@ export class RpcClient {
   #reject(pending: PendingCall, error: ErrorData, isAborted = false): void {
     if (pending.ownHeader !== undefined)
       this.#headers.settle(pending.ownHeader, error.written === 'unknown' ? 'unknown' : 'refused')
-    // The signal's reason cannot say that events may be hidden.
+    // An aborted call rejects with the signal's reason, unless it may have hidden events, which only our error can
+    // report.
     const isReason = isAborted && !(error.written && pending.declared.hides)
     this.#settle(pending).reject(isReason ? pending.options.signal?.reason : fromData(error))
   }
 
-  /** Whether the connection is pinged also while no call waits, so that `state` is true. */
+  /** Whether to ping the connection even while no call is pending, to keep `state` accurate. */
   get #isWatched(): boolean {
     return this.#established !== undefined && (this.#dialer.isNetwork || !!this.peer.node)
   }
@@ -491,19 +511,19 @@ export class RpcClient {
       if (pending.isSent) channel?.send(encode(KIND.stop, pending.id, undefined))
       this.#fail(pending, this.#dialer.silence())
     }
-    // A server of version 1 does not acknowledge uploads, so it seems silent for as long as they take.
+    // A version 1 server does not acknowledge uploads, so it appears silent for as long as they take.
     const isReplaceable = this.peer.version > 1 || hasAlternatives
     const limitMs = isReplaceable ? silenceLimitOf(timeoutMs) : timeoutMs
     if (isNetwork && (heartbeat?.silentMs ?? 0) >= limitMs) channel?.destroy()
     this.#changed()
   }
 
-  /** Lets calls wait less long from now on. */
+  /** Shortens the timeout of all calls, because the store is closing. */
   hurry(): void {
     this.#timeoutMs = Math.min(this.#timeoutMs, CLOSING_MS)
   }
 
-  /** Ends all calls with ERR_CLOSED, and the connection. */
+  /** Rejects all calls with ERR_CLOSED, and closes the connection. */
   async close(): Promise<void> {
     this.#closing.abort(closed())
     clearInterval(this.#ticker)

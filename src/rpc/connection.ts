@@ -1,4 +1,5 @@
-// The server's side of one RPC connection: runs its calls, as far as its permission allows.
+// The server's side of an RPC connection. It performs the handshake, checks permissions, runs calls, and limits the
+// memory that a slow or greedy client can hold.
 
 import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
 import {
@@ -37,53 +38,59 @@ import { StatusSender } from './status-sender.js'
 /** The size limit and the timeout of a handshake request. */
 export const HANDSHAKE_BYTES = 4096
 const HANDSHAKE_MS = 60_000
-/** Calls of a connection at a time. Each subscription, consumer and read model has one or two. */
+/** The limit on concurrent calls for each connection. Each subscription, consumer and projection uses one or two. */
 const MAX_CALLS = 16_384
-/** Reads of a connection that make batches at a time, and the unsent bytes from which on none begins. */
+/** How many reads of one connection may build batches at the same time. */
 const MAX_READING = 4
+/** No new batch is built while this many bytes are unsent. */
 const FULL_BYTES = 2 << 20
-/** Unsent bytes, and bytes of calls under way, from which on nothing more is taken from a connection. */
+/** The server stops reading from a connection whose unsent responses, or whose running calls, exceed this size. */
 const PAUSE_BYTES = 64 << 20
-/** What a connection may hold in answers and filters without a share of the server's memory. */
+/** How much a connection may hold in responses and filters before that counts against the server's memory budget. */
 const UNCOUNTED_BYTES = 8 << 20
-/** Unsent bytes of all connections of a token from which on each gets one batch at a time, and larger answers are counted. */
+/**
+ * Once all connections of a token have this many unsent bytes in total, each gets only one batch at a time, and smaller
+ * responses count against the budget too.
+ */
 const CROWDED_BYTES = 64 << 20
-/** The time that a connection has to take its last answers. */
-const LAST_MS = 2000
+/** How long a closing connection gets to finish its calls and deliver their responses. */
+const CLOSING_MS = 2000
 
-/** What a listener says of its connections. */
+/** The settings that a listener passes to each of its connections. */
 export interface ConnectionOptions {
   readonly open: StoreContext
-  /** The calls of the writer, by name. */
+  /** The writer's calls, by name. */
   readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
-  /** Reading calls of features, beside `READING_CALLS`. */
+  /** Reading calls that features add to `READING_CALLS`. */
   readonly moreReads?: Readonly<Record<string, ReadingRow>>
   /** The client's permission. */
   readonly right: Permission
-  /** The most bytes of a message. */
+  /** The size limit of a message. */
   readonly maxBytes: number
-  /** Set for clients on the network: these count for their appends, whatever they say. They read here too. */
+  /** Set for network clients, which also read through this connection. It overrides the settings in their appends. */
   readonly settings?: AppendSettings
-  /** The memory of all clients of a server. Large answers are reserved in it. */
+  /** The memory budget that all clients of a server share. Large responses reserve from it. */
   readonly memory?: MemoryBudget
-  /** The share of the client's token in a server. */
+  /** The server resources that the client's token is using. */
   readonly share?: Share
-  /** Throws if a handshake request is not that of a process of this directory. Returns what proves the same in return. */
+  /**
+   * Throws unless the request comes from a process of this directory. Returns the writer's own proof for the response.
+   */
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Set if the client has to prove that it has one of these keys. */
   readonly keys?: KeyRing | undefined
-  /** Called with the action of a call that was refused for the client's token, as a whole or for some of its appends. */
+  /** Called when a call, or some of its appends, is denied to the client's token. */
   readonly onForbidden?: ((action: string) => void) | undefined
-  /** Gives up the lock of a shared directory. */
+  /** Releases the writer lock of a shared directory. */
   resign?(): void
-  /** Ends the connection that a client has had before. Resolves when its calls have ended. */
+  /** Closes the client's previous connection, and resolves when its calls have ended. */
   replace?(client: string): Promise<void>
 }
 
 const mayBeLarge = (value: unknown): value is { readonly length: number } =>
   value instanceof Uint8Array || value instanceof EngineBytes || typeof value === 'string'
 
-/** An answer has the engine's bytes as its whole value, or as the last member of a list. */
+/** Frees the engine's memory in a response. Such bytes are either the whole value, or the last element of an array. */
 function releaseBytes(value: unknown): void {
   const bytes: unknown = Array.isArray(value) ? value.at(-1) : value
   if (bytes instanceof EngineBytes) bytes.batch.release()
@@ -99,7 +106,7 @@ interface Callback {
 }
 
 export class Connection implements Receiver {
-  /** Resolves when the connection has ended, and its calls too. */
+  /** Resolves when the connection is closed and all its calls have ended. */
   readonly done: Promise<void>
   readonly #channel: Channel
   readonly #options: ConnectionOptions
@@ -110,27 +117,27 @@ export class Connection implements Receiver {
   isEstablished = false
   #isClosing = false
   readonly #status: StatusSender
-  /** Until its first call, a client may ignore a status. */
+  /** Whether the client has made a call since the handshake. Until then, it may ignore a status. */
   #hasCalled = false
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
-  /** Bytes of the calls under way. A pause frees only those that pass. */
+  /** The size of the running calls. Long-lived ones are counted separately, because pausing does not make them end. */
   readonly #callBytes = { short: 0, longLived: 0 }
-  /** Holds the large answers that have not left, and the filters of long-lived calls. */
+  /** Reserves memory for large unsent responses, and for the filters of long-lived calls. */
   readonly #reservation: Reservation | undefined
   readonly #share: Share
-  /** What it has added to the unsent bytes of its share. */
+  /** This connection's contribution to `Share.unsentBytes`. */
   #sharedBytes = 0
   readonly #unwatch: (() => void)[] = []
   #onDone!: () => void
 
-  constructor(channel: Channel, terms: ConnectionOptions) {
+  constructor(channel: Channel, options: ConnectionOptions) {
     this.#channel = channel
-    this.#options = terms
-    this.#status = new StatusSender(terms.open)
-    this.#share = terms.share ?? new Share(false)
-    this.#reads = new Reads(terms.open.session, this.#share.turns, (work) => this.#whenRoom(work))
-    this.#reservation = terms.memory && new Reservation(terms.memory, this.#share)
+    this.#options = options
+    this.#status = new StatusSender(options.open)
+    this.#share = options.share ?? new Share(false)
+    this.#reads = new Reads(options.open.session, this.#share.turns, (work) => this.#whenRoom(work))
+    this.#reservation = options.memory && new Reservation(options.memory, this.#share)
     this.done = new Promise((resolve) => {
       this.#onDone = resolve
     })
@@ -145,7 +152,7 @@ export class Connection implements Receiver {
     }, HANDSHAKE_MS).unref()
   }
 
-  /** The bytes of its calls that will end by themselves. */
+  /** The size of the running calls, excluding long-lived ones. */
   get callBytes(): number {
     return this.#callBytes.short
   }
@@ -155,7 +162,7 @@ export class Connection implements Receiver {
       const [name, given] = value as CallMessage
       this.#hasCalled = this.isEstablished
       if (!this.isEstablished) void this.#handshake(id, name, given as HandshakeRequest)
-      // What a closing server does not answer is sent to the next one, in order.
+      // A closing server ignores new calls. The client resends them to the next server, in order.
       else if (!this.#isClosing) this.#run(id, value as CallMessage, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
     else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
@@ -210,8 +217,8 @@ export class Connection implements Receiver {
       this.#channel.maxBytes = maxBytes
       if (this.#channel.isOpen && this.#unwatch.length === 0) this.#watch(version)
     } catch (error) {
-      // A node that is behind says so, and a writer that wants other keys. Else it is a listener of another store, or one that
-      // closes. The client goes on to the next.
+      // Report the error if this node is behind the client, or if the keys do not match. Otherwise this listener
+      // belongs to another store or is closing, so just hang up, and the client tries the next one.
       const isBehind = isWriterUnavailable(error) && handshakeRequest.seen?.hasValues !== undefined
       if (!isBehind && !hasCode(error, 'ERR_KEY')) return this.#channel.destroy()
       this.#send(KIND.error, id, toData(error))
@@ -219,7 +226,7 @@ export class Connection implements Receiver {
     }
   }
 
-  /** Whether the client is a thread or process on this machine, which reads the files itself. */
+  /** Whether the client is a thread or process on this machine, which reads the store's files itself. */
   get #isLocal(): boolean {
     return this.#options.settings === undefined
   }
@@ -233,7 +240,7 @@ export class Connection implements Receiver {
   }
 
   #sendStatus(): void {
-    // Over the network, a new status goes before any message.
+    // Over the network, a changed status is sent ahead of any message, so a pong is enough to trigger it.
     if (!this.#isLocal) this.#send(KIND.pong, 0, null)
     else if (!this.#options.open.session.closed) this.#send(KIND.status, 0, this.#status.current())
   }
@@ -244,7 +251,9 @@ export class Connection implements Receiver {
     return status && encode(KIND.status, 0, status)
   }
 
-  /** Answers within the callback of the socket if the call needs no waiting, as most short reads do. */
+  /**
+   * Runs a call. If it does not have to wait, as most short reads do not, it is answered within the socket's callback.
+   */
   #run(id: number, message: CallMessage, isRepeated: boolean, bytes: number): void {
     const [name, given] = message
     const { calls, moreReads, resign } = this.#options
@@ -270,7 +279,7 @@ export class Connection implements Receiver {
   #admit(call: ServedCall): void {
     if (this.#calls.size > MAX_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
       throw overloaded(
-        `A connection may have ${MAX_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: end some, or connect once more.`,
+        `A connection may have ${MAX_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: close some, or open another connection.`,
       )
     }
     demand(this.#options.right, call.declared?.right ?? 'read', call.action)
@@ -310,10 +319,10 @@ export class Connection implements Receiver {
     this.#endCall(call)
   }
 
-  /** Returns the answer to a submission. */
+  /** Builds the response to a submission: its outcomes, and the stored events if the client asked for them. */
   #appended({ action, readBack }: ServedCall, outcomes: Uint8Array): unknown {
     const { open, onForbidden } = this.#options
-    // The engine refuses the appends of a limited token one by one, in their outcomes.
+    // The engine denies a limited token's appends individually, in their outcomes.
     if (open.isLimited && hasError(outcomes, 'ERR_FORBIDDEN')) onForbidden?.(action)
     const isWanted = Array.isArray(readBack) && this.#hasRoomForBytes()
     return isWanted ? withEvents(this.#reads, outcomes, readBack) : outcomes
@@ -334,17 +343,17 @@ export class Connection implements Receiver {
     this.#endIfDone()
   }
 
-  /** Refuses a large answer, or a long-lived call with large filters, for which the server has no memory. */
+  /** Reserves memory for a large response or large filters, and throws ERR_OVERLOADED if the budget is exhausted. */
   #reserve(answerBytes: number): void {
     if (this.#reservation?.growTo(this.#heldBytes(answerBytes)) !== false) return
     const { limit, used } = this.#options.memory as MemoryBudget
     throw overloaded(
-      `The clients of the server hold its ${limit} bytes for large calls and responses: try again later.`,
+      `Clients are using all ${limit} bytes that the server has for large calls and responses: try again later.`,
       used,
     )
   }
 
-  /** Ordinary batches and filters are not counted, so they are never refused. */
+  /** Returns the bytes to reserve. Ordinary batches and filters count as 0, so they are never rejected. */
   #heldBytes(answerBytes = 0): number {
     const bytes = this.#channel.unsentBytes + this.#callBytes.longLived + answerBytes
     const uncounted = this.#isCrowded ? FULL_BYTES : UNCOUNTED_BYTES
@@ -377,19 +386,19 @@ export class Connection implements Receiver {
     const { right } = this.#options
     if (right !== 'admin' && hasReserved(given as Uint8Array))
       demand(right, 'admin', APPENDING_RESERVED)
-    // An append is never stopped.
+    // Appends cannot be cancelled, so they get no signal.
     return open.writer.call(APPEND_CALL, given as Uint8Array)
   }
 
   #refuse(call: ServedCall, error: unknown): void {
     if (this.#isClosing && call.signal.aborted) return
-    // The store has closed. Later appends must not pass this one, so the connection takes nothing more.
+    // The store has closed. Close the connection instead of replying, so that later appends cannot overtake this one.
     if (hasCode(error, 'ERR_CLOSED') && this.#options.open.session.closed) void this.close()
     else this.#send(KIND.error, call.id, toData(error))
   }
 
   #send(kind: number, id: number, value: unknown): void {
-    // A call that a closing server has stopped has not ended for its caller.
+    // Send no result for a call that the closing server stopped. The client must resend it to the next server.
     if (
       kind === KIND.result &&
       this.#isClosing &&
@@ -430,7 +439,10 @@ export class Connection implements Receiver {
     return this.#reading < (this.#isCrowded ? 1 : MAX_READING) && this.#hasRoomForBytes()
   }
 
-  /** So a client that does not read costs no memory, however much it asks for. */
+  /**
+   * Runs a read once the client has received enough of the earlier responses. A client that stops reading therefore
+   * cannot fill the memory, however much it requests.
+   */
   #whenRoom<T>(work: () => T | Promise<T>): T | Promise<T> {
     if (this.#waitingForRoom.length > 0 || !this.#hasRoom())
       return new Promise<void>((go) => this.#waitingForRoom.push(go)).then(() => this.#read(work))
@@ -481,17 +493,20 @@ export class Connection implements Receiver {
     this.#endIfDone()
   }
 
-  /** Ends it at once, and stops its calls. */
+  /** Closes the connection at once, and stops its calls. */
   destroy(): Promise<void> {
     this.#channel.destroy()
     return this.done
   }
 
-  /** Takes no more calls, lets short ones finish, and stops the others, which the client makes again elsewhere. */
+  /**
+   * Closes gracefully: accepts no new calls, lets short ones finish, and stops long ones, which the client resends
+   * elsewhere.
+   */
   close(): Promise<void> {
     if (this.#isClosing) return this.done
     this.#isClosing = true
-    const timer = setTimeout(() => this.#channel.destroy(), LAST_MS)
+    const timer = setTimeout(() => this.#channel.destroy(), CLOSING_MS)
     void this.done.then(() => clearTimeout(timer))
     for (const [id, call] of this.#calls) if (call.mayLast) this.#stop(id)
     this.#endIfDone()
@@ -510,24 +525,25 @@ export class Connection implements Receiver {
 /** The connections of a listener. */
 export class Connections {
   readonly #all = new Set<Connection>()
-  /** The newest one of each client. */
-  readonly #ofClients = new Map<string, Connection>()
+  /** The newest connection of each client. */
+  readonly #byClient = new Map<string, Connection>()
 
-  add(channel: Channel, terms: ConnectionOptions): Connection {
+  add(channel: Channel, options: ConnectionOptions): Connection {
     let own: string | undefined
-    // Bytes of a connection that its client has given up may still come. They must not be run after those of the next one.
+    // Calls may still arrive on a connection that its client has abandoned. They must not run after those of the new
+    // one.
     const replace = async (client: string): Promise<void> => {
-      if (own !== undefined) throw new Error('greeted twice')
+      if (own !== undefined) throw new Error('the handshake was repeated')
       own = client
-      const before = this.#ofClients.get(client)
-      this.#ofClients.set(client, connection)
-      if (before !== undefined) await within(LAST_MS, before.destroy(), undefined)
+      const before = this.#byClient.get(client)
+      this.#byClient.set(client, connection)
+      if (before !== undefined) await within(CLOSING_MS, before.destroy(), undefined)
     }
-    const connection = new Connection(channel, { ...terms, replace })
+    const connection = new Connection(channel, { ...options, replace })
     this.#all.add(connection)
     void connection.done.then(() => {
       this.#all.delete(connection)
-      if (own !== undefined && this.#ofClients.get(own) === connection) this.#ofClients.delete(own)
+      if (own !== undefined && this.#byClient.get(own) === connection) this.#byClient.delete(own)
     })
     return connection
   }

@@ -1,4 +1,4 @@
-// Keeps a client informed of the nodes of its cluster.
+// Keeps a client's list of cluster nodes up to date.
 
 import { fromData, toData } from '../base/error-data.js'
 import { unlessAborted } from '../base/loop/abort.js'
@@ -7,12 +7,15 @@ import { CLUSTER_STATS } from '../log/calls.js'
 import type { RpcClient } from './client.js'
 import type { Endpoints } from './endpoints.js'
 
-/** As often as nodes report. */
+/** The time between refreshes, which matches how often nodes report. */
 export const DISCOVER_MS = 10_000
 const FORBIDDEN =
   "options.discover needs a token that may read the store's statistics, which a limited one may not: list the nodes' addresses instead, or use another token."
 
-/** Resolves when the nodes are known. Asks again at intervals and after each reconnection, until the client closes. */
+/**
+ * Resolves after loading the list of nodes. Refreshes it periodically and after each reconnection, until the client
+ * closes.
+ */
 export async function discoverNodes(
   rpc: RpcClient,
   endpoints: Endpoints,
@@ -25,14 +28,14 @@ export async function discoverNodes(
   const first = ask().catch((error: unknown) => {
     const data = toData(error)
     if (data.code === 'ERR_FORBIDDEN') throw fromData({ ...data, message: FORBIDDEN })
-    // A release without this call has no clusters.
+    // A server that lacks this call is too old to be part of a cluster.
     if (data.isUnknownCall !== true) throw error
   })
   await unlessAborted(first, signal)
 
-  /** Ends with the connection, because a call that waits for the next one keeps the process alive. */
+  /** Aborted when the connection is lost, because a call that waits for a reconnection would keep the process alive. */
   let connection: AbortController | undefined = new AbortController()
-  // After a failure, the nodes that are known stay.
+  // If a refresh fails, keep the current list.
   const refresh = (): void => void (connection && ask(connection.signal).catch(() => {}))
   const timer = setInterval(refresh, DISCOVER_MS).unref()
   rpc.watch(() => {

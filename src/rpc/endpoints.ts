@@ -1,4 +1,4 @@
-// The servers that a client knows and the addresses of their names, in the order in which it tries them.
+// The servers that a client can connect to and their IP addresses, in the order in which it tries them.
 
 import type { LookupAddress } from 'node:dns'
 import type { LookupFunction } from 'node:net'
@@ -7,14 +7,14 @@ import type { ClusterStats } from '../types/index.js'
 import { isServerUrl } from './address.js'
 
 /**
- * A node that is unreachable may be restarting. After this long, its address is more likely somebody else's.
+ * How long an unreachable node is kept, in case it is restarting. After that, its address may belong to someone else.
  */
 const FORGET_MS = 3_600_000
 
-/** What one attempt connects to. */
+/** The target of one connection attempt. */
 export interface Endpoint {
   readonly url: URL
-  /** At most one of each family. Node.js chooses among them, so a broken route for IPv6 costs no timeout. */
+  /** At most one address of each IP family. Node.js chooses between them, so a broken IPv6 route causes no timeout. */
   readonly addresses: readonly LookupAddress[]
 }
 
@@ -23,7 +23,7 @@ const keyOf = ({ url, addresses }: Endpoint): string =>
 
 export class Endpoints {
   readonly #given: readonly string[]
-  /** By URL, with the addresses that its name had last. */
+  /** Maps each URL to the addresses that its host name last resolved to. */
   #known: Map<string, readonly LookupAddress[]>
   #current: Endpoint | undefined
 
@@ -44,7 +44,7 @@ export class Endpoints {
     return this.#current !== undefined && keyOf(endpoint) === keyOf(this.#current)
   }
 
-  /** Resolves a URL's name again. New addresses come first, and the others keep their turn. */
+  /** Resolves a URL's host name again. New addresses come first, and the others keep their order. */
   async resolve(url: URL): Promise<Endpoint[]> {
     const found = await addressesOf(url)
     const before = this.#known.get(url.href)?.map(({ address }) => address)
@@ -55,7 +55,7 @@ export class Endpoints {
     return pairsOf(found).map((addresses) => ({ url, addresses }))
   }
 
-  /** Notes a connection. When it is lost, its endpoint comes last. */
+  /** Records a successful connection. Its endpoint moves to the end, so that others are tried first when it is lost. */
   use(endpoint: Endpoint): void {
     this.#current = endpoint
     this.#rotate(endpoint, 1)
@@ -77,18 +77,18 @@ export class Endpoints {
     this.#known = new Map(rotated([...this.#known], ([href]) => href === url.href))
   }
 
-  /** Replaces the discovered URLs with those that the connected node reports. The given ones stay. */
+  /** Replaces the discovered URLs with those that the connected node reports. The configured URLs are always kept. */
   learn({ node, nodes }: Pick<ClusterStats, 'node' | 'nodes'>): void {
     const current = (this.#current as Endpoint).url
     const time = nodes.find(({ id }) => id === node)?.reportedAt ?? 0
-    // Other nodes come before the connected one, and that before those that are unreachable.
+    // Order: other live nodes (0), the connected node (1), unreachable nodes (2).
     const ranks = new Map<string, number>()
     for (const { id, url = '', away, reportedAt } of nodes) {
       if (!isServerUrl(url) || !URL.canParse(url) || (away && time - reportedAt > FORGET_MS))
         continue
       const { href, protocol } = new URL(url)
       if (current.protocol === 'https:' && protocol !== 'https:') continue
-      // A node that was made again has the URL of the one that it replaces.
+      // A recreated node has the same URL as the dead one that it replaces, and the live one counts.
       if (!away || !ranks.has(href)) ranks.set(href, away ? 2 : Number(id === node))
     }
     ranks.set(current.href, 1)
@@ -99,7 +99,7 @@ export class Endpoints {
   }
 }
 
-/** Asks the system as net.connect() would. */
+/** Resolves a host name as net.connect() would. */
 function addressesOf({ hostname }: URL): Promise<LookupAddress[]> {
   const dns = getBuiltinModule('node:dns')
   const hints = platform === 'win32' ? 0 : dns.ADDRCONFIG
@@ -116,7 +116,7 @@ const familiesOf = (all: readonly LookupAddress[]): LookupAddress[][] =>
     all.filter((one) => one.family === family),
   )
 
-/** One address of each family counts as one machine, as with localhost. */
+/** Pairs up IPv4 and IPv6 addresses. A pair counts as one machine, as it does for localhost. */
 function pairsOf(all: readonly LookupAddress[]): LookupAddress[][] {
   const families = familiesOf(all)
   const length = Math.max(0, ...families.map((family) => family.length))
@@ -125,7 +125,7 @@ function pairsOf(all: readonly LookupAddress[]): LookupAddress[][] {
   )
 }
 
-/** Leads a socket to an endpoint. The URL keeps its name, which TLS verifies. */
+/** Returns a DNS lookup that sends a socket to this endpoint. The URL keeps its host name, which TLS verifies. */
 export function lookupOf({ addresses }: Endpoint): LookupFunction {
   const { address, family } = addresses[0] as LookupAddress
   return (_name, { all }, answer) =>

@@ -1,6 +1,7 @@
-// The streams that a client begins to read in one tick. They travel in groups, so that the server answers many from one reused
-// buffer. An answer is one byte string: for each read a u32 with the length of its first batch, then the batches. A length of 0
-// says that the read has to be made alone: it failed, would wait, or found no room.
+// Batches the stream reads that a client starts in one tick, so that the server can answer many from one pooled buffer.
+//
+// The response is one byte string: a u32 for each read with the length of its first batch, followed by the batches. A
+// length of 0 means that the read failed, would block or did not fit, and must be sent separately.
 import { hasCode } from '../base/errors.js'
 import { TickGroups } from '../base/loop/tick-groups.js'
 import { AnswerBuffer, groupBudget } from './answer-buffer.js'
@@ -8,14 +9,17 @@ import type { RpcClient } from './client.js'
 import type { EngineBytes } from './messages.js'
 import type { Reads } from './open-reads.js'
 
-/** With several groups under way, client and server work at the same time. */
+/** Groups are small so that several are in flight, which lets client and server work in parallel. */
 const MAX_READS = 16
 const LENGTH_BYTES = 4
 
-/** Errors of the group as such. An older server may be on the other end by now. */
-const OF_GROUP = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+/**
+ * Errors that concern the group itself, so its reads are retried separately. The client may have reconnected to an
+ * older server, for example.
+ */
+const GROUP_FAILURES = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
 
-/** The reads, and their specs one after the other. */
+/** The id and spec length of each read, and their concatenated specs. */
 export type Group = readonly [sizes: readonly [id: number, specBytes: number][], specs: Uint8Array]
 
 interface PendingRead {
@@ -33,7 +37,9 @@ export class GroupedReads {
     this.#rpc = rpc
   }
 
-  /** Returns the first batch of a read, or undefined if it has to be read alone. */
+  /**
+   * Resolves with the first batch of a read. Returns or resolves with undefined if the read must be sent separately.
+   */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
     if (this.#rpc.peer.version < 2 || this.#groups.goesAlone()) return undefined
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
@@ -56,14 +62,14 @@ export class GroupedReads {
       },
       (error: unknown) => {
         for (const { resolve, reject } of group)
-          if (OF_GROUP.some((code) => hasCode(error, code))) resolve(undefined)
+          if (GROUP_FAILURES.some((code) => hasCode(error, code))) resolve(undefined)
           else reject(error)
       },
     )
   }
 }
 
-/** The server's side. A read that fails is left out, so that its error reaches only its own caller. */
+/** The server's side. A failed read is left out, so that its error reaches only its own caller. */
 export async function answerGroup(reads: Reads, [sizes, specs]: Group): Promise<EngineBytes> {
   const group = sizes.slice(0, MAX_READS)
   const buffer = new AnswerBuffer()

@@ -9,23 +9,27 @@ import { encode, KIND, VERSION } from './messages.js'
 
 export interface HandshakeRequest {
   readonly version: number
-  /** Between processes of a directory: the secret from `LINK`, and what distinguishes the directory from its copies. */
+  /** For local connections, the secret from `LINK`. */
   readonly secret?: string
+  /** For local connections, an identity that distinguishes the directory from its copies. */
   readonly directory?: string
-  /** From a process with keys. The response has nothing but the writer's, and the handshake is then repeated with MACs. */
+  /**
+   * Sent by a process with keys. The writer replies with only its own challenge, and the handshake is repeated with
+   * MACs.
+   */
   readonly challenge?: Challenge
-  /** Over the network: a random word that is the same for all connections of a client. */
+  /** For network connections, a random id that is the same for all connections of a client. */
   readonly client?: string
   readonly seen?: Seen | undefined
 }
 
-/** What a client has seen over its last connection. A client of version 1 names only the event. */
+/** The newest state that a client saw on its previous connection. A version 1 client sends only `newest` and `hash`. */
 export interface Seen extends Pick<Status, 'newest' | 'hash'> {
   /** The deletion epoch. */
   readonly forgettings?: number
   readonly expiries?: number
   readonly node?: string | undefined
-  /** Whether it has read or written values. */
+  /** Whether the client has read or written state values. */
   readonly hasValues?: boolean
 }
 
@@ -34,20 +38,23 @@ export function seenOf(status: Status, { node }: Peer, hasValues: boolean): Seen
   return { newest, hash, forgettings, expiries, node, hasValues }
 }
 
-/** What a client has to know at once of a server's engine. It comes before all answers that are as new. */
+/**
+ * The state of a server's log that a client needs without making a call. It is sent ahead of any response that reflects
+ * it.
+ */
 export interface Status {
   readonly newest: number
-  /** The first bytes of that event's link, if they are known. */
+  /** The first bytes of the newest event's chain hash, if they are known. */
   readonly hash?: string | undefined
   /** The deletion epoch. */
   readonly forgettings: number
   readonly expiries: number
   readonly hasExpired: boolean
-  /** Older servers leave it out. */
+  /** Older servers omit this. */
   readonly hasLost?: boolean | undefined
-  /** The store's id and state as JSON, if that has changed. */
+  /** The store's id and state as JSON, sent only if that has changed. */
   readonly info?: string | undefined
-  /** Set while a node does not follow its journal. */
+  /** Set while a node is not following its journal. */
   readonly problem?: string | undefined
 }
 
@@ -57,23 +64,27 @@ export interface HandshakeResponse {
   readonly right: Permission
   /** Whether the client's token is limited to some events. */
   readonly isLimited?: boolean | undefined
-  /** A digest of these limits. Older servers leave it out. */
+  /** A digest of the token's limits. Older servers omit it. */
   readonly limits?: string | undefined
   readonly status: Status & { readonly info: string }
-  /** Between processes of a directory: the proof from `LINK`, and the key for threads of the writer's own process. */
+  /** For local connections, the proof from `LINK`. */
   readonly proof?: string | undefined
+  /** The key with which threads of the writer's own process attach to its engine. */
   readonly key?: string | undefined
-  /** The id of the node, if the store is one. */
+  /** The node's id, if the store is a node. */
   readonly node?: string | undefined
-  /** Whether it gives up the lock when it is asked for it. */
+  /** Whether the writer releases its lock on request. */
   readonly canResign?: boolean
-  /** Whether the log lacks the event that the client has seen last, as after a restore. */
+  /** Whether the log lacks the newest event that the client has seen, as after a restore. */
   readonly hasDiverged?: boolean
-  /** The contended keys. A client on the network is told of none, and learns of its own with its loads. Older writers leave it out. */
+  /**
+   * The keys that are currently contended. Network clients get none, and learn of contention through their loads. Older
+   * writers omit this.
+   */
   readonly marks?: readonly string[]
 }
 
-/** The other side of a channel. Its marks follow the messages of the kind `mark`. */
+/** The other side of a channel. Messages of the kind `mark` keep its `marks` up to date. */
 export interface Peer extends Omit<HandshakeResponse, 'marks'> {
   readonly marks?: Set<string>
 }
@@ -84,7 +95,7 @@ export function takeMark({ marks }: Peer, value: unknown): void {
   else marks?.delete(mark)
 }
 
-/** A channel whose other side has answered. */
+/** A channel that has completed its handshake. */
 export interface Established {
   readonly channel: Channel
   readonly peer: Peer
@@ -112,7 +123,10 @@ export async function localHandshake(
   return handshake(channel, handshakeRequest, signal)
 }
 
-/** Performs the handshake. Returns undefined if the channel ends before it answers, and rejects if it refuses. */
+/**
+ * Performs the handshake. Returns undefined if the channel closes without a response, and rejects if the server
+ * refuses.
+ */
 export function handshake(
   channel: Channel,
   handshakeRequest: Omit<HandshakeRequest, 'version'>,
@@ -128,7 +142,7 @@ export function handshake(
           peer = marks === undefined ? response : { ...response, marks: new Set(marks) }
           return resolve({ channel, peer })
         }
-        // It has come before the client listens.
+        // A mark can arrive before the client has installed its own receiver.
         if (kind === KIND.mark && peer !== undefined) return takeMark(peer, value)
         if (kind === KIND.error) reject(fromData(value as ErrorData))
         if (kind !== KIND.status) channel.destroy()

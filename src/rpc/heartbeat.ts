@@ -1,16 +1,16 @@
-// Watches one connection of a client: pings it, and counts how long it has been silent.
+// Pings a client's connection, and measures how long it has been silent.
 import { Liveness } from '../base/loop/liveness.js'
 import type { Channel } from './channel.js'
 import { encode, KIND } from './messages.js'
 
-/** What waits on a connection. */
+/** What is waiting on a connection, which determines how often it is pinged. */
 export type Load = 'calls' | 'followers' | 'nothing'
 
-/** The time between pings. Calls do not wait for a tick to find a dead connection. */
+/** The time between pings. While calls are waiting, every tick sends one, to detect a dead connection quickly. */
 const PING_MS: Readonly<Record<Load, number>> = { calls: 0, followers: 2000, nothing: 10_000 }
 
 export class Heartbeat {
-  /** How long a ping has been without any bytes in reply. */
+  /** How long no bytes have arrived since a ping was sent. */
   silentMs = 0
   readonly #channel: Channel
   readonly #liveness = new Liveness()
@@ -21,14 +21,14 @@ export class Heartbeat {
     this.#channel = channel
   }
 
-  /** Returns whether bytes have come since the last tick. A server acknowledges uploads, so these count too. */
+  /** Returns whether bytes have arrived since the last tick. The server acknowledges uploads, so those count too. */
   tick(tickMs: number, load: Load): boolean {
     const received = this.#channel.receivedBytes
     const hasProgressed = this.#liveness.tick({ received, sent: 0 }, tickMs)
     if (hasProgressed) this.#awaitsReply = false
     this.silentMs = this.#awaitsReply ? this.silentMs + tickMs : 0
     this.#sincePingMs += tickMs
-    // Also while bytes come, so that the server gets pings from a client in a long download.
+    // Ping even while bytes are arriving, so that the server hears from the client during a long download.
     if (this.#sincePingMs >= PING_MS[load]) {
       this.#channel.send(encode(KIND.ping, 0, null))
       this.#sincePingMs = 0

@@ -1,14 +1,14 @@
-// The encoding of RPC messages. docs/internals/rpc.md has the layout, and what each kind means.
+// Encodes and decodes RPC messages. docs/internals/rpc.md specifies the layout and the kinds.
 import { isDate, isUint8Array } from 'node:util/types'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import type { NativeBatch } from '../native/binding.js'
 
-/** The newest version of the RPC protocol. Both sides name theirs, and use the smaller one. */
+/** The newest version of the RPC protocol. The two sides use the lower of their versions. */
 export const VERSION = 4
 
 export const KIND = {
   call: 1,
-  /** A call that was sent before, over a connection that was lost. */
+  /** A call that is resent after a lost connection. */
   repeat: 2,
   stop: 3,
   result: 4,
@@ -19,23 +19,26 @@ export const KIND = {
   status: 9,
   ping: 10,
   pong: 11,
-  /** A key has become contended, or is so no more. */
+  /** A key has become contended, or is no longer contended. */
   mark: 12,
 } as const
 
 export interface Message {
   readonly kind: number
-  /** The number of the call or callback request that it belongs to. */
+  /** The id of the call or callback that the message belongs to. */
   readonly id: number
   readonly value: unknown
-  /** Its length. */
+  /** The length of the encoded message. */
   readonly bytes: number
 }
 
 const AT = { length: 0, kind: 4, id: 8, textLength: 12 } as const
 const HEADER = 16
 
-/** The location of a value that JSON has no form for, and which: a number of bytes, a date, or undefined. */
+/**
+ * A value that JSON cannot represent, and its path. A number is a byte string's length, a string is a date, and null is
+ * undefined.
+ */
 type Patch = readonly [path: readonly (string | number)[], what: number | string | null]
 
 /** Bytes that are copied from the engine straight into a message. They are decoded as a `Uint8Array`. */
@@ -49,7 +52,7 @@ export class EngineBytes {
   }
 }
 
-/** Replaces what JSON cannot express by null, and lists it. */
+/** Copies a value for JSON. Anything that JSON cannot represent is replaced by null, and recorded as a patch. */
 class Flattener {
   readonly patches: Patch[] = []
   readonly parts: (Uint8Array | EngineBytes)[] = []
@@ -67,7 +70,7 @@ class Flattener {
       this.parts.push(one)
       return this.#patch(one.length)
     }
-    // Asking Node.js whether something is a date takes longer than all the rest.
+    // Check the prototype first, because isDate() costs more than everything else here.
     if (Object.getPrototypeOf(one) !== Object.prototype && isDate(one))
       return this.#patch(one.toISOString())
     const copy: Record<string, unknown> = { ...one }
@@ -113,7 +116,10 @@ export function encode(
   return bytes
 }
 
-/** Turns an encoded call into its repetition. The bytes of the first one may still be on their way, so they stay. */
+/**
+ * Returns an encoded call with the kind `repeat`. It makes a copy, because the original may still be queued for
+ * writing.
+ */
 export function asRepeat(call: Buffer): Buffer {
   if (call.readUInt32LE(AT.kind) === KIND.repeat) return call
   const copy = Buffer.from(call)
@@ -121,7 +127,7 @@ export function asRepeat(call: Buffer): Buffer {
   return copy
 }
 
-/** Decodes one message. Bytes in its value are views of the given ones. Throws if it is malformed. */
+/** Decodes one message. Byte strings in its value are views of `bytes`. Throws if it is malformed. */
 export function decode(bytes: Buffer): Message {
   let end = HEADER + bytes.readUInt32LE(AT.textLength)
   const root = parseJson(bytes.toString('utf8', HEADER, end)) as [unknown, Patch[]]
@@ -131,7 +137,7 @@ export function decode(bytes: Buffer): Message {
       holder = holder[key] as typeof holder
       key = next
       if (!Object.hasOwn(holder, key))
-        throw new RangeError('a message names a member that it lacks')
+        throw new RangeError('a message patches a member that does not exist')
     }
     if (typeof what === 'number') {
       if (!(what >= 0 && end + what <= bytes.length))
@@ -148,27 +154,25 @@ export function decode(bytes: Buffer): Message {
   }
 }
 
-/** Cuts a stream of bytes into messages. */
+/** Splits a byte stream into messages. */
 export class Splitter {
-  /** The most bytes of a message. */
+  /** The size limit of a message. */
   limit: number
   #parts: Buffer[] = []
   #bytes = 0
-  /** Bytes from which on the first message, or its length, is there. */
+  /** How many bytes are needed to complete the next header or message. */
   #needed = HEADER
 
   constructor(limit: number) {
     this.limit = limit
   }
 
-  /** The bytes of a message that is not complete yet. */
+  /** The bytes received so far of an incomplete message. */
   get partialBytes(): number {
     return this.#bytes
   }
 
-  /**
-   * Adds bytes, and calls back with each message that is complete by now. Throws if one is malformed or too long.
-   */
+  /** Adds bytes, and calls `onMessage` for each complete message. Throws if one is malformed or too long. */
   add(chunk: Buffer, onMessage: (bytes: Buffer) => void): void {
     this.#parts.push(chunk)
     this.#bytes += chunk.length

@@ -1,4 +1,4 @@
-// Makes connections to a server, or to one of several nodes.
+// Connects to a server, or to one of several nodes, with retries and failover.
 
 import type { IncomingMessage } from 'node:http'
 import type { LookupFunction, Socket } from 'node:net'
@@ -19,17 +19,17 @@ import { type Established, type HandshakeRequest, handshake, type Seen } from '.
 import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
 const TIMEOUT_MS = 30_000
-/** The time for one try to connect, if it is the only address and if there are others. */
+/** The timeout of one connection attempt, depending on whether there are other addresses to try. */
 const CONNECT_MS = { alone: 10_000, amongOthers: 4000 } as const
-/** The first and the longest pause between two tries. */
+/** The first and the longest backoff between attempts. */
 const PAUSES_MS = [20, 2000] as const
-/** The time that the server has to confirm the end of a connection. The process stays alive meanwhile. */
+/** How long the server has to confirm that a connection is closed. The process stays alive meanwhile. */
 const CLOSE_MS = 1000
-/** The most bytes of a refusal that are read. */
+/** How much of an error response is read. */
 const REFUSAL_BYTES = 4096
-/** The codes of OpenSSL for a certificate that no known authority has signed. */
+/** OpenSSL's error codes for a certificate that no trusted authority has signed. */
 const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/
-const NO_TLS = 'it does not speak TLS, so its address may begin with http://'
+const NO_TLS = 'it does not speak TLS, so try an address that begins with http://'
 const SILENT = 'it does not answer'
 
 export interface Servers
@@ -39,10 +39,10 @@ export interface Servers
   readonly urls: readonly URL[]
 }
 
-const mayPass = (error: unknown): boolean =>
+const isTransient = (error: unknown): boolean =>
   hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')
 
-/** Servers say it only in words. */
+/** Servers have no error code for an expired token, so this matches their message. */
 const isExpiredToken = (error: unknown): boolean =>
   hasCode(error, 'ERR_FORBIDDEN') && /\btoken\b.* has expired/.test(messageOf(error))
 
@@ -53,22 +53,22 @@ export class NetworkDialer implements Dialer {
   readonly isNetwork = true
   readonly canTakeOver = false
   readonly endpoints: Endpoints
-  /** The server that is connected, or was tried last. */
+  /** The server that is connected, or was last tried. */
   url: URL
-  readonly #to: Servers
+  readonly #servers: Servers
   readonly #Socket: typeof WebSocket = loadWebSocket()
   readonly #client = crypto.randomUUID()
   #storeId: string | undefined
   #connectedAt = 0
-  /** The connections in a row that have ended soon. */
+  /** How many connections in a row were lost soon after they were made. */
   #shortLived = 0
-  /** Why the last try has failed. */
+  /** Why the last attempt failed. */
   #failure: ErrorData | undefined
-  /** Why each server has failed last, since the last connection. */
+  /** The latest error of each server, since the last successful connection. */
   readonly #reasons = new Map<string, string>()
 
   constructor(to: Servers) {
-    this.#to = to
+    this.#servers = to
     this.url = to.urls[0] as URL
     this.endpoints = new Endpoints(to.urls)
     this.timeoutMs = to.timeoutMs ?? TIMEOUT_MS
@@ -85,9 +85,9 @@ export class NetworkDialer implements Dialer {
   async dial(signal: AbortSignal, seen: Seen): Promise<Established> {
     this.#failure = unreachable(
       this.url.href,
-      'the connection has ended, and no new one is made yet',
+      'the connection was lost, and has not been restored yet',
     )
-    // Connections that keep ending at once are not made again at full speed.
+    // Back off if connections keep being lost at once.
     this.#shortLived = now() - this.#connectedAt < PAUSES_MS[1] ? this.#shortLived + 1 : 0
     if (this.#shortLived > 1) await pause(Math.min(this.#shortLived, 10) * PAUSES_MS[0])
     let renewedBy: number | undefined
@@ -95,9 +95,9 @@ export class NetworkDialer implements Dialer {
       try {
         return await this.tryEach(signal, seen)
       } catch (error) {
-        if (mayPass(error)) continue
-        // A function may keep its token a little longer than the server's clock allows.
-        if (typeof this.#to.token !== 'function' || !isExpiredToken(error)) throw error
+        if (isTransient(error)) continue
+        // A token function may cache a token slightly longer than the server's clock allows, so retry for a while.
+        if (typeof this.#servers.token !== 'function' || !isExpiredToken(error)) throw error
         renewedBy ??= now() + this.timeoutMs
         if (now() >= renewedBy) throw error
         this.#failure = toData(error)
@@ -105,16 +105,17 @@ export class NetworkDialer implements Dialer {
     }
   }
 
-  /** Tries each server once. A node that does not follow its journal is taken only if no other one answers. */
+  /** Tries each server once. A node that is not following its journal is used only if no healthy one responds. */
   async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Established> {
     let degraded: { readonly established: Established; readonly endpoint: Endpoint } | undefined
     let failure: unknown
     const fail = (url: URL, error: unknown): void => {
-      // Another node may know a token that one has refused, as while their files of tokens are being changed.
-      if (failure === undefined || mayPass(error)) failure = error
+      // Prefer a transient error, so that dialling continues. A token that one node rejects may work on another, for
+      // example while their token files are being updated.
+      if (failure === undefined || isTransient(error)) failure = error
       if (signal?.aborted) return
       this.url = url
-      if (mayPass(error)) this.#noteFailure(url, error)
+      if (isTransient(error)) this.#noteFailure(url, error)
     }
     for await (const endpoint of this.#resolveEach(signal, fail)) {
       try {
@@ -133,14 +134,14 @@ export class NetworkDialer implements Dialer {
     throw failure
   }
 
-  /** Resolves each name when its turn comes, so that a slow one delays none before it. */
+  /** Resolves each host name only when it is needed, so that a slow lookup does not delay the earlier servers. */
   async *#resolveEach(
     signal: AbortSignal | undefined,
     onFailure?: (url: URL, error: Error) => void,
   ): AsyncGenerator<Endpoint> {
     for (const url of this.endpoints.urls) {
       if (signal?.aborted) return
-      yield* await this.#inTime(signal, async (stop) => {
+      yield* await this.#withTimeout(signal, async (stop) => {
         try {
           return await unlessAborted(this.endpoints.resolve(url), stop)
         } catch (error) {
@@ -152,7 +153,9 @@ export class NetworkDialer implements Dialer {
     }
   }
 
-  /** Names the reason of each server. Otherwise one that is down would hide why another one refuses. */
+  /**
+   * Collects the errors of all servers in one message. Otherwise a server that is down would hide why another refuses.
+   */
   #noteFailure(url: URL, error: unknown): void {
     this.#reasons.set(url.href, messageOf(error))
     const message = [...new Set(this.#reasons.values())].join(' ')
@@ -172,9 +175,10 @@ export class NetworkDialer implements Dialer {
     for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
       signal.throwIfAborted()
       for await (const endpoint of this.#resolveEach(signal)) {
-        // A single address may be that of a load balancer.
+        // Skip the current endpoint, unless it is the only one: it may be a load balancer.
         if (this.hasAlternatives && this.endpoints.isCurrent(endpoint)) continue
-        // Without the client's id, this replaces no connection. A node answers only when it has caught up.
+        // Omit the client's id, so that this probe does not replace the current connection. A healthy node responds
+        // only once it has caught up.
         const established = await this.#connect(endpoint, signal, { seen }).catch(() => undefined)
         established?.channel.destroy()
         signal.throwIfAborted()
@@ -186,8 +190,8 @@ export class NetworkDialer implements Dialer {
     }
   }
 
-  /** Runs a step of connecting, with a signal that also ends at its timeout. */
-  async #inTime<T>(
+  /** Runs one step of connecting, with a signal that is also aborted at the connect timeout. */
+  async #withTimeout<T>(
     signal: AbortSignal | undefined,
     step: (stop: AbortSignal) => Promise<T>,
   ): Promise<T> {
@@ -195,8 +199,11 @@ export class NetworkDialer implements Dialer {
     const stop = new AbortController()
     const abort = (): void => stop.abort()
     const usualMs = this.hasAlternatives ? CONNECT_MS.amongOthers : CONNECT_MS.alone
-    const timer = setTimeout(abort, this.#to.connectTimeoutMs ?? Math.min(usualMs, this.timeoutMs))
-    // The first try is what the program waits for. Later ones are made for calls, which keep it alive themselves.
+    const timer = setTimeout(
+      abort,
+      this.#servers.connectTimeoutMs ?? Math.min(usualMs, this.timeoutMs),
+    )
+    // Only the first connection keeps the process alive. During a reconnection, the pending calls do that themselves.
     if (this.#storeId !== undefined) timer.unref()
     onAbort(signal, abort)
     try {
@@ -213,27 +220,28 @@ export class NetworkDialer implements Dialer {
     request: Omit<HandshakeRequest, 'version'>,
   ): Promise<Established> {
     const { url } = endpoint
-    return this.#inTime(signal, async (stop) => {
+    return this.#withTimeout(signal, async (stop) => {
       const channel = await this.#open(endpoint, await this.#token(url, stop), stop)
       const established = await handshake(channel, request, stop).catch((error: unknown) => {
         throw fromData(unreachable(url.href, messageOf(error)))
       })
-      if (established !== undefined) return this.#ofSameStore(established, url)
+      if (established !== undefined) return this.#checkSameStore(established, url)
       throw fromData(unreachable(url.href, SILENT))
     })
   }
 
-  /** A function that fails counts as an outage, because the service that issues tokens may have one. */
+  /**
+   * Returns the token. A failing token function counts as an outage, because the service that issues tokens may be
+   * down.
+   */
   async #token(url: URL, signal: AbortSignal): Promise<string | undefined> {
-    const { token } = this.#to
+    const { token } = this.#servers
     if (typeof token !== 'function') return token
     let given: unknown
     try {
       given = await unlessAborted(Promise.resolve(token()), signal)
     } catch (cause) {
-      const problem = signal.aborted
-        ? 'has not returned in time'
-        : `has failed: ${messageOf(cause)}`
+      const problem = signal.aborted ? 'did not return in time' : `failed: ${messageOf(cause)}`
       const message = `No connection to ${url.href} was made, because options.token() ${problem}`
       throw Object.assign(fromData({ ...unreachable(url.href, ''), message }), { cause })
     }
@@ -242,7 +250,7 @@ export class NetworkDialer implements Dialer {
 
   #open(endpoint: Endpoint, token: string | undefined, signal: AbortSignal): Promise<Channel> {
     const { url } = endpoint
-    const { ca, cert, key } = this.#to
+    const { ca, cert, key } = this.#servers
     let raw: Socket
     const options: ClientOptions & { closeTimeout: number; lookup: LookupFunction } = {
       headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
@@ -252,7 +260,8 @@ export class NetworkDialer implements Dialer {
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES,
       closeTimeout: CLOSE_MS,
-      // Masks guard proxies against pages in browsers. Without one, no byte has to be touched.
+      // Masking protects proxies from scripts in browsers, which does not apply here. A zero mask saves a pass over the
+      // data.
       generateMask: (mask) => void mask.fill(0),
       finishRequest(request) {
         request.on('socket', (own) => {
@@ -267,12 +276,12 @@ export class NetworkDialer implements Dialer {
       onAbort(signal, () => socket.terminate())
       socket.on('open', () => resolve(new Channel(overWebSocket(socket, raw), NETWORK_MAX_BYTES)))
       socket.on('unexpected-response', async (_, response) => {
-        reject(refusalOf(url, response, await problemIn(response), token !== undefined))
+        reject(errorForResponse(url, response, await problemIn(response), token !== undefined))
         socket.terminate()
       })
       socket.on('error', (error: NodeJS.ErrnoException) => {
         const { message, code = '' } = error
-        const advice = UNTRUSTED.test(code) ? ' (options.ca takes a certificate to trust)' : ''
+        const advice = UNTRUSTED.test(code) ? ' (pass a certificate to trust in options.ca)' : ''
         const reason = code === 'EPROTO' ? NO_TLS : `${message || code}${advice}`
         const refusal = certificateRefusal(url.href, error, raw, cert)
         reject(fromData(refusal ?? unreachable(url.href, signal.aborted ? SILENT : reason)))
@@ -280,7 +289,7 @@ export class NetworkDialer implements Dialer {
     })
   }
 
-  #ofSameStore(established: Established, url: URL): Established {
+  #checkSameStore(established: Established, url: URL): Established {
     const { id } = parseJson(established.peer.status.info) as Info
     this.#storeId ??= id
     if (id === this.#storeId) return established
@@ -292,18 +301,20 @@ export class NetworkDialer implements Dialer {
   async close(): Promise<void> {}
 }
 
-/** Yields growing pauses. They vary by chance, so that the clients of a server that is back do not all come at once. */
+/**
+ * Yields exponentially growing pauses with jitter, so that clients do not all reconnect at once when a server returns.
+ */
 function* backoff(firstMs: number): Generator<number, never> {
   for (let ms = firstMs; ; ms = Math.min(2 * ms, PAUSES_MS[1])) yield ms * (0.5 + Math.random() / 2)
 }
 
-/** The body with which a server of Tetralog refuses a request. */
+/** The body of a Tetralog server's error response. */
 interface Problem {
   readonly code: string
   readonly detail: string
 }
 
-/** Returns undefined if the response is somebody else's, such as a proxy's. */
+/** Parses an error response. Returns undefined if it did not come from Tetralog, but from a proxy, for example. */
 async function problemIn(response: IncomingMessage): Promise<Problem | undefined> {
   if (!response.headers['content-type']?.startsWith('application/problem+json')) return undefined
   try {
@@ -319,8 +330,11 @@ async function problemIn(response: IncomingMessage): Promise<Problem | undefined
   }
 }
 
-/** Only the server's own refusal is final. A proxy's status is an outage, whichever it is. */
-function refusalOf(
+/**
+ * Converts a refused upgrade to an error. Only Tetralog's own refusal can be final: any status from a proxy is an
+ * outage.
+ */
+function errorForResponse(
   { href }: URL,
   { statusCode = 0, statusMessage }: IncomingMessage,
   problem: Problem | undefined,
@@ -332,7 +346,7 @@ function refusalOf(
     const reason =
       statusCode >= 502
         ? `a proxy answers ${statusCode} ${statusMessage} in its place`
-        : `${status}, and does not look like a Tetralog server. A proxy has to pass on WebSockets${scheme}`
+        : `${status}, and does not look like a Tetralog server. A proxy must forward WebSockets${scheme}`
     return fromData(unreachable(href, reason))
   }
   if (statusCode === 401 && hasToken) {
@@ -343,6 +357,6 @@ function refusalOf(
   if (statusCode === 401 || statusCode === 403)
     return forbidden(`Connecting to ${href}`, 'read', undefined)
   if (statusCode === 429 || (statusCode === 503 && problem.code !== 'ERR_UNREACHABLE'))
-    return overloaded(`The server at ${href} takes no more connections: try again later.`)
+    return overloaded(`The server at ${href} accepts no more connections: try again later.`)
   return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))
 }

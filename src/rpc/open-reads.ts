@@ -1,4 +1,4 @@
-// The reads that one connection has open at a server.
+// The reads that one connection has open on the server.
 
 import { isLast } from '../log/read/batch.js'
 import type { ReadTurns } from '../log/read/read-turns.js'
@@ -8,7 +8,7 @@ import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
 import { EngineBytes } from './messages.js'
 import { ReadAhead } from './read-ahead.js'
 
-/** The oldest read ends when there are more, and its client resumes it. */
+/** Beyond this many open reads, the least recently used one is ended. Its client resumes it when needed. */
 const MAX_OPEN = 256
 
 /** A batch as it is sent, or null at the end of a read. */
@@ -16,12 +16,12 @@ export type SentBatch = Uint8Array | EngineBytes | null
 
 export class Reads {
   readonly session: Session
-  /** Runs work that makes a batch, when the client has taken those before. */
+  /** Runs work that builds a batch, once the client has received enough of the earlier ones. */
   readonly whenRoom: <T>(work: () => T | Promise<T>) => T | Promise<T>
   readonly turns: ReadTurns
-  /** In the order of their last use. */
+  /** The open reads, least recently used first. */
   readonly #open = new Map<number, AddonRead | NativeVerify>()
-  /** Reads that their client can resume after any batch. Only these are read ahead. */
+  /** Reads that the client can resume after any batch. Only these are read ahead. */
   readonly #resumable = new WeakSet<AddonRead>()
   readonly #ahead: ReadAhead
 
@@ -32,7 +32,7 @@ export class Reads {
     this.#ahead = new ReadAhead(session, turns, (id) => this.end(id))
   }
 
-  /** Returns the first batch of a read. With an `id` the read stays open for the next ones. */
+  /** Returns the first batch of a read. With an `id`, the read stays open for further batches. */
   first(spec: Uint8Array, id?: number): SentBatch | Promise<SentBatch> {
     const { addon, answer } = this.session
     const length = addon.readNow(asSelfContained(spec), answer)
@@ -48,7 +48,9 @@ export class Reads {
     return bytes
   }
 
-  /** Like `first`, if the batch is there at once. Returns its length in `room`, or 0 if the read has not begun. */
+  /**
+   * Like `first()`, but never waits, and writes into `room`. Returns the batch's length, or 0 if the read would block.
+   */
   firstInto(room: Uint8Array, spec: Uint8Array, id: number | undefined): number {
     const { addon } = this.session
     const length = addon.readNow(asSelfContained(spec), room)
@@ -69,7 +71,7 @@ export class Reads {
       batch = await (this.#ahead.take(id) ?? this.turns.run((isCold) => read.nextNative(isCold)))
       return batch && new EngineBytes(batch)
     } finally {
-      // The client may have used the id for another read meanwhile.
+      // The client may have reused the id for another read meanwhile.
       const isOpen = this.#open.get(id) === read
       if (isOpen && (batch === null || batch.isLast)) this.end(id)
       else if (isOpen && this.#resumable.has(read)) this.#ahead.begin(id, read, batch?.length ?? 0)
@@ -84,7 +86,10 @@ export class Reads {
     return read
   }
 
-  /** Returns a read, unless it has ended, or its next batch may have events that are hidden by now. */
+  /**
+   * Returns an open read. Returns undefined if it has ended, or if its prefetched batch may contain events hidden
+   * since.
+   */
   get(id: number): AddonRead | NativeVerify | undefined {
     if (this.#ahead.isOutdated(id)) this.end(id)
     const read = this.#open.get(id)

@@ -1,21 +1,23 @@
-// A call of an RPC client that has not been answered, and the message of each of its attempts.
+// An unanswered call of an RPC client, which also encodes the message for each attempt.
 import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
 import { asRepeat, encode, KIND } from './messages.js'
-import type { Wanted, WithEvents } from './read-backs.js'
+import type { OutcomesWithEvents, WantedEvents } from './read-backs.js'
 
-/** What the client needs of a declaration. */
+/** The parts of a call's declaration that the client needs. */
 export type RemoteCall<Args = unknown, Result = unknown> = Pick<
   CallDeclaration<Args, Result, never>,
   'name' | 'since' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'runsBeside' | 'hides' | 'signature'
 >
 
 export interface RemoteOptions extends Call<never> {
-  /** Whether it waits for the other side however long that is unavailable. A long-lived call does. */
+  /** Whether the call waits for the other side indefinitely. Long-lived calls do so by default. */
   readonly hasNoTimeout?: boolean
-  /** Called whenever it leaves this thread. */
+  /** Called each time the call is sent. */
   onSend?(): void
-  /** Asks for the stored events of appends. An older server ignores that. */
-  readonly readBack?: { readonly wanted: Wanted; take(result: WithEvents): void } | undefined
+  /** Asks for the events that an append stores. Older servers ignore it. */
+  readonly readBack?:
+    | { readonly wanted: WantedEvents; take(result: OutcomesWithEvents): void }
+    | undefined
 }
 
 export class PendingCall {
@@ -23,19 +25,21 @@ export class PendingCall {
   readonly declared: RemoteCall<never>
   readonly args: unknown
   readonly options: RemoteOptions
-  /** Set if this client has numbered the call. One that it passes on for another client keeps that one's header. */
+  /**
+   * The retry header, if this client created it. A call that is relayed for another client keeps that client's header.
+   */
   ownHeader: RetryHeader | undefined
-  /** Whether it was sent over the present connection. */
+  /** Whether the call was sent on the current connection. */
   isSent = false
-  /** Times that it was sent, here or before it came here. */
+  /** How often the call was sent, including by a client that it is relayed for. */
   attempts: number
-  /** Milliseconds for which it has waited while nothing came. */
+  /** How long the call has waited while no bytes arrived. */
   waitedMs = 0
   hasNoTimeout: boolean
   resolve!: (result: never) => void
   reject!: (error: unknown) => void
   onAbort: (() => void) | undefined
-  /** The arguments of a read may be in memory that its caller uses again, so they are encoded at once. */
+  /** The encoded message of a read. It is built at once, because the caller may reuse the memory of the arguments. */
   #message: Buffer | undefined
 
   constructor(id: number, declared: RemoteCall<never>, args: unknown, options: RemoteOptions) {
@@ -49,7 +53,7 @@ export class PendingCall {
     if (declared.writes === undefined) this.#message = encode(KIND.call, id, [declared.name, args])
   }
 
-  /** Whether an attempt that has not been answered may have changed the store. */
+  /** Whether an unanswered attempt may have changed the store. */
   get mayBeWritten(): boolean {
     return this.attempts > 0 && this.declared.writes !== undefined
   }

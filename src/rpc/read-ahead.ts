@@ -1,36 +1,35 @@
-// Batches that a server makes before their clients ask, so that both sides work at the same time.
+// Builds a read's next batch before the client asks for it, so that server and client work in parallel.
 
 import { now } from '../base/platform.js'
 import type { ReadTurns } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
 import type { AddonRead, NativeBatch } from '../native/binding.js'
 
-/** The most batches of one connection, and of all. */
-const MAX_OF_CONNECTION = 2
-const MAX_OF_ALL = 16
-/** A batch with large events is not kept, so all together take at most 32 MiB. */
+/** The limits on prefetched batches, for one connection and for all together. */
+const MAX_PER_CONNECTION = 2
+const MAX_TOTAL = 16
+/** Larger batches are dropped, which limits the total to 32 MiB. */
 const MAX_BYTES = 2 << 20
-/** A batch that has waited this long makes room for that of a faster read. */
+/** A batch that has been unclaimed for this long may be evicted for another read. */
 const STALE_MS = 1000
 
-interface Ahead {
+interface PrefetchedBatch {
   readonly batch: Promise<NativeBatch | null>
-  /** The number of deletions, redactions and expiries before it was begun. */
+  /** The number of deletions, redactions and expiries when the batch was started. */
   readonly hidings: number
   readonly startedAt: number
-  /** Ends its read. */
   readonly endRead: () => void
 }
 
-/** Those of all connections of this thread, the oldest first. */
-const all = new Set<Ahead>()
+/** The prefetched batches of all connections in this thread, oldest first. */
+const all = new Set<PrefetchedBatch>()
 
-/** The batches that are read ahead for one connection, by the ids of their reads. */
+/** The prefetched batches of one connection, by read id. */
 export class ReadAhead {
   readonly #session: Session
   readonly #turns: ReadTurns
   readonly #endRead: (id: number) => void
-  readonly #batches = new Map<number, Ahead>()
+  readonly #batches = new Map<number, PrefetchedBatch>()
 
   /** `endRead` must call `drop()`. The client then resumes the read after its last batch. */
   constructor(session: Session, turns: ReadTurns, endRead: (id: number) => void) {
@@ -39,13 +38,13 @@ export class ReadAhead {
     this.#endRead = endRead
   }
 
-  /** Begins the batch after one that had `lastBytes`, if there is room. */
+  /** Starts building the next batch if there is room. `lastBytes` is the size of the previous one. */
   begin(id: number, read: AddonRead, lastBytes: number): void {
-    // A client that overlaps its calls may have one already.
+    // A client with overlapping calls may already have a prefetched batch.
     if (lastBytes > MAX_BYTES || this.#batches.has(id) || this.#session.closed) return
     const hidings = this.#hidings()
     if (Number.isNaN(hidings)) return
-    if (!makeRoom(this.#batches, MAX_OF_CONNECTION) || !makeRoom(all, MAX_OF_ALL)) return
+    if (!makeRoom(this.#batches, MAX_PER_CONNECTION) || !makeRoom(all, MAX_TOTAL)) return
     const endRead = (): void => this.#endRead(id)
     const batch = this.#turns.run((isCold) => read.nextNative(isCold))
     const ahead = { batch, hidings, startedAt: now(), endRead }
@@ -58,7 +57,7 @@ export class ReadAhead {
     )
   }
 
-  /** Whether events may have been hidden since the batch of a read was begun. */
+  /** Returns whether events may have been hidden since a read's batch was prefetched. */
   isOutdated(id: number): boolean {
     const ahead = this.#batches.get(id)
     return ahead !== undefined && ahead.hidings !== this.#hidings()
@@ -79,15 +78,18 @@ export class ReadAhead {
     )
   }
 
-  /** Returns NaN, which equals nothing, if the changes of another process cannot be read at once. */
+  /** Returns NaN, which never compares equal, if another process's changes cannot be read without waiting. */
   #hidings(): number {
     const { native } = this.#session
     return native.catchUpNow() ? native.deletionEpoch + native.expiries : Number.NaN
   }
 }
 
-function makeRoom(batches: Map<number, Ahead> | Set<Ahead>, most: number): boolean {
-  if (batches.size < most) return true
+function makeRoom(
+  batches: Map<number, PrefetchedBatch> | Set<PrefetchedBatch>,
+  limit: number,
+): boolean {
+  if (batches.size < limit) return true
   const [oldest] = batches.values()
   if (oldest === undefined || now() - oldest.startedAt < STALE_MS) return false
   oldest.endRead()

@@ -1,5 +1,6 @@
-// Stored events that travel with the outcomes of their appends. A client cannot build them itself, because it knows neither
-// their ids, times and links, nor the output of the server's schemas.
+// Returns stored events together with the outcomes of their appends, which saves a round trip. A client cannot build
+// these events itself, because the server determines their ids, times and chain hashes, and its schemas may change
+// their payloads.
 import { now } from '../base/platform.js'
 import type { ReadBack } from '../log/append/read-back.js'
 import { Outcomes } from '../log/append/receipt.js'
@@ -11,21 +12,21 @@ import { AnswerBuffer } from './answer-buffer.js'
 import type { EngineBytes } from './messages.js'
 import type { Reads } from './open-reads.js'
 
-/** For each append of a submission: false, true for all its events, or the packed filters of those that are wanted. */
-export type Wanted = readonly (boolean | Uint8Array)[]
+/** For each append of a submission: false for no events, true for all, or packed filters that select some. */
+export type WantedEvents = readonly (boolean | Uint8Array)[]
 
-/** For each append, the length of its batch: 0 if there is none, or `SHARED`. The batches follow. */
-export type WithEvents<Bytes = Uint8Array> = readonly [
+/** A response with events. `lengths` has the length of each append's batch, 0 if it has none, or `SHARED`. */
+export type OutcomesWithEvents<Bytes = Uint8Array> = readonly [
   outcomes: Uint8Array,
   lengths: readonly number[],
   batches: Bytes,
 ]
 
-/** The events of an append are in the batch of the one before. */
+/** Marks an append whose events are in the previous append's batch. */
 const SHARED = -1
-/** Neighbouring appends share a read up to this number of events. */
+/** Adjacent appends share one read, up to this many events. */
 const MAX_SHARED = 32
-/** The reads for one submission, and their time. More would keep the server's thread from other clients. */
+/** The limits on the number and total time of the reads for one submission, so that other clients are not delayed. */
 const MAX_READS = 128
 const MAX_MS = 4
 
@@ -37,12 +38,12 @@ interface Range {
   readonly filters: Uint8Array | true
 }
 
-/** The server's side. The client reads the events itself if they are not there at once. */
+/** The server's side. It omits events that it cannot read at once, and the client then reads those itself. */
 export function withEvents(
   reads: Reads,
   outcomes: Uint8Array,
-  wanted: Wanted,
-): WithEvents<EngineBytes> {
+  wanted: WantedEvents,
+): OutcomesWithEvents<EngineBytes> {
   const buffer = new AnswerBuffer()
   const lengths: number[] = []
   const until = now() + MAX_MS
@@ -62,7 +63,7 @@ export function withEvents(
   return [outcomes, lengths, buffer.finish()]
 }
 
-function rangesOf(bytes: Uint8Array, wanted: Wanted): Range[] {
+function rangesOf(bytes: Uint8Array, wanted: WantedEvents): Range[] {
   const ranges: Range[] = []
   const outcomes = new Outcomes(bytes)
   for (let nth = 0; !outcomes.atEnd && ranges.length < MAX_READS; nth++, outcomes.next()) {
@@ -83,10 +84,10 @@ function rangesOf(bytes: Uint8Array, wanted: Wanted): Range[] {
   return ranges
 }
 
-/** The client's side. `readBacks` has a member for each append of the submission. */
+/** The client's side. `readBacks` has an element for each append of the submission. */
 export function takeEvents(
   readBacks: readonly (ReadBack | undefined)[],
-  [, lengths, batches]: WithEvents,
+  [, lengths, batches]: OutcomesWithEvents,
   source: BatchSource,
 ): void {
   let end = 0

@@ -1,4 +1,4 @@
-// The calls by which a client reads a server's store. All need `read` permission.
+// The calls with which a client reads a server's store. All of them need the permission `read`.
 
 import { closed, invalidArgument } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
@@ -13,13 +13,14 @@ import { answerGroup, type Group } from './grouped-reads.js'
 import type { Reads, SentBatch } from './open-reads.js'
 
 export interface ReadingRow extends Pick<CallDeclaration, 'lasts'> {
-  run(reads: Reads, given: never, call: Call, open: StoreContext): unknown
+  run(reads: Reads, given: never, call: Call, context: StoreContext): unknown
 }
 
-/** The answer for a read that the server does not have open. */
+/** The response to `next` if the server no longer has the read open. */
 export const NOT_OPEN = 'not open'
 
-function ofEngine<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) {
+/** Declares a call that runs the engine's method of the same name. */
+function engineCall<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) {
   return {
     run: ({ session, whenRoom }: Reads, given: Parameters<Engine[N]>) =>
       whenRoom<ReturnType<Engine[N]>>(() =>
@@ -28,8 +29,8 @@ function ofEngine<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) 
   }
 }
 
-/** Runs a whole read, which ends when its call is stopped. */
-function whole(step: 'count' | 'explain') {
+/** Declares a call that runs a read to its end. Stopping the call cancels the read. */
+function wholeRead(step: 'count' | 'explain') {
   return {
     run: ({ session, turns, whenRoom }: Reads, spec: Uint8Array, { signal }: Call) =>
       whenRoom(async () => {
@@ -47,14 +48,14 @@ function whole(step: 'count' | 'explain') {
   }
 }
 
-/** A follower that waits, as its client describes it. */
+/** A waiting follower, as the client sends it. */
 export interface RemoteWaiter extends Pick<Waiter, 'position' | 'isUrgent'> {
   readonly spec: Uint8Array
   /** The follower's `notifyAt`, under its name on the wire. */
   readonly tellAt: number
 }
 
-/** Waits until there are events for a follower, or its position has moved as far as it wants to know. Returns the next batch. */
+/** Waits until a follower has new events, or the log has reached its `tellAt`. Returns its next batch. */
 async function follow(
   reads: Reads,
   { spec, position, tellAt, isUrgent }: RemoteWaiter,
@@ -87,7 +88,7 @@ async function follow(
         reject(closed())
       },
     }
-    // A position that the log lacks is refused by the read.
+    // Do not wait at a position beyond the log. The read below rejects it.
     reached = position > session.native.newest() ? Number.NaN : wakeUps.wait(waiting, spec)
     if (Number.isNaN(reached)) return resolve()
     session.wait(waiting)
@@ -99,7 +100,7 @@ async function follow(
 
 export const READING_CALLS = {
   head: {
-    // A limited token's session has more to do for it.
+    // The session of a limited token is remote, and must compute its head asynchronously.
     run: ({ session: { native, isRemote }, whenRoom }) =>
       whenRoom(() => (!isRemote && native.catchUpNow() ? native.newest() : native.head())),
   },
@@ -108,23 +109,23 @@ export const READING_CALLS = {
     run: ({ session, whenRoom }, [entity]: [string]) =>
       whenRoom(() => readVersion(session, entity)),
   },
-  lastVersion: ofEngine('lastVersion'),
-  appended: ofEngine('appended'),
-  entitiesFor: ofEngine('entitiesFor'),
-  identify: ofEngine('identify'),
-  missed: ofEngine('missed'),
-  isChangedSince: ofEngine('isChangedSince'),
-  newestExpired: ofEngine('newestExpired'),
-  mayHaveExpired: ofEngine('mayHaveExpired'),
-  newestLost: ofEngine('newestLost'),
-  hasExpiredBy: ofEngine('hasExpiredBy'),
-  linkStart: ofEngine('linkStart'),
-  stats: ofEngine('stats'),
-  stateGet: ofEngine('stateGet'),
-  stateGetMany: ofEngine('stateGetMany'),
-  stateList: ofEngine('stateList'),
-  count: whole('count'),
-  explain: whole('explain'),
+  lastVersion: engineCall('lastVersion'),
+  appended: engineCall('appended'),
+  entitiesFor: engineCall('entitiesFor'),
+  identify: engineCall('identify'),
+  missed: engineCall('missed'),
+  isChangedSince: engineCall('isChangedSince'),
+  newestExpired: engineCall('newestExpired'),
+  mayHaveExpired: engineCall('mayHaveExpired'),
+  newestLost: engineCall('newestLost'),
+  hasExpiredBy: engineCall('hasExpiredBy'),
+  linkStart: engineCall('linkStart'),
+  stats: engineCall('stats'),
+  stateGet: engineCall('stateGet'),
+  stateGetMany: engineCall('stateGetMany'),
+  stateList: engineCall('stateList'),
+  count: wholeRead('count'),
+  explain: wholeRead('explain'),
   read: {
     run: (reads, [id, spec]: [number, Uint8Array]) => reads.whenRoom(() => reads.first(spec, id)),
   },
@@ -155,10 +156,10 @@ export const READING_CALLS = {
       return whenRoom(() => session.native.recomputeRoot(start, end))
     },
   },
-  signHead: { run: (reads, _given, _call, open) => reads.whenRoom(() => signHead(open)) },
+  signHead: { run: (reads, _given, _call, context) => reads.whenRoom(() => signHead(context)) },
   proveEvent: {
-    run: (reads, [position, size]: [unknown, unknown], _call, open) =>
-      reads.whenRoom(() => proveEvent(open, position, size)),
+    run: (reads, [position, size]: [unknown, unknown], _call, context) =>
+      reads.whenRoom(() => proveEvent(context, position, size)),
   },
   end: { run: (reads, id: number) => reads.end(id) },
   follow: { lasts: 'long-lived', run: follow },

@@ -1,4 +1,4 @@
-// Sends appends over RPC, for the queue that packs them. Their outcomes come back in order, whatever happens.
+// Sends the append queue's packed appends over RPC. Their outcomes are always delivered in order, even after failures.
 
 import { toData } from '../base/error-data.js'
 import { overloaded } from '../base/errors.js'
@@ -34,38 +34,44 @@ export interface RemoteAppendsOptions {
   /** Returns a position that the log has reached. */
   newest(): number
   readonly onOutcomes: OnOutcomes
-  /** Set for a store on a server: what its appends want back, by sequence number, and the source of these events. */
+  /**
+   * Set for a connected store: the events to read back, by the append's sequence number, and what is needed to decode
+   * them.
+   */
   readonly readBacks?:
     | { readonly wanted: ReadonlyMap<number, ReadBack>; readonly source: BatchSource }
     | undefined
-  /** Appends while the thread waits, and returns the packed outcome. */
+  /** Appends while blocking the thread, and returns the packed outcome. */
   appendSync(submission: Uint8Array): Uint8Array
 }
 
-/** The most bytes of appends that wait for further ones of their tick. */
+/** The limit on the appends that are buffered to be sent together with later ones of the same tick. */
 const GATHERED_BYTES = 256 << 10
 
-interface Submitted {
+interface PendingSubmission {
   readonly packed: Uint8Array
   readonly sequences: readonly number[]
-  /** Whether it has left this thread. */
+  /** Whether it has been sent at least once. */
   isSent: boolean
-  /** The number of its appends that were aborted since. */
+  /** How many of its appends were aborted after it was sent. */
   aborted: number
   outcomes: Uint8Array | undefined
 }
 
 export class RemoteAppends implements AppendTarget {
   readonly #options: RemoteAppendsOptions
-  /** The submissions whose outcomes were not handed on, in order. */
-  readonly #sent: Submitted[] = []
+  /** The submissions whose outcomes have not been delivered yet, in order. */
+  readonly #sent: PendingSubmission[] = []
   #bytes = 0
-  /** A position of a recent receipt. A process that only appends knows no other, and the search for a repetition ends there. */
+  /**
+   * The position of a recent receipt. The writer searches back to here when it deduplicates a retry, and a process that
+   * only appends learns of no other position.
+   */
   #stored = -1
   #staged: Uint8Array[] = []
   /**
-   * The submissions of this tick, with their retry headers. They would leave together anyway, and one call costs less than
-   * several, and shares a sync.
+   * This tick's submissions, with their retry headers. They would be flushed together anyway, and one call is cheaper
+   * than several and needs only one sync.
    */
   #gathered: Uint8Array[] = []
   #gatheredBytes = 0
@@ -104,7 +110,13 @@ export class RemoteAppends implements AppendTarget {
     this.#gatheredBytes = 0
     const { rpc, maxInFlightBytes, onOutcomes } = this.#options
     const sequences = sequencesOf(packed)
-    const own: Submitted = { packed, sequences, isSent: false, aborted: 0, outcomes: undefined }
+    const own: PendingSubmission = {
+      packed,
+      sequences,
+      isSent: false,
+      aborted: 0,
+      outcomes: undefined,
+    }
     const onSend = (): void => {
       own.isSent = true
     }
@@ -118,7 +130,7 @@ export class RemoteAppends implements AppendTarget {
     }
     const isTooMuch = this.#bytes > 0 && this.#bytes + length > maxInFlightBytes
     const problem =
-      'wait for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
+      'are waiting for the writer, which is more than maxInFlightBytes: try again when earlier appends have settled.'
     const answer = isTooMuch
       ? Promise.reject(overloaded(`${this.#bytes} bytes ${problem}`, this.#bytes))
       : rpc.call(APPEND_CALL, packed, { onSend, readBack: this.#readBackOf(sequences) })
@@ -148,8 +160,8 @@ export class RemoteAppends implements AppendTarget {
     return !own.isSent
   }
 
-  /** A call for which nobody waits must not keep the process alive, or hold up `close()`. */
-  #dropUnwanted({ packed, aborted }: Submitted): void {
+  /** Cancels a call whose appends were all aborted, so that it neither keeps the process alive nor delays `close()`. */
+  #dropUnwanted({ packed, aborted }: PendingSubmission): void {
     if (countWanted(packed) === aborted) this.#options.rpc.drop(packed)
   }
 

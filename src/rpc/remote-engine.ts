@@ -1,4 +1,4 @@
-// The engine of a server, and the wake-ups of its followers, as its clients see them.
+// The client's proxies for a server's engine, and for the wake-ups of followers.
 
 import { KeepAlive } from '../base/loop/alive.js'
 import { isStream } from '../log/read/spec.js'
@@ -67,20 +67,20 @@ export function remoteEngine(rpc: RpcClient): Engine {
     read: (spec) => new RemoteRead(rpc, spec, isStream(spec) ? grouped : undefined),
     verify(entity) {
       const id = newReadId()
-      return { step: () => remote('verify')(id, entity), end: () => rpc.tell('end', id) }
+      return { step: () => remote('verify')(id, entity), end: () => rpc.sendOneWay('end', id) }
     },
     close: async () => null,
   }
 }
 
-/** Positions without a match after which a follower learns that its position has moved, at the latest. */
+/** The server wakes a follower after at most this many non-matching events, so that its position keeps advancing. */
 const MAX_PASSED = 4096
 
 const FOLLOW = { name: 'follow', lasts: 'long-lived' } as const
 
-/** Each follower waits in a call of its own, which is answered with its next batch. */
+/** Each follower waits in its own call, whose response is its next batch. */
 export class RemoteWakeUps implements WakeUps {
-  /** Nothing is known of all followers together. */
+  /** A client does not track a common position for its followers. */
   readonly upTo = -1
   readonly #rpc: RpcClient
   readonly #waits = new Map<number, AbortController>()
@@ -116,7 +116,7 @@ export class RemoteWakeUps implements WakeUps {
         first instanceof Uint8Array ? new RemoteRead(this.#rpc, spec, first) : undefined,
       )
     }
-    // After an error the follower reads, and that shows what is wrong.
+    // Wake the follower after an error too. Its next read then reports the problem.
     this.#rpc.call(FOLLOW, followed, { signal: stop.signal }).then(wake, wake)
     return position
   }
@@ -134,9 +134,9 @@ export class RemoteWakeUps implements WakeUps {
     this.#alive.set(--this.#keeping > 0)
   }
 
-  /** The server knows of all events. */
+  /** Does nothing, because the server sees every append itself. */
   notify(): void {}
 
-  /** The server wakes a follower within 10 ms when its position has moved. */
+  /** Does nothing, because the server wakes an urgent follower within 10 ms when its position has advanced. */
   updatePosition(): void {}
 }

@@ -1,4 +1,4 @@
-// A read of a server's store. It goes on after its last batch if the server has lost it.
+// A read from a server. If the server loses it, as in a reconnection, it resumes after the last batch received.
 
 import { fromData, unknownCall } from '../base/error-data.js'
 import { closed, hasCode } from '../base/errors.js'
@@ -16,14 +16,14 @@ let lastId = 0
 
 export const newReadId = (): number => ++lastId
 
-/** The first batch of a read, if it came with a wake-up; or the way to ask for it in a group. */
+/** The first batch of a read if it arrived with a wake-up, or else the group through which to request it. */
 type FirstBatch = Uint8Array | GroupedReads
 
 export class RemoteRead implements NativeRead {
   readonly #rpc: RpcClient
   readonly #id = newReadId()
   readonly #refuseOtherLog: () => void
-  /** Describes what is left to be read; undefined if that cannot be said. */
+  /** The spec for the remainder of the read, or undefined if this kind of read cannot be resumed. */
   #rest: Uint8Array | undefined
   #first: FirstBatch | undefined
   #isOpen = false
@@ -31,7 +31,7 @@ export class RemoteRead implements NativeRead {
   #stop: AbortController | undefined
 
   constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch) {
-    // An older server would take the time for a position.
+    // An older server would mistake the time for a position.
     if (rpc.peer.version < 2 && isAsOfTime(spec)) throw fromData(unknownCall('positionAt'))
     this.#rpc = rpc
     this.#refuseOtherLog = rpc.guardLog(isFollowing(spec))
@@ -60,7 +60,7 @@ export class RemoteRead implements NativeRead {
     })
   }
 
-  /** A follower waits until the server has memory for a large batch. */
+  /** Lets a follower retry until the server has memory for a large batch. Other errors are rethrown. */
   async #askAgain(error: unknown): Promise<Uint8Array | null> {
     const rest = this.#rest
     if (!hasCode(error, 'ERR_OVERLOADED') || rest === undefined || !isFollowing(rest)) throw error
@@ -72,7 +72,7 @@ export class RemoteRead implements NativeRead {
   async #ask(): Promise<Uint8Array | null> {
     const rest = this.#rest
     this.#refuseOtherLog()
-    // Followers wait for their server however long it is unavailable.
+    // Followers wait indefinitely for an unavailable server.
     const call =
       rest !== undefined && isFollowing(rest) ? { hasNoTimeout: true, signal: this.#signal() } : {}
     if (this.#isOpen) {
@@ -106,13 +106,13 @@ export class RemoteRead implements NativeRead {
     }) as Promise<string>
   }
 
-  /** Self-contained batches have them. */
+  /** Does nothing, because batches from a server always include the previous links. */
   wantPreviousLinks(): void {}
 
   cancel(): void {
     this.#isCancelled = true
     this.#stop?.abort()
-    if (this.#isOpen) this.#rpc.tell('end', this.#id)
+    if (this.#isOpen) this.#rpc.sendOneWay('end', this.#id)
     this.#isOpen = false
   }
 }

@@ -1,13 +1,13 @@
-// The client's side of deduplication: numbers the calls that have to take effect once.
+// The client's side of deduplication. It numbers the calls that must take effect only once.
 import { dateNow } from '../base/platform.js'
 import type { RetryHeader } from '../log/writer.js'
 
 export class RetryHeaders {
-  /** Made with the first call, because Web Crypto takes a moment to load. */
+  /** The client's id. It is created on first use, because Web Crypto is slow to load. */
   #client: string | undefined
   #sequence = 0
   #time = 0
-  /** Whether an earlier call may still be in flight, although its caller has had an error. */
+  /** Whether an earlier call may still be in flight, although its caller has already received an error. */
   #hasOrphan = false
 
   next(runsBeside: boolean): RetryHeader {
@@ -15,17 +15,17 @@ export class RetryHeaders {
     const time = this.#time
     if (runsBeside) return { client: crypto.randomUUID(), sequence: 0, attempt: 0, time }
     this.#client ??= crypto.randomUUID()
-    // The writer records a retry before it runs it, which shuts the orphan out.
+    // Send the call as a retry. The writer records a retry before running it, which fences off the earlier call.
     const attempt = this.#hasOrphan ? 1 : 0
     return { client: this.#client, sequence: this.#sequence++, attempt, time }
   }
 
-  /** Notes how a call has ended. */
+  /** Records how a call ended. */
   settle({ client }: RetryHeader, outcome: 'done' | 'refused' | 'unknown'): void {
     if (client === this.#client && outcome !== 'refused') this.#hasOrphan = outcome === 'unknown'
   }
 
-  /** Returns a header that a writer takes whose horizon is ahead of this machine's clock. */
+  /** Returns the header with a time after the writer's horizon, for when this machine's clock is behind that. */
   after(horizon: number, header: RetryHeader): RetryHeader {
     this.#time = Math.max(this.#time, horizon + 1)
     return { ...header, time: this.#time }

@@ -1,9 +1,11 @@
-// A client never reads older state than it has seen, at whichever node it connects to next.
+// Keeps reads monotonic across failover: a node accepts a client only once it has everything that the client has seen.
 import { CodedError } from '../base/errors.js'
 import type { Session } from '../log/read/session.js'
 import type { Seen } from './handshake.js'
 
-/** Returns undefined for an event that is damaged, or whose link a compaction has not kept. */
+/**
+ * Returns the start of an event's chain hash, or undefined if the event is damaged or compaction did not keep the hash.
+ */
 export function hashAt({ addon }: Session, position: number): string | undefined {
   try {
     return position < 0 ? undefined : Buffer.from(addon.linkStart(position)).toString('hex')
@@ -13,12 +15,12 @@ export function hashAt({ addon }: Session, position: number): string | undefined
 }
 
 /**
- * Lets a node catch up with what a client has seen, and rejects if it cannot. Returns false if the log lacks the client's last
- * event for good, as after a restore.
+ * Catches up with what a client has seen, and rejects if this node cannot. Returns false if the log has permanently
+ * lost the client's newest event, as after a restore.
  */
 export async function reachSeen(session: Session, seen: Seen, isLimited = false): Promise<boolean> {
   const { native, health, catchUp } = session
-  // A reader of a shared directory catches up with this.
+  // In a shared directory, this makes a reader catch up with the writer.
   await native.head()
   const lacksDeletions =
     (seen.forgettings ?? 0) > native.deletionEpoch || (seen.expiries ?? 0) > native.expiries
@@ -31,7 +33,8 @@ export async function reachSeen(session: Session, seen: Seen, isLimited = false)
     catchUp !== undefined &&
     (isBehind || (isOtherNode && (seen.hasValues || isLimited)))
   ) {
-    // Values have no count, nor have deletions for a limited client, so only the journal can prove that this copy has them.
+    // The status counts neither values nor, for a limited client, all deletions. Only the journal could prove that this
+    // copy has them.
     const message = `this node may lack what the client has seen. ${health.problem?.replace(/\.$/, '')}`
     throw new CodedError({ code: 'ERR_JOURNAL', message, retryable: true }, {})
   }

@@ -1,15 +1,15 @@
 // A call that a server has received and not yet answered.
 import type { Call, CallDeclaration, RetryHeader } from '../log/writer.js'
-import type { Wanted } from './read-backs.js'
+import type { WantedEvents } from './read-backs.js'
 
 export type CallMessage = [
   name: string,
   args: unknown,
   retry?: RetryHeader | null,
-  readBack?: Wanted,
+  readBack?: WantedEvents,
 ]
 
-interface Received {
+interface ReceivedCall {
   readonly id: number
   readonly message: CallMessage
   /** The length of the message. */
@@ -23,18 +23,18 @@ export class ServedCall implements Call<unknown> {
   readonly bytes: number
   readonly isRepeated: boolean
   readonly retry: RetryHeader | undefined
-  readonly readBack: Wanted | undefined
+  readonly readBack: WantedEvents | undefined
   /** Undefined for a read. */
   readonly declared: CallDeclaration<never, unknown, never> | undefined
-  /** Whether it may last for ever. */
+  /** Whether the call may run indefinitely. */
   readonly mayLast: boolean
   readonly span: 'short' | 'longLived'
   readonly ask: (request: unknown) => Promise<unknown>
-  /** Made when it is asked for, because most calls do not. */
+  /** Created on demand, because most calls never use their signal. */
   #controller: AbortController | undefined
 
   constructor(
-    { id, message, bytes, isRepeated }: Received,
+    { id, message, bytes, isRepeated }: ReceivedCall,
     declared: ServedCall['declared'],
     lasts: CallDeclaration['lasts'],
     ask: ServedCall['ask'],
@@ -50,7 +50,7 @@ export class ServedCall implements Call<unknown> {
     this.ask = ask
   }
 
-  /** What the client has tried, as the subject of an error message. */
+  /** What the client attempted, phrased as the subject of an error message. */
   get action(): string {
     return this.declared?.action ?? 'Reading'
   }

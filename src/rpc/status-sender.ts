@@ -1,27 +1,27 @@
-// The status that a server sends to one client, and whether it has changed.
+// Builds the status that a server sends to one client, and detects when it has changed.
 import type { StoreContext } from '../log/context.js'
 import type { Status } from './handshake.js'
 import { hashAt } from './seen.js'
 
 export class StatusSender {
-  readonly #open: StoreContext
+  readonly #context: StoreContext
   #info = ''
   #newest = -1
   #hash: string | undefined
-  /** The last status that the client has for certain, and the number of the log's changes at that time. */
+  /** The last status that the client certainly has, and the log's change count at that time. */
   #known: { readonly status: Status; readonly changes: number } | undefined
 
-  constructor(open: StoreContext) {
-    this.#open = open
+  constructor(context: StoreContext) {
+    this.#context = context
   }
 
   current(): Status {
-    this.#open.session.native.catchUpNow()
+    this.#context.session.native.catchUpNow()
     return this.#read()
   }
 
   #read(): Status {
-    const { session, limits, info } = this.#open
+    const { session, limits, info } = this.#context
     const { native } = session
     const { deletionEpoch, expiries, hasExpired } = native
     const newest = native.newest()
@@ -30,7 +30,7 @@ export class StatusSender {
     const status: { -readonly [K in keyof Status]: Status[K] } = {
       newest,
       forgettings: limits?.deletions.epoch ?? deletionEpoch,
-      // They only tell a client to look for a newer saved state, and a limited one has none.
+      // A client uses this only to look for a newer saved state, and a limited client has no saved states.
       expiries: limits === undefined ? expiries : 0,
       hasExpired,
       hasLost: hasExpired && native.hasLost,
@@ -44,11 +44,11 @@ export class StatusSender {
     return status
   }
 
-  /** Returns the status, unless the client has it. `isHeard` says whether the client is certain to take it. */
+  /** Returns the status if the client lacks it. `isHeard` says whether the client is sure to process it. */
   news(isHeard: boolean): Status | undefined {
-    const { session, limits, info } = this.#open
+    const { session, limits, info } = this.#context
     const known = this.#known
-    // One call of the engine shows that nothing has changed, where the whole status takes six.
+    // The change count takes one call into the engine, whereas the whole status takes six.
     const changes = session.addon.changeCountNow()
     const isSame =
       changes === known?.changes &&
@@ -57,7 +57,8 @@ export class StatusSender {
       info.text === this.#info
     if (isSame) return undefined
     const status = this.#read()
-    // A limited client must not learn of changes that its status does not show.
+    // Send nothing if no field differs. That would reveal to a limited client that events outside its limits have
+    // changed.
     const isNews = known === undefined || status.info !== undefined || differ(status, known.status)
     if (isHeard) this.#known = { status, changes }
     return isNews ? status : undefined

@@ -1,21 +1,24 @@
-// The RPC transport over the network: a WebSocket, which proxies pass on.
+// The network transport for RPC. It uses a WebSocket, because HTTP proxies let those through.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import { requireInstalled } from '../base/installed.js'
 import type { Transport } from './channel.js'
 
 export const SUBPROTOCOL = 'tetralog.1'
-/** The most bytes of a frame. Longer messages go in several, so that a stranger cannot make a server wait for a large one. */
+/**
+ * The size limit of a frame. Longer messages are split, so that an unknown client cannot make a server buffer a large
+ * frame.
+ */
 export const FRAME_BYTES = 2 << 20
 
-/** Loads `ws` when it is needed. It is CommonJS, which does not run in every bundle, so it is taken from where it is installed. */
+/** Loads `ws` on demand from where it is installed. It is CommonJS, which does not work in every bundle. */
 export function loadWebSocket(): typeof WebSocket {
   return requireInstalled('connect()', "needs the package 'ws', which is not in a bundle")('ws')
 }
 
 export function overWebSocket(socket: WebSocket, raw: Socket): Transport {
   return {
-    // On a slow line a frame takes long.
+    // Count raw bytes, because one frame can take long on a slow connection.
     bytesRead: () => raw.bytesRead,
     write(bytes, done) {
       for (let at = 0; at < bytes.length; at += FRAME_BYTES) {

@@ -1,23 +1,23 @@
-// What the error of a remote call says in `written`.
+// Corrects the field `written` in the errors of resent calls, whose earlier attempts may have been stored.
 
 import { type ErrorData, toData } from '../base/error-data.js'
 import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 
-/** Errors that are about the writer that has answered. They say nothing about the call, or about its earlier attempts. */
-const OF_THE_WRITER: ReadonlySet<string> = new Set([
+/** Errors that describe the state of the writer. They reveal nothing about the outcome of earlier attempts. */
+const WRITER_FAILURES: ReadonlySet<string> = new Set([
   ...['ERR_JOURNAL', 'ERR_BUCKET', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_READ_ONLY'],
   ...['ERR_DISK_FULL', 'ERR_IO', 'ERR_POISONED', 'ERR_CORRUPT'],
   ...['ERR_FORBIDDEN', 'ERR_LOCKED', 'ERR_UNREACHABLE', 'ERR_CALL_EXPIRED'],
 ])
 
 export const isWriterFailure = ({ code }: Pick<ErrorData, 'code'>): boolean =>
-  OF_THE_WRITER.has(code)
+  WRITER_FAILURES.has(code)
 
-/** Returns the error that a retry of a writing call was answered with, as its caller gets it. */
+/** Marks the outcome of a resent write as unknown if the error does not rule out that an earlier attempt was stored. */
 export const afterRetry = (error: ErrorData): ErrorData =>
   isWriterFailure(error) && !error.written ? { ...error, written: 'unknown' } : error
 
-/** The same for the packed outcomes of appends. */
+/** Applies `afterRetry()` to each error in the packed outcomes of appends. */
 export function outcomesAfterRetry(bytes: Uint8Array): Uint8Array {
   const parts: Uint8Array[] = []
   for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; ) {

@@ -1,20 +1,23 @@
-// What the clients of S3, folders and modules implement. `open.ts` adds what they have in common.
+// The interface that the S3, folder and module back ends implement. `open.ts` adds the behaviour that they share.
 import type { ByteRange } from './bucket.js'
 import type { Operation } from './retries.js'
 
-/** One call of a bucket's method. */
+/** The context of one call to a back end. */
 export interface Call {
   readonly signal: AbortSignal
-  /** Repeats an operation until it succeeds, throws a `Refusal`, or has made no progress for too long. */
+  /** Retries an operation until it succeeds, throws a `Refusal`, or has made no progress for too long. */
   retry<T>(operation: Operation<T>): Promise<T>
 }
 
-/** The messages of its errors are shown to users, so they must not contain secrets. */
+/** A back end's error messages are shown to users, so they must not contain secrets. */
 export interface Backend {
-  /** Whether a silent attempt gets a second one beside it. That helps where one connection can hang while others work. */
+  /**
+   * Whether to start a second attempt while the first is silent. That helps if one connection can hang while others
+   * work.
+   */
   readonly hedges: boolean
   put(key: string, body: Uint8Array, call: Call): Promise<void>
-  /** A range has at least one byte. */
+  /** `range` is never empty. */
   get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined>
   /** The keys may come in any order. */
   list(prefix: string, call: Call): Promise<readonly string[]>

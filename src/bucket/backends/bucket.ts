@@ -1,4 +1,4 @@
-// What the rest of the package sees of S3, a folder or a module.
+// The interface through which the rest of the package uses S3, a folder or a module.
 
 export interface ByteRange {
   readonly offset: number
@@ -6,17 +6,18 @@ export interface ByteRange {
 }
 
 /**
- * The objects below one prefix. Keys are relative to it, and consist of names between single slashes.
+ * The objects below one prefix. Keys are relative to the prefix, and consist of names separated by single slashes.
  *
- * Every call retries transient failures. It rejects with ERR_BUCKET, as 'unreachable' or 'refused', or with the reason of its
- * signal. As on any network, a put or delete that was retried or has rejected may still take effect later.
+ * Every call retries transient failures. It rejects with ERR_BUCKET, whose reason is 'unreachable' or 'refused', or
+ * with its signal's reason. As on any network, a put or delete that was retried or rejected may still take effect
+ * later.
  */
 export interface Bucket {
   /** A URL without secrets. */
   readonly label: string
   /** Stores an object atomically and durably. `body` is not copied, so never change or transfer it afterwards. */
   put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void>
-  /** Resolves with undefined if there is no such object. A range past its end is cut short, possibly to no bytes. */
+  /** Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. */
   get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer | undefined>
   /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. */
   list(prefix: string, signal?: AbortSignal): Promise<string[]>

@@ -1,5 +1,5 @@
-// Limits the calls of the file system that run at once. They run in Node's thread pool, which the whole process shares and
-// which has four threads. A network share that hangs must not take them all, or reads of the store would hang too.
+// Limits concurrent file system calls. They run in Node's thread pool, whose four threads the whole process shares. A
+// hanging network share must not occupy them all, or the store's reads would hang too.
 import { unlessAborted } from '../../base/loop/abort.js'
 
 const MAX_RUNNING = 2
@@ -9,7 +9,10 @@ export class FileCalls {
   /** Each function passes a free slot to a waiting call. */
   readonly #waiting = new Set<() => void>()
 
-  /** The signal only keeps the call from starting. One that has started keeps its slot until it returns. */
+  /**
+   * Runs `call` when a slot is free. The signal only prevents it from starting: a running call keeps its slot until it
+   * returns.
+   */
   async run<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     signal?.throwIfAborted()
     if (this.#running < MAX_RUNNING) this.#running++

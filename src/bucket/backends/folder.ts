@@ -1,7 +1,8 @@
-// A bucket in a folder, usually on another disk or a network share. Each object is a file, and its key is the file's path.
+// A bucket in a folder, usually on another disk or a network share. Each object is a file, and its key is the file's
+// path.
 //
-// The first put creates the folder, but not its parent. So a missing parent is an error, and so is a folder that was there
-// earlier: a disk that is not mounted must not pass for an empty bucket.
+// An unmounted disk must not be mistaken for an empty bucket. So the first put creates the folder but not its parent,
+// and it is an error if the parent is missing or the folder disappears.
 import { randomBytes } from 'node:crypto'
 import {
   type FileHandle,
@@ -28,7 +29,7 @@ const TEMPORARY_NAME = /^\.tetralog-[\da-f]{16}\.tmp$/
 const ABANDONED_MS = 10 * 60_000
 
 const ACCESS = 'give this user access to the folder'
-/** What to do about the errors that a retry cannot cure. */
+/** Advice for the errors that a retry cannot fix. */
 const ADVICE: Readonly<Record<string, string>> = {
   EACCES: ACCESS,
   // On Windows it also means that another program has the file open.
@@ -42,12 +43,12 @@ const ADVICE: Readonly<Record<string, string>> = {
   EISDIR: 'move the folder that is in the way',
 }
 
-/** The errors of a path that leads to no file. */
+/** The error codes which mean that a path is not an existing file. */
 const ABSENT = ['ENOENT', 'ENOTDIR', 'EISDIR']
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? ''
 
-/** Returns a handler for rejections, which resolves with undefined for these codes. */
+/** Returns a rejection handler that resolves with undefined for these codes, and rethrows other errors. */
 const ignoring =
   (...codes: string[]) =>
   (error: unknown): undefined => {
@@ -55,7 +56,7 @@ const ignoring =
     return undefined
   }
 
-/** Makes a call of the file system on behalf of one attempt. */
+/** Runs a file system call for one attempt, and reports its completion as progress. */
 type Io = <T>(call: () => Promise<T>) => Promise<T>
 
 export class FolderBackend implements Backend {
@@ -78,14 +79,14 @@ export class FolderBackend implements Backend {
       const folders = this.#foldersOf(key)
       try {
         await this.#withFile(io, temporary, 'wx', (file) => writeAll(io, file, body))
-        // Not recursive, which would create the root again if it has gone.
+        // Not recursive, because that would recreate the root if it has disappeared.
         for (const folder of folders) await io(() => mkdir(folder)).catch(ignoring('EEXIST'))
         await io(() => rename(temporary, join(this.#root, key)))
       } catch (error) {
         await this.#calls.run(() => unlink(temporary)).catch(() => {})
         throw error
       }
-      // All of them, because another put may have created one and not synced it yet.
+      // Sync every folder on the path, because a concurrent put may have created one without syncing it yet.
       for (const folder of [this.#root, ...folders]) await this.#sync(io, folder)
     })
   }
@@ -110,7 +111,7 @@ export class FolderBackend implements Backend {
         const reading = io(() => readdir(join(this.#root, folder), { withFileTypes: true }))
         for (const entry of (await reading.catch(ignoring(...ABSENT))) ?? []) {
           const key = folder + entry.name
-          // Only root may read lost+found, which a disk has in its top folder.
+          // Skip lost+found at the top of a disk, which only root may read.
           if (!key.startsWith(prefix) || key === 'lost+found') continue
           if (entry.isDirectory()) folders.push(`${key}/`)
           else if (!TEMPORARY_NAME.test(entry.name)) keys.push(key)
@@ -156,13 +157,13 @@ export class FolderBackend implements Backend {
     }
   }
 
-  /** Returns the folders between the root and an object, the outermost first. */
+  /** Returns the folders between the root and an object, outermost first. */
   #foldersOf(key: string): string[] {
     const names = key.split('/').slice(0, -1)
     return names.map((_, index) => join(this.#root, ...names.slice(0, index + 1)))
   }
 
-  /** Resolves with whether the root exists. Throws if it is missing for another reason than that nothing was put yet. */
+  /** Returns whether the root exists. Throws if it is missing for any reason other than that nothing was put yet. */
   async #checkRoot(io: Io): Promise<boolean> {
     const hadExisted = this.#hasExisted
     const found = await io(() => stat(this.#root)).catch(ignoring('ENOENT'))
@@ -179,7 +180,8 @@ export class FolderBackend implements Backend {
 
   async #createRoot(io: Io): Promise<void> {
     if (!(await this.#checkRoot(io))) {
-      // Private, because the store's own directory may be. To share a backup, create its folder beforehand.
+      // The folder is private, because the store's own directory may be. To share a backup, create the folder
+      // beforehand.
       await io(() => mkdir(this.#root, 0o700)).catch(ignoring('EEXIST'))
     }
     this.#hasExisted = true
@@ -200,7 +202,10 @@ export class FolderBackend implements Backend {
     }
   }
 
-  /** Makes the entries of a folder durable. Windows and some network file systems cannot, and a delete may have removed it. */
+  /**
+   * Makes a folder's entries durable, where possible. Windows and some network file systems cannot sync folders, and a
+   * concurrent delete may have removed this one.
+   */
   async #sync(io: Io, folder: string): Promise<void> {
     if (platform === 'win32') return
     const syncing = this.#withFile(io, folder, 'r', (file) => io(() => file.sync()))

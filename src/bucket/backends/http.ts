@@ -1,4 +1,4 @@
-// One HTTP request, which reports its progress and resolves only with a complete answer.
+// An HTTP client whose requests report their progress, and resolve only with a complete response.
 import http, { type ClientRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import type { TLSSocket } from 'node:tls'
@@ -14,22 +14,25 @@ export interface HttpRequest {
   readonly body: Uint8Array | undefined
 }
 
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly body: Buffer
 }
 
-/** S3 closes idle connections after some seconds. Closing them first avoids requests that meet a closed one. */
+/** S3 closes idle connections after a few seconds. Closing them first avoids sending a request on a closed one. */
 const IDLE_MS = 4000
-/** A larger body waits for "100 Continue". A server that refuses it midway may reset the connection, and its reason is lost. */
+/**
+ * A larger body waits for "100 Continue". A server that rejects it midway may reset the connection, which loses the
+ * reason.
+ */
 const SMALL_BODY_BYTES = 256 * 1024
 /** Some servers never send "100 Continue". */
 const CONTINUE_MS = 1000
 const PIECE_BYTES = 64 * 1024
-/** What the system's send buffer can hold. These bytes look sent, but may take long over a slow link. */
+/** The capacity of the system's send buffer. These bytes appear sent, but may take long to cross a slow network. */
 const BUFFERED_BYTES = 4 * 1024 * 1024
-/** Buffers fill at once. A write that completes later than this shows that the other side takes bytes. */
+/** Buffers fill up at once. Only a write that completes later than this proves that the server is receiving. */
 const FILLING_MS = 500
 const MAX_ERROR_BYTES = 64 * 1024
 
@@ -45,10 +48,10 @@ export class HttpClient {
     this.#agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_MS })
   }
 
-  async send({ body, ...options }: HttpRequest, attempt: Attempt): Promise<HttpAnswer> {
+  async send({ body, ...options }: HttpRequest, attempt: Attempt): Promise<HttpResponse> {
     const { signal } = attempt
     signal.throwIfAborted()
-    // What broke one connection has probably broken the idle ones too.
+    // Whatever broke the previous attempt's connection has probably broken the idle ones too.
     if (!attempt.isFirst) this.#closeIdle()
     const isLarge = body !== undefined && body.length > SMALL_BODY_BYTES
     const headers = { ...options.headers, ...(isLarge && { expect: '100-continue' }) }
@@ -105,7 +108,7 @@ async function upload(request: ClientRequest, body: Uint8Array, attempt: Attempt
   }
 }
 
-/** Node.js throws if a connection ends before the declared length or the last chunk. */
+/** Reads the whole body. Node.js throws if the connection closes before the declared length or the last chunk. */
 async function download(response: IncomingMessage, attempt: Attempt): Promise<Buffer> {
   const declared = Number(response.headers['content-length'] ?? 0)
   const whole = declared > 0 ? Buffer.allocUnsafeSlow(declared) : undefined

@@ -1,5 +1,6 @@
-// A bucket whose back end is the default export of a user's module. Such a back end reports no progress, so each call gets time
-// for the bytes that it moves. Its results are validated, because a wrong one could pass for an empty bucket.
+// A bucket whose back end is the default export of a user's module. Such a back end reports no progress, so each call
+// gets extra time according to its size. Its results are validated, because a wrong one could look like an empty
+// bucket.
 import { pathToFileURL } from 'node:url'
 import { messageOf } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
@@ -10,9 +11,12 @@ import type { ByteRange } from './bucket.js'
 import { Refusal } from './retries.js'
 
 const METHODS = ['put', 'get', 'list', 'delete'] as const
-/** What is assumed for a whole object and for a listing. Leases are few and small, and `close()` waits for them. */
+/**
+ * The size assumed for a whole object or a listing. Leases get no extra time: they are small, and `close()` waits for
+ * them.
+ */
 const assumedBytes = (key: string): number => (key.startsWith('leases/') ? 0 : 16 * 1024 * 1024)
-/** Loading may include a large SDK and its first connection. */
+/** Loading gets several timeouts' worth of time, because it may include a large SDK and its first connection. */
 const LOADING_SILENCES = 3
 const MIN_LOADING_MS = 10_000
 
@@ -38,7 +42,7 @@ export async function loadModule(path: string, silenceMs: number): Promise<Backe
   throw new Refusal(`its module has ${problem}: write 'export default { ${METHODS.join(', ')} }'`)
 }
 
-/** Clients of storage services often quote a URL, whose password or query may be a secret. */
+/** Strips credentials and queries from URLs in an error message, since storage clients often quote them. */
 const safeMessageOf = (error: unknown): string =>
   messageOf(error)
     .replace(/(:\/\/)[^\s/]*@/g, '$1')
@@ -66,7 +70,7 @@ class ModuleBackend implements Backend {
     if (range !== undefined && bytes.length > range.length) {
       throw new Refusal("the module's get() must resolve with only the bytes of its range")
     }
-    // A copy, because the module may keep or reuse its memory.
+    // Copy the bytes, because the module may keep or reuse its memory.
     return Buffer.from(bytes)
   }
 

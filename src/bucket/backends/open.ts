@@ -1,4 +1,4 @@
-// Opens a bucket of any kind, and gives all kinds the same keys, retries, aborts and errors.
+// Opens a bucket of any kind, and adds what all kinds share: key validation, retries, cancellation and error messages.
 import { messageOf } from '../../base/describe.js'
 import { bucketError } from '../../base/errors.js'
 import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
@@ -10,7 +10,7 @@ import { FolderBackend } from './folder.js'
 import { loadModule } from './module.js'
 import { Refusal, withRetries } from './retries.js'
 
-/** Makes no request. A call gives up after `silenceMs` without progress. */
+/** Opens a bucket without making a request. Its calls give up after `silenceMs` without progress. */
 export async function openBucket(location: BucketLocation, silenceMs = 10_000): Promise<Bucket> {
   try {
     return new RetryingBucket(location.label, await backendOf(location, silenceMs), silenceMs)
@@ -30,7 +30,7 @@ async function backendOf(location: BucketLocation, silenceMs: number): Promise<B
   }
 }
 
-/** `action` is what comes between "Could not" and "the bucket". The error gets no cause, which might contain a secret. */
+/** `action` goes between "Could not" and "the bucket". The error has no cause, because that might contain a secret. */
 function errorOf(error: unknown, label: string, action: string): Error {
   const problem = messageOf(error).replace(/\.$/, '')
   const message = printable(`Could not ${action} the bucket ${label}: ${problem}.`)
@@ -39,7 +39,7 @@ function errorOf(error: unknown, label: string, action: string): Error {
     : bucketError('unreachable', `${message} Check that it is available, and try again.`)
 }
 
-/** Keys also come from manifests in the bucket, so none may lead out of the prefix. */
+/** Keys also come from untrusted manifests, so they must not be able to escape the prefix. */
 const isKey = (key: string): boolean =>
   key.isWellFormed() && !/(?:^|\/)\.{0,2}(?:\/|$)|[\p{Cc}\\]/u.test(key)
 
@@ -87,10 +87,10 @@ class RetryingBucket implements Bucket {
 
   list(prefix: string, signal?: AbortSignal): Promise<string[]> {
     return this.#run(prefix === '' ? 'list' : `list '${prefix}' in`, signal, async (call) => {
-      // A prefix is the beginning of some key.
+      // A prefix is valid if it can be extended to a valid key.
       checked(`${prefix}x`)
       const keys = await this.#backend.list(prefix, call)
-      // This leaves out the empty objects that S3's consoles create for folders.
+      // The filter drops the empty objects that S3 consoles create to represent folders.
       return sortedBytewise([...new Set(keys)].filter(isKey))
     })
   }

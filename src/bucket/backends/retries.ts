@@ -1,20 +1,22 @@
-// Repeats an operation on a bucket. It times out on silence, not on duration, because a large object may take minutes.
+// Retries an operation on a bucket. The timeout measures silence instead of duration, because a large object may take
+// minutes.
 //
-// An attempt goes on for as long as its bytes move. New attempts start only for a limited time after one got further than all
-// before it, or a server that fails at the end of every upload would be tried for ever.
+// An attempt continues for as long as its bytes are moving. New attempts may start only for a limited time after one
+// has got further than all earlier ones. Otherwise a server that fails at the end of every upload would be retried for
+// ever.
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../base/platform.js'
 
-/** A failure that a retry cannot cure. Its message says what happened and what to do. */
+/** A failure that a retry cannot fix. Its message says what happened and what to do. */
 export class Refusal extends Error {}
 
 export interface Attempt {
   /** Aborted when the result is not needed any more. */
   readonly signal: AbortSignal
   readonly isFirst: boolean
-  /** Reports how far the attempt has come, in bytes or entries. That ends its silence. */
+  /** Reports the total bytes or steps done so far, which resets the silence timer. */
   progress(done: number): void
-  /** Lets the current silence last longer, because this many bytes are moving where their progress cannot be seen. */
+  /** Extends the current timeout, because this many bytes are in transit where their progress cannot be observed. */
   allowFor(bytes: number): void
 }
 
@@ -23,36 +25,40 @@ export type Operation<T> = (attempt: Attempt) => Promise<T>
 export interface RetrySettings {
   readonly silenceMs: number
   readonly signal: AbortSignal
-  /** Whether an attempt that has used half of its silence gets a second one beside it. The first to finish wins. */
+  /**
+   * Whether to start a second attempt when the first has been silent for half its timeout. The first to finish wins.
+   */
   readonly hedges: boolean
 }
 
-/** Silence is counted in ticks of a timer, so that time in which this thread was blocked or suspended does not count. */
+/** Silence is counted in timer ticks, so that time in which this thread was blocked or suspended does not count. */
 const TICKS = 20
-/** This many unseen bytes extend the silence by its normal length. With ten seconds, that assumes 50 kB/s. */
+/** This many unobserved bytes extend the timeout by its normal length. At ten seconds, that assumes 50 kB/s. */
 const BYTES_PER_SILENCE = 512 * 1024
 
-interface Running {
+interface RunningAttempt {
   readonly controller: AbortController
   silentTicks: number
   allowedTicks: number
 }
 
-/** Rejects with a `Refusal`, the signal's reason, or the last failure when it gives up. */
+/**
+ * Runs an operation with retries. Rejects with a `Refusal`, the signal's reason, or the last failure when it gives up.
+ */
 export function withRetries<T>(operation: Operation<T>, settings: RetrySettings): Promise<T> {
   const { silenceMs, signal, hedges } = settings
   return new Promise((resolve, reject) => {
     signal.throwIfAborted()
-    const running = new Set<Running>()
+    const running = new Set<RunningAttempt>()
     let furthest = -1
-    let leader: Running | undefined
-    /** The time in which new attempts may start. */
+    let leader: RunningAttempt | undefined
+    /** For how many more ticks new attempts may start. */
     let ticksLeft = TICKS
     let attempts = 0
     let failure: unknown
     let backoff: NodeJS.Timeout | undefined
 
-    function cancel(attempt: Running): void {
+    function cancel(attempt: RunningAttempt): void {
       running.delete(attempt)
       attempt.controller.abort()
     }
@@ -73,7 +79,7 @@ export function withRetries<T>(operation: Operation<T>, settings: RetrySettings)
       fail(signal.reason)
     }
 
-    function progressed(attempt: Running, done: number): void {
+    function progressed(attempt: RunningAttempt, done: number): void {
       if (!running.has(attempt)) return
       attempt.silentTicks = 0
       attempt.allowedTicks = TICKS
@@ -85,7 +91,7 @@ export function withRetries<T>(operation: Operation<T>, settings: RetrySettings)
       for (const other of running) if (other !== attempt) cancel(other)
     }
 
-    function failed(attempt: Running, error: unknown): void {
+    function failed(attempt: RunningAttempt, error: unknown): void {
       failure = error
       if (attempt === leader) ticksLeft = TICKS
       if (error instanceof Refusal) fail(error)
@@ -97,7 +103,7 @@ export function withRetries<T>(operation: Operation<T>, settings: RetrySettings)
 
     async function start(): Promise<void> {
       const controller = new AbortController()
-      const attempt: Running = { controller, silentTicks: 0, allowedTicks: ticksLeft }
+      const attempt: RunningAttempt = { controller, silentTicks: 0, allowedTicks: ticksLeft }
       running.add(attempt)
       try {
         const result = await operation({
@@ -126,7 +132,7 @@ export function withRetries<T>(operation: Operation<T>, settings: RetrySettings)
       fail(failure ?? new Error(`it was silent for ${silenceMs / 1000} seconds`))
     }
 
-    function hedge(attempt: Running): void {
+    function hedge(attempt: RunningAttempt): void {
       if (!hedges || running.size > 1) return
       if (attempt === leader) ticksLeft = TICKS / 2
       if (ticksLeft > 0) void start()

@@ -3,7 +3,7 @@ import type { BucketCredentials } from '../../types/index.js'
 import type { S3Location } from '../location.js'
 import { Refusal } from './retries.js'
 
-/** With `forceRefresh`, credentials that have not expired are looked up again too. */
+/** Returns credentials. With `forceRefresh`, it looks them up again even if they have not expired. */
 export type CredentialSource = (options: { forceRefresh: boolean }) => Promise<BucketCredentials>
 
 export async function credentialSourceOf({
@@ -17,11 +17,11 @@ export async function credentialSourceOf({
       `auth=aws needs another package: run '${command}' where tetralog is installed`,
     )
   })
-  // It caches credentials until shortly before they expire. `ignoreCache` is about the files that it reads them from.
+  // The provider caches credentials until shortly before they expire. `ignoreCache` only makes it reread their files.
   const provider = defaultProvider({ ignoreCache: true, parentClientConfig: { region } })
   return (options) =>
     provider(options).catch((error: Error) => {
-      // Not its message, which can quote the command line and the output of a credential process.
+      // Omit the error's message, which can quote the command line and output of a credential process.
       const problem = `auth=aws found no credentials (${error.name})`
       throw new Refusal(`${problem}: check the IAM role, or the profile that AWS_PROFILE names`)
     })

@@ -1,12 +1,13 @@
-// A bucket on S3, or on a server with the same API. It needs four requests: PutObject, GetObject, ListObjectsV2 and DeleteObject.
+// A bucket on S3 or a compatible server. It uses four requests: PutObject, GetObject, ListObjectsV2 and DeleteObject.
 import { createHash } from 'node:crypto'
 import aws4 from 'aws4'
 import { setImmediate } from '../../base/platform.js'
 import type { S3Location } from '../location.js'
 import type { Backend, Call } from './backend.js'
 import type { ByteRange } from './bucket.js'
-import { type HttpAnswer, HttpClient } from './http.js'
+import { HttpClient, type HttpResponse } from './http.js'
 import { Refusal } from './retries.js'
+import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
 import {
   errorCodeOf,
   failureOf,
@@ -14,8 +15,7 @@ import {
   type ListPage,
   listPageOf,
   NOT_S3,
-} from './s3-answers.js'
-import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
+} from './s3-responses.js'
 
 /** Hashing this much blocks the thread for a few milliseconds. */
 const HASHED_AT_ONCE = 1024 * 1024
@@ -28,7 +28,8 @@ export async function openS3(location: S3Location): Promise<Backend> {
 export function bucketUrlOf({ bucket, endpoint, region }: S3Location): string {
   if (endpoint !== undefined) return `${endpoint}/${bucket}`
   const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
-  // AWS's certificate covers no name with a dot, and old names with capitals or underscores are no host names.
+  // Use path style for names with a dot, which AWS's certificate does not cover, and for old names with capitals or
+  // underscores, which are not valid host names.
   return /^[a-z\d-]+$/.test(bucket) ? `https://${bucket}.${host}` : `https://${host}/${bucket}`
 }
 
@@ -44,23 +45,23 @@ interface S3Request<T> {
   readonly path: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Uint8Array
-  /** The IAM action that it needs. */
+  /** The IAM action that the request needs. */
   readonly permission: string
-  /** Whether an answer with an error's status is a result too. */
-  accepts?(answer: HttpAnswer): boolean
-  read(answer: HttpAnswer): T
+  /** Returns whether a response with an error status is a valid result. */
+  accepts?(response: HttpResponse): boolean
+  read(response: HttpResponse): T
 }
 
-/** A 404 without this code is about the bucket, or comes from something else than S3. */
-const isNoSuchKey = (answer: HttpAnswer): boolean =>
-  answer.status === 404 && errorCodeOf(answer) === 'NoSuchKey'
+/** A 404 without this code means that the bucket is missing, or that the server is not S3. */
+const isNoSuchKey = (response: HttpResponse): boolean =>
+  response.status === 404 && errorCodeOf(response) === 'NoSuchKey'
 
 class S3Backend implements Backend {
   readonly hedges = true
   readonly #location: S3Location
   readonly #credentials: CredentialSource
   readonly #host: string
-  /** The path of the bucket. It is empty if the host names the bucket. */
+  /** The path of the bucket. It is empty if the bucket is part of the host name. */
   readonly #root: string
   readonly #client: HttpClient
 
@@ -96,8 +97,9 @@ class S3Backend implements Backend {
       path: this.#pathOf(key),
       headers: range ? { Range: `bytes=${range.offset}-${range.offset + range.length - 1}` } : {},
       permission: 's3:GetObject',
-      accepts: (answer) => isNoSuchKey(answer) || (range !== undefined && answer.status === 416),
-      read: (answer) => objectOf(answer, range),
+      accepts: (response) =>
+        isNoSuchKey(response) || (range !== undefined && response.status === 416),
+      read: (response) => objectOf(response, range),
     })
   }
 
@@ -138,7 +140,7 @@ class S3Backend implements Backend {
     return [this.#root, ...(this.#location.prefix + key).split('/').map(escaped)].join('/')
   }
 
-  /** Signs each attempt anew, because signatures and credentials expire. */
+  /** Sends a request with retries. Each attempt is signed again, because signatures and credentials expire. */
   #send<T>(call: Call, request: S3Request<T>): Promise<T> {
     const { method, path, body, permission } = request
     const { region } = this.#location
@@ -150,20 +152,20 @@ class S3Backend implements Backend {
         { service: 's3', region, host: this.#host, method, path, headers: { ...request.headers } },
         { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
       )
-      const answer = await this.#client.send({ method, path, headers, body }, attempt)
-      if (answer.status < 300 || request.accepts?.(answer)) return request.read(answer)
+      const response = await this.#client.send({ method, path, headers, body }, attempt)
+      if (response.status < 300 || request.accepts?.(response)) return request.read(response)
       const secrets = [secretAccessKey, sessionToken]
-      const failure = failureOf(answer, { region, permission, secrets })
-      const mayBeStale = this.#location.credentials === 'aws' && isAboutCredentials(answer)
+      const failure = failureOf(response, { region, permission, secrets })
+      const mayBeStale = this.#location.credentials === 'aws' && isAboutCredentials(response)
       if (!mayBeStale || forceRefresh) throw failure
-      // Keys in a file are replaced without notice, so they are looked up once more.
+      // Keys in a file can be rotated without notice, so look them up again and retry once.
       forceRefresh = true
       throw new Error(failure.message)
     })
   }
 }
 
-/** The signature covers the SHA-256, but some servers only check the MD5. */
+/** Returns both digests of a body. The signature covers the SHA-256, but some servers check only the MD5. */
 async function digestHeadersOf(
   body: Uint8Array,
   signal: AbortSignal,
@@ -177,8 +179,8 @@ async function digestHeadersOf(
   return { 'Content-MD5': md5.digest('base64'), 'X-Amz-Content-Sha256': sha256.digest('hex') }
 }
 
-function objectOf(answer: HttpAnswer, range: ByteRange | undefined): Buffer | undefined {
-  const { status, headers, body } = answer
+function objectOf(response: HttpResponse, range: ByteRange | undefined): Buffer | undefined {
+  const { status, headers, body } = response
   if (status === 404) return undefined
   if (status === 416) return Buffer.alloc(0)
   const { offset, length } = range ?? { offset: 0, length: Number.POSITIVE_INFINITY }
@@ -186,9 +188,9 @@ function objectOf(answer: HttpAnswer, range: ByteRange | undefined): Buffer | un
     const [, first, size] = /^bytes (\d+)-\d+\/(\d+|\*)$/.exec(headers['content-range'] ?? '') ?? []
     const expected = size === '*' ? length : Math.min(length, Number(size) - offset)
     if (Number(first) === offset && body.length === expected) return body
-    throw new Error('the server sent other bytes than the requested range')
+    throw new Error('the server did not send the requested range')
   }
-  // Without either header, a connection that was cut looks like the end of the object.
+  // Without either header, a broken connection looks like the end of the object.
   const hasKnownEnd = 'content-length' in headers || headers['transfer-encoding'] === 'chunked'
   if (status !== 200 || !hasKnownEnd) throw new Error('the server sent no object of a known length')
   // A server may ignore the range.

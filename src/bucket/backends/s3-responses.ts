@@ -1,6 +1,6 @@
-// Reads the XML that S3 answers with: listings and errors.
+// Parses S3's XML responses: listings and errors.
 import { STATUS_CODES } from 'node:http'
-import type { HttpAnswer } from './http.js'
+import type { HttpResponse } from './http.js'
 import { Refusal } from './retries.js'
 
 const ENTITIES: Readonly<Record<string, string>> = {
@@ -18,7 +18,9 @@ const unescaped = (text: string): string =>
     return point <= 0x10ffff ? String.fromCodePoint(point) : whole
   })
 
-/** Returns the texts of all elements with this name. S3 puts neither attributes nor other elements in those that are read. */
+/**
+ * Returns the text of all elements with this name. The elements that are read here never have attributes or children.
+ */
 const textsOf = (xml: string, name: string): string[] =>
   Array.from(xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g')), ([, text = '']) =>
     unescaped(text),
@@ -32,12 +34,13 @@ export interface ListPage {
   readonly next: string | undefined
 }
 
-export function listPageOf({ body }: HttpAnswer): ListPage {
+export function listPageOf({ body }: HttpResponse): ListPage {
   const xml = body.toString()
-  if (!xml.includes('<ListBucketResult')) throw new Refusal(`the answer is no listing: ${NOT_S3}`)
+  if (!xml.includes('<ListBucketResult'))
+    throw new Refusal(`the response is not a listing: ${NOT_S3}`)
   if (!xml.includes('</ListBucketResult>')) throw new Error('the listing was cut off')
   const keys = textsOf(xml, 'Key')
-  // A key that is silently left out could be another writer's lease.
+  // Never skip an entry silently, because it could be another writer's lease.
   if (keys.length !== xml.split('</Contents>').length - 1) {
     throw new Refusal(`the listing has entries without a readable key: ${NOT_S3}`)
   }
@@ -48,53 +51,53 @@ export function listPageOf({ body }: HttpAnswer): ListPage {
 }
 
 /** Returns S3's code for an error, such as 'NoSuchKey', or an empty string. */
-export const errorCodeOf = ({ status, body }: HttpAnswer): string =>
+export const errorCodeOf = ({ status, body }: HttpResponse): string =>
   status < 300 ? '' : (textsOf(body.toString(), 'Code')[0] ?? '')
 
 const CREDENTIAL_CODES = [
   ...['InvalidAccessKeyId', 'SignatureDoesNotMatch'],
   ...['ExpiredToken', 'InvalidToken', 'TokenRefreshRequired'],
 ]
-/** Errors with a status below 500 that the network or a concurrent request has caused. */
+/** Transient errors with a status below 500, which the network or a concurrent request causes. */
 const TRANSIENT_CODES = [
   ...['RequestTimeout', 'IncompleteBody', 'BadDigest', 'XAmzContentSHA256Mismatch'],
   ...['SlowDown', 'OperationAborted'],
 ]
 
-export const isAboutCredentials = (answer: HttpAnswer): boolean =>
-  answer.status === 401 || CREDENTIAL_CODES.includes(errorCodeOf(answer))
+export const isAboutCredentials = (response: HttpResponse): boolean =>
+  response.status === 401 || CREDENTIAL_CODES.includes(errorCodeOf(response))
 
-const isFull = (answer: HttpAnswer): boolean =>
-  answer.status === 507 || /Quota|StorageFull/.test(errorCodeOf(answer))
+const isFull = (response: HttpResponse): boolean =>
+  response.status === 507 || /Quota|StorageFull/.test(errorCodeOf(response))
 
-function isTransient(answer: HttpAnswer): boolean {
-  const { status } = answer
-  if (isFull(answer) || status === 501) return false
+function isTransient(response: HttpResponse): boolean {
+  const { status } = response
+  if (isFull(response) || status === 501) return false
   if (status >= 500 || status === 408 || status === 429) return true
-  return TRANSIENT_CODES.includes(errorCodeOf(answer))
+  return TRANSIENT_CODES.includes(errorCodeOf(response))
 }
 
 export interface FailedRequest {
   readonly region: string
-  /** The IAM action that it needs. */
+  /** The IAM action that the request needs. */
   readonly permission: string
   readonly secrets: readonly (string | undefined)[]
 }
 
-/** Returns the error for an answer that is not a success. */
-export function failureOf(answer: HttpAnswer, request: FailedRequest): Error {
-  const { status, body } = answer
+/** Converts a failed response to an error, which is a `Refusal` unless a retry may help. */
+export function failureOf(response: HttpResponse, request: FailedRequest): Error {
+  const { status, body } = response
   const quote = (text: string): string => withoutSecrets(text, request.secrets)
-  const code = quote(errorCodeOf(answer)) || (STATUS_CODES[status] ?? '')
+  const code = quote(errorCodeOf(response)) || (STATUS_CODES[status] ?? '')
   const message = quote(textsOf(body.toString(), 'Message')[0] ?? '')
   const problem = `the server answered ${status} ${code}${message && ` (${message})`}`
-  if (isTransient(answer)) return new Error(problem)
-  return new Refusal(`${problem}: ${adviceFor(answer, request)}`)
+  if (isTransient(response)) return new Error(problem)
+  return new Refusal(`${problem}: ${adviceFor(response, request)}`)
 }
 
 const MAX_QUOTED = 400
 
-/** Servers echo parts of a request that they reject: its token, its signature, or all that was signed. */
+/** Removes secrets from a server's message. Servers may echo a rejected request's token, signature or signed text. */
 function withoutSecrets(text: string, secrets: FailedRequest['secrets']): string {
   let [safe = ''] = text.split(/canonical.?(?:request|string)|string.?to.?sign|AWS4-HMAC/i, 1)
   for (const secret of secrets) {
@@ -107,9 +110,9 @@ function withoutSecrets(text: string, secrets: FailedRequest['secrets']): string
     .replace(/\.$/, '')
 }
 
-function adviceFor(answer: HttpAnswer, { region, permission }: FailedRequest): string {
-  const { status, headers, body } = answer
-  const code = errorCodeOf(answer)
+function adviceFor(response: HttpResponse, { region, permission }: FailedRequest): string {
+  const { status, headers, body } = response
+  const code = errorCodeOf(response)
   const actual = String(
     headers['x-amz-bucket-region'] ?? textsOf(body.toString(), 'Region')[0] ?? '',
   )
@@ -120,8 +123,8 @@ function adviceFor(answer: HttpAnswer, { region, permission }: FailedRequest): s
   if (code === 'RequestTimeTooSkewed') return "correct this machine's clock"
   if (code === 'InvalidObjectState') return 'restore the object from its archive storage class'
   if (code === 'ExpiredToken') return 'use new credentials, or auth=aws, which refreshes them'
-  if (isAboutCredentials(answer)) return 'check the access key, its secret and the session token'
-  if (isFull(answer)) return 'free some space, or raise the quota'
+  if (isAboutCredentials(response)) return 'check the access key, its secret and the session token'
+  if (isFull(response)) return 'free some space, or raise the quota'
   if (status === 403)
     return `check the credentials, and that they have the permission ${permission}`
   return code === '' ? NOT_S3 : "check the URL and the bucket's settings"

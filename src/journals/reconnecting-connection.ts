@@ -1,28 +1,30 @@
-// A connection that is opened when it is needed, and replaced when it is silent.
+// A connection that opens on demand, and is replaced when it goes silent. Timeouts measure silence instead of duration,
+// so a large transfer over a slow network is not mistaken for a dead server.
 import { Liveness, silenceLimitOf, type Traffic, tickOf } from '../base/loop/liveness.js'
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../base/platform.js'
 
-/** How long a late answer raises the silence limit. */
+/** For how long a late reply raises the silence limit. */
 const SLOW_MS = 60_000
 
-/** The life of one connection. */
+/** Controls one physical connection, from the attempt to connect until it is closed. */
 export interface Session {
-  /** Is aborted when the connection has to end. */
+  /** Aborted when the connection must be closed. */
   readonly signal: AbortSignal
-  /** Ends the connection. Its calls reject with the reason. */
+  /** Closes the connection, and rejects its calls with `reason`. */
   end(reason: unknown): void
+  /** Returns the bytes transferred so far. The driver sets this once it is connected. */
   traffic: () => Traffic
 }
 
-export interface LineOptions<C> {
+export interface ReconnectingOptions<C> {
   open(session: Session): Promise<C>
   /** How long callers wait without progress. */
   timeoutMs(): number
   /** How long connecting may take. */
   connectMs(): number
-  /** The open connection was silent for too long. */
+  /** Called when the open connection has been silent for too long. */
   onSilence(reason: Error): void
-  /** Connecting takes long. */
+  /** Called when connecting is slow. */
   onSlowConnect(): void
 }
 
@@ -34,20 +36,23 @@ interface Call<C> {
 
 const noAnswer = (ms: number) => new Error(`no answer within ${Math.round(ms / 100) / 10} seconds`)
 
-export class Line<C> {
-  readonly #options: LineOptions<C>
+export class ReconnectingConnection<C> {
+  readonly #options: ReconnectingOptions<C>
   readonly #calls = new Set<Call<C>>()
   #open: { readonly session: Session; readonly connection: C } | undefined
-  /** Attempts to connect, oldest first. */
+  /** The running attempts to connect, oldest first. */
   #attempts: Session[] = []
-  /** Replaced connections, with the time at which each fell silent. A late answer shows that the server is slow, not dead. */
+  /**
+   * Replaced connections, and when each went silent. They stay open for a while, because a late reply shows that the
+   * server is slow and not dead.
+   */
   readonly #retired = new Map<Session, number>()
   #slow = { limitMs: 0, until: 0 }
   #timer: NodeJS.Timeout | undefined
   #silentMs = 0
   #isReceiving = false
 
-  constructor(options: LineOptions<C>) {
+  constructor(options: ReconnectingOptions<C>) {
     this.#options = options
   }
 
@@ -55,11 +60,12 @@ export class Line<C> {
     return this.#calls.size > 0
   }
 
-  /** Whether bytes of an answer are arriving. */
+  /** Whether the bytes of a reply are arriving. */
   get isReceiving(): boolean {
     return this.#isReceiving && this.isBusy
   }
 
+  /** Runs `work` on the connection, and connects first if necessary. */
   run<T>(work: (connection: C) => Promise<T>, onProgress?: () => void): Promise<T> {
     return new Promise((resolve, reject) => {
       const start = (connection: C) => {
@@ -84,7 +90,7 @@ export class Line<C> {
     })
   }
 
-  /** Starts to connect, unless there is a connection or an attempt. */
+  /** Starts connecting, unless a connection is already open or being opened. */
   connect(): void {
     if (this.#open !== undefined || this.#attempts.length > 0) return
     const tickMs = tickOf(this.#options.timeoutMs())
@@ -95,7 +101,7 @@ export class Line<C> {
       if (totalMs >= this.#options.connectMs()) return this.end(noAnswer(totalMs))
       if (totalMs === 2 * tickMs) this.#options.onSlowConnect()
       if (newestMs < this.#limitMs) return
-      // The first attempt may be slow or lost, so it goes on beside a new one.
+      // The first attempt may be lost or only slow, so it continues. The new attempt replaces the second one.
       const replaced = this.#attempts[1]
       newestMs = 0
       this.#attempt()
@@ -104,12 +110,12 @@ export class Line<C> {
     this.#attempt()
   }
 
-  /** Rejects the calls, and ends all connections. */
+  /** Rejects all calls, and closes all connections. */
   end(reason: unknown): void {
     for (const session of [...this.#detach(reason), ...this.#retired.keys()]) session.end(reason)
   }
 
-  /** Rejects the calls of the open connection. The next call gets a new one. */
+  /** Retires the open connection and rejects its calls. The next call opens a new one. */
   replace(reason: unknown): void {
     if (this.#open === undefined) return
     const { session } = this.#open
@@ -165,6 +171,7 @@ export class Line<C> {
     }, end)
   }
 
+  /** Measures the connection's silence for as long as calls are running. */
   #watch(session: Session): void {
     const tickMs = tickOf(this.#options.timeoutMs())
     const [liveness, first] = [new Liveness(), session.traffic()]
@@ -185,6 +192,7 @@ export class Line<C> {
     }, tickMs)
   }
 
+  /** Records a reply. If it was late, the silence limit is raised for a while. */
   #answered(session: Session): void {
     const since = this.#retired.get(session)
     const timeoutMs = this.#options.timeoutMs()
