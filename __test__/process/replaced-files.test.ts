@@ -193,3 +193,39 @@ test.runIf(existsSync('/proc/self/maps'))(
   },
   120_000,
 )
+
+/** The newest segment ends with a tombstone, and becomes cold again before the compaction renews the key index. */
+const COLD_SEGMENTS = `
+  import { randomBytes } from 'node:crypto'
+  import { readdirSync, readFileSync } from 'node:fs'
+  import { setTimeout as sleep } from 'node:timers/promises'
+  import { pathToFileURL } from 'node:url'
+  const [path, objects] = process.argv.slice(-2)
+  const until = async (isDone) => { for (let tries = 0; tries < 200 && !isDone(); tries++) await sleep(100) }
+  const held = () =>
+    readFileSync('/proc/self/maps', 'utf8').split('\\n').filter((line) => line.includes(path + '/runs/') && line.endsWith('(deleted)'))
+
+  const bucket = { url: pathToFileURL(objects).href, localBytes: 0 }
+  const writer = await Store.open(path, { bucket, segmentMaxBytes: 1 << 20 })
+  for (let nth = 0; nth < 85; nth++)
+    await writer.append(Array.from({ length: 100 }, (_, n) => ({ entity: 'e' + n, fact: 'f', payload: randomBytes(1000) })))
+  await writer.append({ entity: 'last', fact: 'f' })
+  await until(() => readdirSync(path + '/segments').filter((name) => name.endsWith('.cold')).length >= 8)
+  const reader = await Store.open(path, { readOnly: true, bucket })
+  await writer.delete('e1')
+  await writer.compact()
+  await until(() => held().length === 0)
+  console.log(JSON.stringify({ held: held(), events: await reader.stream('e2').count() }))
+  await reader.close()
+  await writer.close()
+`
+
+test.runIf(existsSync('/proc/self/maps'))(
+  'an idle reader takes over the key index that a compaction of cold segments has renewed',
+  async () => {
+    const ended = await run(COLD_SEGMENTS, [temporaryFolder(), temporaryFolder()], [], 110_000)
+    expect(ended.stderr).toBe('')
+    expect(JSON.parse(ended.stdout)).toEqual({ held: [], events: 85 })
+  },
+  120_000,
+)

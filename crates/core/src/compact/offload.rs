@@ -48,12 +48,17 @@ pub(crate) fn cold_file(
 ) -> Result<Vec<u8>> {
     let layout = store.shared().layout();
     let key_files = Family::ALL.into_iter().flat_map(|family| layout.key_index(family).files());
-    let frame_ends: Vec<u64> = key_files
-        .filter(|file| file.coverage().segment == segment.header.number)
-        .map(|file| file.coverage().end)
-        .collect();
+    let coverages: Vec<_> = key_files.map(|file| file.coverage().clone()).collect();
     drop(layout);
-    segment.cold_file(key, object, &frame_ends)
+    // A file of the key index is recognised by the CRC of its last frame. A running compaction has yet to renew these
+    // files, and each will then end at the new frame of its last event.
+    segment.cold_file(key, object, |frame| {
+        let events = frame.header.base..frame.header.base + u64::from(frame.header.count);
+        coverages.iter().any(|covered| {
+            (covered.segment, covered.end) == (segment.header.number, frame.end())
+                || events.contains(&(covered.positions.end - 1))
+        })
+    })
 }
 
 /// Replaces a segment by its cold file.

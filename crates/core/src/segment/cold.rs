@@ -104,12 +104,12 @@ impl Segment {
     }
 
     /// Makes the local file from the segment's object, as it was downloaded. That proves every frame of the object.
-    /// `frame_ends` are the offsets at which derived files compare a frame's CRC.
+    /// `keeps_crc` selects the frames whose CRC derived files compare.
     pub(crate) fn cold_file(
         self: &Arc<Self>,
         key: &str,
         object: Vec<u8>,
-        frame_ends: &[u64],
+        keeps_crc: impl Fn(&Frame<'_>) -> bool,
     ) -> Result<Vec<u8>> {
         let (end, own) = (self.end_of_seal()?, self.file()?);
         let file = ColdFileBuilder::new(object).at(&self.path)?;
@@ -120,7 +120,7 @@ impl Segment {
             keeper.file.copy(0, &self.verified_header_page(&copy)?);
             let (mut at, mut buffer) = (HEADER_PAGE, Vec::new());
             while at < end {
-                let keep = |frame: &Frame<'_>| keeper.add(frame, frame_ends.contains(&frame.end()));
+                let keep = |frame: &Frame<'_>| keeper.add(frame, keeps_crc(frame));
                 at += self.visit_verified_frames(&copy, at..end, &mut buffer, keep)? as u64;
             }
             Ok(())
