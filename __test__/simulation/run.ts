@@ -1,5 +1,5 @@
 // One run of the simulation: a new store, its processes, and all that happens to them from outside.
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, vi } from 'vitest'
@@ -333,7 +333,9 @@ export class Run {
 
   /** Overwrites more bytes than checksums can correct. */
   async #damageAndFetch(folder: string): Promise<void> {
-    const path = this.pick([...this.#segmentsWithSecrets(folder), ...coldFiles(folder)])
+    // The middle of a small cold file is the padding of its segment's header, which a repair restores without the bucket.
+    const cold = coldFiles(folder).filter((one) => statSync(one).size > 16_384)
+    const path = this.pick([...this.#segmentsWithSecrets(folder), ...cold])
     const bytes = readFileSync(path)
     const at = path.endsWith('.seg') ? bytes.indexOf(this.pick(secrets(path))) : bytes.length >> 1
     writeFileSync(path, bytes.fill(0x55, at, at + 16))
