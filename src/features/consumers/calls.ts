@@ -1,44 +1,49 @@
-// Declares the writer calls for consumers.
+// Declares the calls that any process makes to the store's writer about consumers. `managing.ts` has most of their
+// handlers, and `pull/calls.ts` declares the calls for pull consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Parked } from '../../types/index.js'
 import type { NamedNote } from './ownership/handover.js'
 import type { OwnerCall } from './ownership/owners.js'
 import type { Owner } from './state/records.js'
-import type { Saved } from './state/saving.js'
+import type { ConsumerCommit } from './state/saving.js'
 
-export interface Hold {
+export interface HoldRequest {
   readonly name: string
-  /** The owner that asks to run it. */
+  /** The owner that wants to run the consumer. */
   readonly holder: Owner
 }
 
-export const HOLD_CONSUMER: CallDeclaration<Hold, void, OwnerCall> = {
+/**
+ * Asks for ownership of a consumer's name. The call lasts until its caller aborts it. Meanwhile, the writer sends
+ * `OwnerRequest`s back through it, for example to make the caller run or stand by.
+ */
+export const HOLD_CONSUMER: CallDeclaration<HoldRequest, void, OwnerCall> = {
   name: 'holdConsumer',
   action: 'consume()',
   right: 'append',
   lasts: 'long-lived',
-  // consume() waits for the first callback.
+  // `consume()` waits for the writer's first request, so the timeout applies until that arrives.
   timesOutAtFirst: true,
 }
 
-export interface SavedBy extends Saved {
+export interface OwnerCommit extends ConsumerCommit {
   readonly name: string
-  /** The owner's id. */
+  /** The owner's id. The writer rejects the commit if the consumer has had another owner since. */
   readonly holding: string
 }
 
-export const SAVE_CONSUMER: CallDeclaration<SavedBy, void> = {
+export const SAVE_CONSUMER: CallDeclaration<OwnerCommit, void> = {
   name: 'saveConsumer',
   action: 'consume()',
   right: 'append',
   writes: 'checkpoint',
 }
 
-/** The same, under a name that writers without timers and queues reject. */
+/** `SAVE_CONSUMER` under a newer name. Older writers, which would drop the pages of its queues, reject this name. */
 export const COMMIT_CONSUMER: typeof SAVE_CONSUMER = { ...SAVE_CONSUMER, name: 'commitConsumer' }
 
-/** Returns the writer's time, by which timers are due. */
+/** Returns the time on the writer's clock, which decides when timers are due. */
 export const READ_CLOCK: CallDeclaration<undefined, number> = {
   name: 'readClock',
   action: 'consume()',
@@ -53,7 +58,7 @@ export const NOTE_HANDOVER: CallDeclaration<NamedNote, void> = {
   writes: 'checkpoint',
 }
 
-/** Lets all running consumers save their checkpoints. */
+/** Makes all running consumers save their checkpoints. */
 export const SAVE_CONSUMERS: CallDeclaration<undefined, void> = {
   name: 'saveConsumers',
   action: 'backup()',
@@ -68,6 +73,7 @@ export interface AwaitedPosition {
 
 const READ = { right: 'read', lasts: 'long' } as const
 
+/** Waits until a consumer has handled the log up to a position. Returns false if it is not running, or stops first. */
 export const AWAIT_CONSUMER: CallDeclaration<AwaitedPosition, boolean> = {
   ...READ,
   name: 'awaitConsumer',
@@ -87,7 +93,7 @@ export const GET_CONSUMERS: CallDeclaration<readonly string[], (ConsumerInfo | u
   since: 4,
 }
 
-/** Lets a running consumer save, so that the caller can read its parked keys from the state log. */
+/** Makes a running consumer save, so that the caller can read its parked keys from the state log. */
 export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
   ...READ,
   name: 'flushConsumer',
@@ -95,7 +101,7 @@ export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
   since: 4,
 }
 
-/** For clients and writers of earlier releases. It returns all parked keys at once. */
+/** Returns all parked keys at once. It is used only if the client or the writer is too old for `FLUSH_CONSUMER`. */
 export const LIST_PARKED: CallDeclaration<string, Parked[]> = {
   ...READ,
   name: 'listParked',
@@ -123,15 +129,16 @@ export const SKIP_PARKED: CallDeclaration<ParkedKey, void> = {
   runsBeside: true,
 }
 
-export interface Reset {
+export interface ResetRequest {
   readonly name: string
   readonly start: FollowStart
+  /** The option `again`: handlers append their events anew, instead of having them deduplicated. */
   readonly isAgain: boolean
-  /** Distinguishes this reset from others. */
+  /** A random id, which becomes the consumer's new `ConsumerRecord.since`. */
   readonly since: string
 }
 
-export const RESET_CONSUMER: CallDeclaration<Reset, void> = {
+export const RESET_CONSUMER: CallDeclaration<ResetRequest, void> = {
   ...CHANGE,
   name: 'resetConsumer',
   action: 'consumers.reset()',

@@ -1,4 +1,16 @@
-// store.consume(): validates the call, and acquires the name.
+// `store.consume()`, and the place to start reading this folder.
+//
+// A consumer must deliver each event at least once, in order within its key (by default the entity), and resume after a
+// crash. The hard part is that some events cannot be finished now: their handler has failed, or is slow, or they are
+// timers. Such events must neither hold up the others nor fill the memory. So they wait in the state log, while the
+// checkpoint moves on without them.
+//
+// - `state/` holds the progress, in memory and on disk. `state/schedule.ts` decides which event is next.
+// - `run/` drives a running consumer: it reads the log, applies the retry policy, and saves.
+// - `handler/` delivers events to a function in this process, and `pull/` leases them to workers in any process.
+// - `ownership/` ensures that only one process runs a consumer at a time.
+//
+// docs/internals/consumers.md follows one failed event through these files.
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { inPresentContext } from '../../base/loop/context.js'
 import { pid } from '../../base/platform.js'
@@ -14,19 +26,20 @@ import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { Worker } from './pull/worker.js'
 import { type Handler, newOwner } from './run/start.js'
 
+/** Validates the arguments, and resolves once the consumer is running or on standby. */
 export async function consume(
   context: StoreContext,
-  givenName: unknown,
+  rawName: unknown,
   match: unknown,
-  givenHandler: unknown,
-  givenOptions: unknown,
+  rawHandler: unknown,
+  rawOptions: unknown,
 ): Promise<Consumer> {
-  const name = consumerName(givenName)
+  const name = consumerName(rawName)
   const filters = followedFilters(match, 'filter')
   const handler = inPresentContext(
-    tracedHandler(context.path, name, handlerOf<Handler>(givenHandler)),
+    tracedHandler(context.path, name, handlerOf<Handler>(rawHandler)),
   )
-  const options = consumerOptions(givenOptions)
+  const options = consumerOptions(rawOptions)
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalid(session, filters)
@@ -35,13 +48,13 @@ export async function consume(
   if (info.readOnly) throw readOnly()
   options.signal?.throwIfAborted()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
-  // What is appended from here on comes, although the consumer begins later.
+  // With `from: 'now'`, the start is fixed here, so that events appended while the consumer starts are delivered.
   const present = presentStart(session, options.start)
-  // The name is taken before anything is awaited.
+  // Reserve the name before the first `await`, so that a second call of `consume()` is refused.
   ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
-    // A reset that was called before needs the consumer stopped.
+    // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
     const [start] = await Promise.all([present, context.order.settled()])
     await warnOfRules(context, name, { filters, due: options.due })
     const job = { context, name, filters, handler, options, start, holder: newOwner() }
@@ -52,7 +65,7 @@ export async function consume(
   }
 }
 
-/** Traces each call of a handler. */
+/** Wraps a handler so that each call is traced on the diagnostics channel, if that has subscribers. */
 function tracedHandler(path: string | undefined, name: string, handler: Handler): Handler {
   return (event, delivery) => {
     if (!channels.consumer.hasSubscribers) return handler(event, delivery)

@@ -1,4 +1,5 @@
-// store.consumers: inspects and changes consumers, running or not, in any process.
+// `store.consumers`: inspects and changes consumers from any process, whether they are running or not. The methods
+// validate their arguments and call the writer, where `managing.ts` does the work.
 
 import { isUnknownCall } from '../../base/error-data.js'
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
@@ -40,7 +41,7 @@ export function consumersOf(context: StoreContext): Consumers {
     withReadableError(session.keys, saved)
   const get = async (name: string): Promise<ConsumerInfo | undefined> => {
     const info = await writer().call(GET_CONSUMER, name)
-    // The writer of an earlier release knows neither timers nor workers.
+    // A writer of an earlier release reports neither timers nor workers.
     return (
       info && readable({ ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] })
     )

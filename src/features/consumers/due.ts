@@ -1,4 +1,5 @@
-// The option `due`: validates it, finds the due time of an event, and warns of retention rules that expire events before it.
+// The option `due`, which turns events into timers. This file validates the option, computes an event's due time, and
+// warns if a retention rule could expire an event before it is due. `run/timers.ts` runs the timers.
 
 import { describe, isRecord } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -15,6 +16,7 @@ import type { Due, RecordedEvent } from '../../types/index.js'
 import { listRecords, nullIfLost } from './state/records.js'
 
 export interface CheckedDue {
+  /** The path of the field that holds the time, such as `['payload', 'endsAt']`. */
   readonly at: readonly string[]
   readonly afterMs: number
 }
@@ -40,12 +42,13 @@ export function checkDue(value: unknown): CheckedDue | undefined {
 export const isSameDue = (one: CheckedDue | undefined, other: CheckedDue | undefined): boolean =>
   stringifyJson(one) === stringifyJson(other)
 
+/** Converts the option back to the form in which `consumers.get()` reports it. */
 export const shownDue = ({ at, afterMs }: CheckedDue): Required<Due> => ({
   at: shownPath(at),
   afterMs,
 })
 
-/** Returns the due time of an event, or a message that says why it has none. */
+/** Returns an event's due time in milliseconds since 1970, or a message that explains why it has none. */
 export function dueTimeOf({ at, afterMs }: CheckedDue, event: RecordedEvent): number | string {
   const value = valueAt(at, event)
   const time = timeOf(value, event)
@@ -66,11 +69,12 @@ function valueAt([field, ...members]: readonly string[], event: RecordedEvent): 
       value = isRecord(value) && Object.hasOwn(value, name) ? Reflect.get(value, name) : undefined
     return value
   } catch {
-    // The event has no JSON there.
+    // The payload or metadata is not JSON.
     return undefined
   }
 }
 
+/** Converts a field's value to milliseconds since 1970. For an invalid value, it returns the end of a sentence. */
 function timeOf(value: unknown, { recordedAtUs }: RecordedEvent): number | string {
   const wanted = 'an ISO 8601 time or milliseconds since 1970'
   if (value === undefined) return 'is missing'
@@ -81,7 +85,7 @@ function timeOf(value: unknown, { recordedAtUs }: RecordedEvent): number | strin
   }
   if (typeof value !== 'number' || Math.abs(value) > MAX_TIME_MS)
     return `is ${describe(value)}, not ${wanted}`
-  // Seconds would be read as a day in January 1970, and the timer would fire at once.
+  // A time in seconds would be read as a day in January 1970, and the timer would fire at once.
   const seconds = recordedAtUs / 1e6
   if (value > seconds / 2 && value < seconds * 10)
     return `is ${value}, which looks like seconds instead of ${wanted}`
@@ -93,20 +97,20 @@ type TimedSelection = {
   readonly due?: CheckedDue | undefined
 }
 
-/** Warns of each retention rule that can expire an event of a new consumer before its timer is due. */
+/** For a consumer that is starting, warns about each retention rule that can expire an event before it is due. */
 export async function warnOfRules(
   { session, state }: StoreContext,
   consumer: string,
   selection: TimedSelection,
 ): Promise<void> {
   if (selection.due === undefined) return
-  // Rules that are lost expire nothing.
+  // If the rules were lost to damage, they expire nothing.
   const list = new Listing('retention rules', () => ruleRecords(session, state).list())
   for (const rule of (await list.toArray().catch(nullIfLost)) ?? [])
     warnIfTimersExpire(consumer, selection, rule)
 }
 
-/** Warns of each consumer whose timers a new retention rule can expire. */
+/** For a new retention rule, warns about each consumer whose events it can expire before they are due. */
 export async function warnOfTimers({ state }: StoreContext, rule: CheckedRule): Promise<void> {
   for await (const [name, record] of listRecords(state)) warnIfTimersExpire(name, record, rule)
 }

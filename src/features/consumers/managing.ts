@@ -1,4 +1,5 @@
-// Handles the writer calls for consumers. A call about a running consumer is carried out by that consumer.
+// The writer's side of the calls in `calls.ts`. If the consumer is running, a call is forwarded to its owner. Otherwise
+// the writer changes the consumer's saved state itself.
 
 import { describe } from '../../base/describe.js'
 import { hasCode, invalidArgument, isOutdatedDecision } from '../../base/errors.js'
@@ -10,7 +11,7 @@ import { appendHere } from '../../log/own-append.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Parked } from '../../types/index.js'
-import type { AwaitedPosition, Hold, ParkedKey, Reset, SavedBy } from './calls.js'
+import type { AwaitedPosition, HoldRequest, OwnerCommit, ParkedKey, ResetRequest } from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { consumerName } from './options.js'
 import { removeHandover } from './ownership/handover.js'
@@ -35,14 +36,14 @@ import { ConsumerState } from './state/state.js'
 
 export async function hold(
   { owners, pullConsumers }: ConsumerContext,
-  { name, holder }: Hold,
+  { name, holder }: HoldRequest,
   call: OwnerCall,
 ): Promise<void> {
   await pullConsumers.stopIfIdle(name)
   return owners.hold(consumerName(name), holder, call)
 }
 
-export function save({ owners }: ConsumerContext, saved: SavedBy): Promise<void> {
+export function save({ owners }: ConsumerContext, saved: OwnerCommit): Promise<void> {
   return owners.commit(saved.name, saved.holding, valuesOf(saved.name, saved))
 }
 
@@ -50,12 +51,12 @@ export async function flush({ owners }: ConsumerContext, name: string): Promise<
   await owners.ask(name, 'saved')
 }
 
-/** Makes all running consumers save their checkpoints. One that cannot notifies its owner. */
+/** Makes all running consumers save. Errors are ignored here, because each owner handles its own failed saves. */
 export async function saveAll({ owners }: ConsumerContext): Promise<void> {
   await Promise.allSettled(owners.names.map((name) => owners.ask(name, 'saved')))
 }
 
-/** Waits until the owner of a name has done everything up to a position. Returns false if there is none, or it ends before. */
+/** Waits until a consumer has handled the log up to a position. Returns false if it is not running, or stops first. */
 export async function awaitPosition(
   { owners }: ConsumerContext,
   { name, position }: AwaitedPosition,
@@ -90,7 +91,8 @@ export async function skip(
   { isRepeated, retry }: Call,
 ): Promise<void> {
   const count = await unpark(context, 'skip', parked, effect)
-  // A client of version 1 cannot be informed of what its first attempt has done.
+  // A client of RPC version 1 sends no retry header. If it repeats the call, its first attempt may have skipped the
+  // event.
   if (count > 0 || (isRepeated && retry === undefined)) return
   throw invalidArgument(
     'key',
@@ -98,7 +100,7 @@ export async function skip(
   )
 }
 
-/** How long to search for a consumer that is changing its owner. */
+/** How long `unpark()` keeps trying while a consumer changes its owner. */
 const UNPARK_MS = 5000
 
 /** Retries or skips the events that are parked now, whether the consumer runs or not. Returns their number. */
@@ -110,10 +112,10 @@ async function unpark(
 ): Promise<number> {
   const only = await effect.plan(() => selectParked(context, parked))
   for (const until = now() + UNPARK_MS; ; await wait(50)) {
-    // An owner that fails to save has acted all the same, and saves later.
+    // An owner whose save fails has still made the change in memory, and may save it later. So the outcome is unknown.
     const running = await context.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
     if (running !== undefined) return Math.max(Number(running.value), only.count)
-    // Even without parked events, retrying all corrects an index that claims some.
+    // The saved index may count parked keys that no longer exist. Retrying all keys rebuilds it.
     const index =
       parked.key === undefined && (await readRecord(context.state, parked.name))?.waiting?.index
     if (only.count === 0 && !(index && index.evicted.parked > 0)) return 0
@@ -126,15 +128,16 @@ async function unpark(
       return only.count
     } catch (error) {
       if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
-      // An owner that is stopped may still act on what it was asked.
+      // The owner did not respond. If it is only frozen, it may still carry out the request later.
       if (now() >= until) throwUnknown(error)
     }
   }
 }
 
+/** Replaces a stopped consumer's record by one with a new checkpoint, and discards its waiting keys and timers. */
 export function reset(
   context: ConsumerContext,
-  { name, start, isAgain, since }: Reset,
+  { name, start, isAgain, since }: ResetRequest,
   effect: Effect,
 ): Promise<void> {
   return context.pullConsumers.whileStopped(name, async () => {
@@ -144,15 +147,15 @@ export function reset(
       const problem = `is ${describe(name)}, whose checkpoint is in its SQL database: raise its revision to rebuild it`
       throw invalidArgument('name', problem)
     }
-    // The call of an old client, which cannot mark it as repeated, has taken effect already.
+    // An old client has repeated the call without marking it as a repetition, and the reset has already happened.
     if (old?.since === since) return
     await checkStart(context, start)
     const after = await checkpointOf(context, start)
-    // With this id, a retry stores no second event.
+    // The id makes a repeated call append no second event.
     if (isAgain) await appendHere(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
-    // With another `since`, the records of its keys stop counting.
+    // The new `since` invalidates all records of waiting keys at once.
     const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull })
     const keys = due ? [[PLACEHOLDER_KEY, encodeKey(PLACEHOLDER, since)] as const] : []
     await effect
@@ -173,7 +176,7 @@ export function remove(context: ConsumerContext, name: string, effect: Effect): 
   })
 }
 
-/** Throws the error of a call that has taken effect in part, or may still. */
+/** Rethrows an error with `written: 'unknown'`, for a call that has partly taken effect or still may. */
 function throwUnknown(error: unknown): never {
   throw Object.assign(error as Error, { written: 'unknown' })
 }
@@ -183,7 +186,8 @@ async function selectParked(
   context: ConsumerContext,
   { name, key }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
-  // A running consumer also has parked keys without a record, whose events were deleted.
+  // A running consumer can have parked keys without a record, if their events were deleted. Its current time covers
+  // those.
   let parkedUpTo = (await context.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
   let [count, position]: [number, number | undefined] = [0, undefined]
   for await (const page of parkedKeys(context, name, await knownRecord(context.state, name), key)) {
@@ -194,7 +198,7 @@ async function selectParked(
   return { count, parkedUpTo, position }
 }
 
-/** Opens the state of a consumer that does not run, and keeps the consumer from starting while it is changed. */
+/** Loads the state of a stopped consumer for a change, and prevents the consumer from starting meanwhile. */
 function changeStopped(
   context: ConsumerContext,
   name: string,
@@ -211,7 +215,7 @@ function changeStopped(
   })
 }
 
-/** Removes what a consumer had before it was reset or deleted. */
+/** Removes the handover note, keys and pages that a consumer had before it was reset or deleted. */
 async function removeLeftovers(
   { state }: ConsumerContext,
   name: string,

@@ -1,4 +1,4 @@
-// Validates the arguments of consumers.
+// Validates the arguments of `consume()` and of the consumer's methods, and fills in the defaults.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -37,16 +37,17 @@ const KEYS = [
   'onParked',
   'onPaused',
 ] as const
+/** How long closing waits for running handlers by default. */
 export const CLOSING_MS = 5000
 const DAY_MS = 24 * 3_600_000
 const YEAR_MS = 366 * DAY_MS
-/** The longest name. The entity that counts its resets has a name of 1024 bytes at most. */
+/** The name becomes part of an entity name (see `resetsOf()`), which may have at most 1024 bytes. */
 const NAME_MAX_BYTES = 1000
 
 export type Order = NonNullable<ConsumerOptions['order']>
 type Listener = (failure: Failure) => void
 
-/** Which events a consumer gets, and when. All workers of a consumer must agree on it. */
+/** The options that decide which events a consumer gets, and when. All its workers must agree on them. */
 export interface Selection {
   readonly filters: readonly CheckedFilter[]
   readonly order: Order
@@ -59,7 +60,7 @@ export interface CheckedConsumerOptions extends Pick<Selection, 'order' | 'due'>
   readonly distribute: boolean
   readonly leaseMs: number
   readonly attempts: number
-  readonly retryDelayMs: readonly [first: number, most: number]
+  readonly retryDelayMs: readonly [first: number, max: number]
   readonly onExhausted: 'park' | 'stop'
   readonly lineage: boolean
   readonly signal: AbortSignal | undefined
@@ -93,7 +94,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
   if (distribute && onExhausted === 'stop') {
     throw invalidArgument(
       'options.onExhausted',
-      "cannot be 'stop' with distribute, because the other workers would go on: use onParked",
+      "cannot be 'stop' with distribute, because the other workers would continue: use onParked",
     )
   }
   return {
@@ -133,13 +134,13 @@ export const attemptsOf = (value: unknown = 10): number =>
 
 export const leaseMsOf = (value: unknown): number => integer(value, 'options.leaseMs', 1, DAY_MS)
 
-/** Validates the options of `close()`. */
+/** Validates the options of `close()`, and returns its timeout. */
 export function closingTimeout(options: unknown = {}): number {
   const { timeoutMs = CLOSING_MS } = readFields(options, 'options', ['timeoutMs'])
   return integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
 }
 
-/** Validates the argument of `upTo()`. */
+/** Validates the argument of `upTo()`, which defaults to the head of the log. */
 export const awaitedPosition = (session: Session, given: unknown): number | Promise<number> =>
   given === undefined ? readHead(session) : integer(given, 'position', -1, Number.MAX_SAFE_INTEGER)
 
@@ -148,7 +149,7 @@ export function delaysOf(value: unknown): readonly [number, number] {
   if (!Array.isArray(value) || value.length !== 2) {
     throw invalidArgument(
       'options.retryDelayMs',
-      `must be the first and the longest pause, like [100, 30000], not ${describe(value)}`,
+      `must be the first and the longest delay, like [100, 30000], not ${describe(value)}`,
     )
   }
   const first = integer(value[0], 'options.retryDelayMs[0]', 1, YEAR_MS)

@@ -1,4 +1,5 @@
-// Dead letters: lists the parked keys of a consumer, and retries or skips them.
+// Dead letters. A key is parked when its event has used up its attempts, and stays so until an operator retries or
+// skips that event. This file lists parked keys, and carries out those two calls on a consumer's state.
 
 import type { StoreContext } from '../../log/context.js'
 import type { Parked } from '../../types/index.js'
@@ -7,12 +8,15 @@ import { eventsOfKey, type KeyRecord } from './state/key.js'
 import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './state/records.js'
 import type { ConsumerState } from './state/state.js'
 
-/** The parked events that a call of `retry()` or `skip()` found. If the call is repeated, it affects no later ones. */
+/**
+ * Identifies the events that were parked when `retry()` or `skip()` was called. If the call is repeated after a lost
+ * connection, this keeps it from affecting events that were parked in the meantime.
+ */
 export interface ParkedSelection {
   readonly count: number
-  /** No event that was parked later is among them. */
+  /** Events that were parked after this time are excluded. */
   readonly parkedUpTo: number
-  /** The position of the event, for a single key. */
+  /** The event's position, if the call names a single key. */
   readonly position?: number | undefined
 }
 
@@ -30,14 +34,17 @@ export async function* parkedKeys(
   { since, waiting }: ConsumerRecord,
   key?: string,
 ): AsyncGenerator<KeyPage, void> {
-  // A few parked keys among very many retries are found without reading these.
+  // If no parked key was evicted, the index names them all, so the records of evicted retries need not be read.
   const cached = waiting?.index?.evicted.parked === 0 ? waiting.index.cached.toSorted() : undefined
   const known = key === undefined ? cached : [key]
   const pages = known ? [readKeys(state, name, since, known)] : listKeys(state, name, since)
   for await (const page of pages) yield page.filter(([, { parkedAt }]) => parkedAt !== undefined)
 }
 
-/** Lists the dead letters as programs see them. The first one comes alone, because each costs a count of the events behind it. */
+/**
+ * Lists the dead letters for `consumers.parked()`. Each one needs a query that counts the events behind it, so the
+ * first of each page is yielded alone, for callers that want only one.
+ */
 export async function* listParked(
   context: StoreContext,
   name: string,
@@ -54,7 +61,7 @@ export async function* listParked(
   }
 }
 
-/** Lets one parked key continue, or all of them. Returns their number. */
+/** Schedules the event of one parked key, or of all, with a fresh set of attempts. Returns how many there were. */
 export async function retryParked(
   state: ConsumerState,
   key: string | undefined,
@@ -67,7 +74,8 @@ export async function retryParked(
       waiting.resume(parked)
       count++
     })
-  // The writer has counted the records. An earlier release may have changed them while the consumer was stopped.
+  // The writer counted the actual records. If our count differs, an earlier release changed them while the consumer was
+  // stopped.
   if (key === undefined && waiting.hasEvicted && only?.count !== waiting.parked)
     await waiting.reindex()
   await retry(key === undefined ? waiting.parkedInMemory : [key])
@@ -81,7 +89,7 @@ export async function retryParked(
   return count
 }
 
-/** Gives up the event of a parked key. Returns whether there is one. */
+/** Skips the event of a parked key. Returns false if the key is not parked. */
 export async function skipParked(
   state: ConsumerState,
   key: string,
@@ -92,12 +100,15 @@ export async function skipParked(
     state.schedule.skip(parked)
     isSkipped = true
   })
-  // Even if there is none, an earlier attempt of this call may not be saved yet.
+  // Save even if nothing was skipped, because an earlier attempt of this call may have left an unsaved change.
   await state.save()
   return isSkipped
 }
 
-/** Saves a key again, because its events were deleted or redacted. If they are all gone, it continues even if it is parked. */
+/**
+ * Saves a key again after its events were deleted or redacted, so that its record no longer reveals them. If all its
+ * events are gone, the key stops waiting, even if it was parked.
+ */
 export async function passDeleted(state: ConsumerState, given: string | undefined): Promise<void> {
   const { waiting, context } = state
   const pass = async (name: string): Promise<void> => {
@@ -106,7 +117,7 @@ export async function passDeleted(state: ConsumerState, given: string | undefine
     const left = record && (await withoutDeleted(context, state.record, name, record))
     if (key?.state === 'idle' && key.record === record && left === undefined) waiting.resume(key)
   }
-  // Without a name, it is about the keys that the writer cannot know of.
+  // Without a key, this applies to the keys that have no record, which the writer therefore cannot list.
   const names = given === undefined ? waiting.unsaved : [given]
   await waiting.withKeys(names, undefined, ({ name }) => waiting.changed.add(name))
   await Promise.all(names.map(pass))

@@ -1,4 +1,5 @@
-// What `consumers.get()` reports: from the consumer itself if it runs, and otherwise from its record.
+// Computes what `consumers.get()` reports. The figures come from the owner if the consumer is running, and otherwise
+// from its saved record.
 
 import { limitExceeded } from '../../base/errors.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
@@ -14,12 +15,12 @@ import { ConsumerState } from './state/state.js'
 
 const MAX_NAMES = 1024
 
-/** What an owner tells the writer. Owners of earlier releases leave out the optional fields. */
+/** What an owner reports to the writer. Owners of earlier releases omit the optional fields. */
 export interface Progress {
   readonly position: number
-  /** Everything up to here is done or parked, or else counted in `overdue`. */
+  /** Every event up to this position is done, parked, or counted in `overdue`. */
   readonly done: number
-  /** The number of events that it has missed up to a position, to which the log was read. */
+  /** How many events the consumer has missed, up to the position to which it has read the log. */
   readonly missed: { readonly events: number; readonly upTo: number }
   readonly unfinished: number
   readonly parked: number
@@ -32,18 +33,18 @@ export interface Progress {
   readonly workers?: readonly WorkerInfo[] | undefined
 }
 
-interface Figures extends Pick<Progress, 'position' | 'missed' | 'paused' | 'workers'> {
+interface ProgressInputs extends Pick<Progress, 'position' | 'missed' | 'paused' | 'workers'> {
   readonly waiting: WaitingSummary
-  /** The keys in the window that a handler has started. */
+  /** How many keys in the window have been delivered to a handler. */
   readonly started: number
-  /** The due timers that have left the queue, and that no handler has started. Undefined for a consumer without timers. */
+  /** The due timers that have left the queue but have not been delivered. Undefined for a consumer without timers. */
   readonly unstarted: readonly DueEntry[] | undefined
 }
 
 export async function progressOf(
   timers: DueQueue,
   now: number,
-  { waiting, started, unstarted, ...rest }: Figures,
+  { waiting, started, unstarted, ...rest }: ProgressInputs,
 ): Promise<Progress> {
   const { parked, first = Infinity, newest } = waiting
   const common = { ...rest, unfinished: waiting.unfinished + started, parked, error: newest?.error }
@@ -78,7 +79,7 @@ async function savedProgress(
   })
 }
 
-/** Returns undefined for a name that no consumer has. */
+/** Describes each of the named consumers. The result has undefined for an unknown name. */
 export async function consumerInfos(
   context: ConsumerContext,
   names: readonly string[],
@@ -90,7 +91,7 @@ export async function consumerInfos(
   ]
   const describe = async (name: string, bytes: Uint8Array | undefined) =>
     bytes && infoOf(context, name, decodeConsumer(bytes), head)
-  // An owner in another process may remove a page of timers right after its record was read.
+  // An owner in another process may remove a page of timers just after the record was read, so try once more.
   const again = async (name: string) => describe(name, await context.state.get('consumer', name))
   return Promise.all(
     names.map((name, index) => describe(name, records[index]).catch(() => again(name))),

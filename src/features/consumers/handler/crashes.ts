@@ -1,52 +1,62 @@
-// Finds an event whose handler crashes the process, without a write for each event.
+// Finds an event whose handler crashes the process, so that it can be parked instead of crashing every restart.
 //
-// A run that starts with work to do leaves a marker in the consumer's record, and removes it once its first handlers have ended. So
-// a run that finds the marker knows that the last one crashed early. It then isolates events for a while: it handles one at a time,
-// and first saves which one. Only a crash in that state counts against an event.
+// Saving the position before each event would cost more than most handlers do. Instead, a run that starts with work to
+// do saves a marker in the consumer's record, and removes it once its first handlers have ended. A run that finds the
+// marker can conclude that the previous run crashed early, and starts a search. For a while it isolates events: it
+// handles one at a time, and saves its position first. Only a crash during isolation counts against an event.
 
-/** How many events are isolated, in addition to those that may have run concurrently. */
+/** How many events a search isolates, in addition to the `concurrency` events that may have been running. */
 const SPARE_EVENTS = 320
-/** Later events run as usual, with a save whenever their number has grown by this share. So each crash narrows the search. */
+/**
+ * After the isolated events, the search handles events normally, but saves whenever their count has grown by this
+ * fraction. The next crash then leaves the checkpoint closer to the bad event.
+ */
 const SAVE_SHARE = 1 / 16
-/** How long the search lasts after the first crash. Each further crash allows four times as long, for slow handlers. */
+/** How long the search lasts after the first crash. Each further crash quadruples it, to allow for slow handlers. */
 const SEARCH_MS = { first: 10_000, max: 3_600_000 } as const
-/** A single crash may be an ordinary kill, so it parks no event. */
+/** An event is never parked for a single crash, which may have been an ordinary kill. */
 const MIN_CRASHES = 2
 
 export interface RunMarker {
-  /** The call of `consume()` that left it. */
+  /** The id of the owner that saved the marker. */
   readonly holding: string
   /** How many runs in a row crashed early before this one. */
   readonly restarts: number
-  /** The event whose handler runs alone. */
+  /** The position of the event that is being handled in isolation. */
   readonly isolated?: number | undefined
-  /** The events during which the process crashed while they ran alone, and how often. */
+  /** The events that were isolated when the process crashed, each with its number of crashes. */
   readonly crashes: readonly (readonly [position: number, count: number])[]
 }
 
-export class Crashes {
+export class CrashDetector {
   isSearching: boolean
-  /** Whether the work that was there when the run started is done. */
+  /** Whether the consumer has finished the work that was pending when this run started. */
   readonly isQuiet: () => boolean
   readonly #holding: string
   readonly #restarts: number
   readonly #crashes: Map<number, number>
   readonly #eventsToIsolate: number
-  /** The positions of the first new event and the first waiting one that this run started, or -1 once their handlers have ended. */
+  /**
+   * The positions of the first new event and the first waiting event that this run delivered. Each becomes -1 when its
+   * handler ends.
+   */
   readonly #first: { new?: number; waiting?: number } = {}
+  /** Whether this run has survived its start, so that a crash no longer counts as early. */
   #hasProgressed = false
   #isolated: number | undefined
-  #begun = 0
+  /** How many events the search has delivered. */
+  #delivered = 0
+  /** The value of `#delivered` at the search's last save. */
   #savedAt = 0
 
-  /** `marker` is that of the last run. */
+  /** `marker` is the one that the previous run left, if any. */
   constructor(
     marker: RunMarker | undefined,
     holding: string,
     concurrency: number,
     isQuiet: () => boolean,
   ) {
-    // The same owner starts again after it has lost its writer, which is no crash.
+    // An owner that finds its own marker has not crashed. It is restarting after it lost its connection to the writer.
     const hasCrashed = marker !== undefined && marker.holding !== holding
     this.isQuiet = isQuiet
     this.#holding = holding
@@ -58,7 +68,7 @@ export class Crashes {
     this.#eventsToIsolate = SPARE_EVENTS + concurrency
   }
 
-  /** What the record has to say now. */
+  /** The marker to save now, or undefined if none is needed any more. */
   get marker(): RunMarker | undefined {
     const first = Object.values(this.#first)
     this.#hasProgressed ||=
@@ -79,7 +89,9 @@ export class Crashes {
 
   /** Whether only one handler may run now. */
   get isIsolating(): boolean {
-    return (this.isSearching && this.#begun < this.#eventsToIsolate) || this.#isolated !== undefined
+    return (
+      (this.isSearching && this.#delivered < this.#eventsToIsolate) || this.#isolated !== undefined
+    )
   }
 
   endSearch(): void {
@@ -96,19 +108,23 @@ export class Crashes {
     return this.countOf(position) >= Math.max(attemptsLeft, MIN_CRASHES)
   }
 
-  /** Notes that a handler is about to get an event. Returns whether the marker has to be saved first. */
+  /** Call this before an event is delivered. Returns true if the marker must be saved before the handler starts. */
   begin(position: number, isWaiting: boolean): boolean {
     if (!this.#hasProgressed) this.#first[isWaiting ? 'waiting' : 'new'] ??= position
     if (!this.isSearching) return false
     const isSavedRecently =
-      this.#savedAt > this.#eventsToIsolate && this.#begun + 1 < this.#savedAt * (1 + SAVE_SHARE)
-    if (this.#begun++ < this.#eventsToIsolate) this.#isolated = position
+      this.#savedAt > this.#eventsToIsolate &&
+      this.#delivered + 1 < this.#savedAt * (1 + SAVE_SHARE)
+    if (this.#delivered++ < this.#eventsToIsolate) this.#isolated = position
     else if (isSavedRecently) return false
-    this.#savedAt = this.#begun
+    this.#savedAt = this.#delivered
     return true
   }
 
-  /** Notes that a handler has returned or thrown. An event that `isFinished` has all its attempts again if it is retried. */
+  /**
+   * Call this when a handler has returned or thrown. If the event `isFinished` (done or parked), its crashes are
+   * forgotten, so that a later `retry()` starts with all attempts.
+   */
   end(position: number, isFinished: boolean): void {
     this.#isolated = undefined
     if (isFinished && this.#crashes.size > 0) this.#crashes.delete(position)

@@ -1,4 +1,5 @@
-// The second argument of handlers: idempotent appends and decisions.
+// The second argument of a handler. Its `append()` and `execute()` are idempotent, because they derive their event ids
+// from the consumer and the handled event. A redelivered event therefore appends nothing new.
 
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../../base/describe.js'
@@ -15,33 +16,35 @@ import type { Delivery, Execute, Fold, RecordedEvent } from '../../../types/inde
 import { executeOn } from '../../folds/execute.js'
 import { asEffects } from '../../lineage/members.js'
 
-/** The consumer that an append is made for. */
+/** The consumer on whose behalf a delivery appends. */
 export interface Origin {
   readonly context: StoreContext
   readonly name: string
-  /** The number of its resets with `again`. Appends are deduplicated only within one generation. */
+  /** How often it was reset with `again`. Appends are deduplicated only within one generation. */
   readonly generation: number
-  /** Whether what its handler appends names the handled event as its cause. */
+  /** The option `lineage`: appended events name the handled event as their cause. */
   readonly lineage: boolean
 }
 
-/** Set only while a handler runs up to its first `await`, so whoever sees it was called by this handler. */
-let present: EventDelivery | undefined
+/** The delivery whose handler is on the call stack. It is set only until the handler's first `await`. */
+let current: EventDelivery | undefined
 
-/** Returns what the handler got that has called. */
-export function presentDelivery(): EventDelivery | undefined {
-  return present
+/** Returns the delivery of the handler that is calling, if that handler has not yet reached its first `await`. */
+export function currentDelivery(): EventDelivery | undefined {
+  return current
 }
 
 export class EventDelivery implements Delivery {
   readonly attempt: number
   readonly #origin: Origin
   readonly #event: RecordedEvent
-  /** Made when it is asked for, because most handlers do not, and it costs more than handling an event. */
+  /**
+   * Created on first use, because most handlers ignore `signal`, and a controller costs more than handling an event.
+   */
   #controller: AbortController | undefined
   #reason: unknown
-  /** The steps that this attempt has done or begun. */
-  #taken: Set<string> | undefined
+  /** The idempotency keys of the steps that this attempt has started. */
+  #steps: Set<string> | undefined
 
   constructor(origin: Origin, event: RecordedEvent, attempt: number) {
     this.#origin = origin
@@ -64,14 +67,14 @@ export class EventDelivery implements Delivery {
     return this.#origin.context === context && this.#origin.name === name
   }
 
-  /** Calls the handler. */
+  /** Calls the handler with the event, and makes this the current delivery for the synchronous part of the call. */
   handTo(handler: (event: RecordedEvent, delivery: Delivery) => unknown): unknown {
-    const before = present
-    present = this
+    const before = current
+    current = this
     try {
       return handler(asStored(this.#event), this)
     } finally {
-      present = before
+      current = before
     }
   }
 
@@ -88,7 +91,7 @@ export class EventDelivery implements Delivery {
     this.#controller?.abort(reason)
   }
 
-  // Getters, so that the functions can be taken off the delivery.
+  // `append` and `execute` are getters, so that handlers can destructure them.
   get append(): Delivery['append'] {
     return async (...args) => {
       refuseExtraArguments('append', args, 2)
@@ -101,7 +104,7 @@ export class EventDelivery implements Delivery {
       if (typeof step !== 'string') {
         throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
       }
-      return this.#take('options.step', step, (idempotencyKey) =>
+      return this.#runStep('options.step', step, (idempotencyKey) =>
         appendOnce(this.#origin.context, idempotencyKey, this.#effects(events), rest),
       )
     }
@@ -115,9 +118,9 @@ export class EventDelivery implements Delivery {
       options?: { readonly id?: unknown },
       ...extra: unknown[]
     ): Promise<unknown> => {
-      // Decisions on several entities need no ids of their own.
+      // The entity is part of the step, so commands on different entities need no `id`.
       const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
-      return this.#take('options.id', step, (idempotencyKey) =>
+      return this.#runStep('options.id', step, (idempotencyKey) =>
         (executeOn(this.#origin.context, () => idempotencyKey) as typeof call)(
           fold,
           over,
@@ -140,10 +143,10 @@ export class EventDelivery implements Delivery {
   }
 
   /**
-   * Does something that is done once for the event and a step. A second use of the step in this attempt is refused,
-   * because it would do nothing. `argument` is the one that names steps.
+   * Runs `act` with the idempotency key for this event and step. Using a step twice in one attempt is an error, because
+   * the second call would silently do nothing. `argument` is the option to name in that error.
    */
-  async #take<T>(
+  async #runStep<T>(
     argument: string,
     step: unknown,
     act: (idempotencyKey: Uint8Array) => Promise<T>,
@@ -158,18 +161,18 @@ export class EventDelivery implements Delivery {
       link,
       step,
     ])
-    this.#taken ??= new Set()
-    if (this.#taken.has(idempotencyKey)) {
+    this.#steps ??= new Set()
+    if (this.#steps.has(idempotencyKey)) {
       throw invalidArgument(
         argument,
-        'is the same as in an earlier call of this handler, or missing in both: give each call its own',
+        'is the same as in an earlier call of this handler, or missing in both: pass a different one to each call',
       )
     }
-    this.#taken.add(idempotencyKey)
+    this.#steps.add(idempotencyKey)
     try {
       return await act(Buffer.from(idempotencyKey))
     } catch (error) {
-      this.#taken.delete(idempotencyKey)
+      this.#steps.delete(idempotencyKey)
       throw error
     }
   }

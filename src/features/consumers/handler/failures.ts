@@ -1,4 +1,4 @@
-// Describes what a handler has thrown, and reports it to the program's listeners.
+// Classifies what a handler has thrown, and reports it to the listeners `onRetry`, `onParked` and `onPaused`.
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
@@ -13,15 +13,16 @@ import { hasPlaintext } from '../encrypted-errors.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
 
-/** Cuts an error message to a length that every record can have. */
+/** Truncates an error message, so that the records of waiting keys stay small. */
 export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()
 
 export const textOf = (error: unknown): string =>
   shortened(isNativeError(error) ? error.message : inspect(error, { depth: 0 }))
 
+/** Classifies a handler's error for the retry policy. See `Cause` in `run/retries.ts`. */
 export function causeOf(error: unknown): 'permanent' | 'event' | 'unknown' {
   if (isPermanent(error)) return 'permanent'
-  // An erased subject is no outage, however many events fail because of it.
+  // An erased subject is not an outage, however many events fail because of it.
   const isErased = hasCode(error, 'ERR_KEY') && (error as { reason?: unknown }).reason === 'erased'
   return isErased ? 'event' : 'unknown'
 }
@@ -39,10 +40,11 @@ export class FailureReports {
     this.#options = options
   }
 
+  /** Calls the listeners for the outcome. The first failure that has no listener raises a warning instead. */
   report(failure: Failure, outcome: Outcome): void {
     const { onPaused, onRetry, onParked } = this.#options
-    const isHeard = onRetry !== undefined || (outcome === 'park' && onParked !== undefined)
-    if (!isHeard) this.#warnOnce(failure)
+    const hasListener = onRetry !== undefined || (outcome === 'park' && onParked !== undefined)
+    if (!hasListener) this.#warnOnce(failure)
     if (outcome === 'pause') notify(onPaused, failure)
     if (outcome !== 'stop') notify(outcome === 'park' ? onParked : onRetry, failure)
   }
@@ -50,7 +52,7 @@ export class FailureReports {
   #warnOnce({ event, error }: Failure): void {
     if (this.#hasWarned) return
     this.#hasWarned = true
-    // Warnings end up in logs, which no erasure reaches.
+    // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = hasPlaintext(event)
     const text = isPrivate
       ? 'the message is withheld, because it may quote personal data.'
@@ -58,14 +60,14 @@ export class FailureReports {
     const stack = isNativeError(error) ? (error.stack ?? '') : ''
     warn(
       'TETRALOG_HANDLER_FAILED',
-      `The handler of the consumer '${this.#name}' has failed with the event at position ${event.position}: ${text}\n` +
-        'This warning appears once. The options onRetry and onParked are called for each failure, and store.consumers.get() says what is unfinished.',
+      `The handler of the consumer '${this.#name}' failed for the event at position ${event.position}: ${text}\n` +
+        'This warning appears once. Set onRetry and onParked to be told of every failure, or call store.consumers.get() to see what is unfinished.',
       isPrivate ? framesOf(error) : stack,
     )
   }
 }
 
-/** Calls a listener. What it throws is not the consumer's failure, so it comes out as an unhandled rejection. */
+/** Calls a listener. If it throws, the error is rethrown as an uncaught exception, and the consumer continues. */
 function notify(listener: ((failure: Failure) => void) | undefined, failure: Failure): void {
   try {
     listener?.({ ...failure, event: asStored(failure.event) })

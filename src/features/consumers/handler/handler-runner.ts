@@ -1,4 +1,5 @@
-// Delivers events to a handler in the process that owns the consumer.
+// Delivers events to a handler in the process that owns the consumer. It takes keys from the schedule, calls the
+// handler, and reports each result to the retry policy in `run/retries.ts`.
 
 import { isRetryLater } from '../../../base/handler-errors.js'
 import { answering } from '../../../base/loop/turn-budget.js'
@@ -10,39 +11,44 @@ import { savedMessage } from '../encrypted-errors.js'
 import { sendNote } from '../ownership/handover.js'
 import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
 import { type FailedAttempt, SLOW_MS } from '../run/retries.js'
-import type { HandlerJob, Prepared } from '../run/start.js'
+import type { HandlerJob, PreparedRun } from '../run/start.js'
 import type { Key } from '../state/key.js'
 import type { RunState } from '../state/records.js'
-import type { Crashes } from './crashes.js'
+import type { CrashDetector } from './crashes.js'
 import { EventDelivery, type Origin } from './delivery.js'
 import { causeOf, deferralOf, FailureReports, textOf } from './failures.js'
 import { RunningHandlers } from './running-handlers.js'
 
+/** How many slow events are remembered for `handOver()`. */
 const MAX_SLOW_EVENTS = 64
 
 export class HandlerRunner implements DeliveryStrategy {
   readonly handlers: RunningHandlers
-  /** The save that the next event waits for. */
+  /** A save for crash detection that is in progress. No event is delivered until it ends. */
   saving: Promise<void> | undefined
   readonly #consumer: LogConsumer
   readonly #job: HandlerJob
   readonly #origin: Origin
-  readonly #crashes: Crashes
+  readonly #crashes: CrashDetector
   readonly #failures: FailureReports
-  /** The last events whose handlers were slow and succeeded. They are kept only if another process can take over. */
+  /**
+   * The latest events whose handlers were slow but succeeded, for `handOver()`. Undefined if no other process can take
+   * the consumer away from this one.
+   */
   readonly #slowEvents: Checkpoint[] | undefined
+  /** Events that the previous owner finished but could not save. They are not delivered again. */
   readonly #finished: Set<Checkpoint>
   #waitsForTurn = false
   #isStopped = false
 
-  constructor(consumer: LogConsumer, job: HandlerJob, prepared: Prepared) {
+  constructor(consumer: LogConsumer, job: HandlerJob, prepared: PreparedRun) {
     const { origin, crashes, finished } = prepared
     this.#consumer = consumer
     this.#job = job
     this.#origin = origin
     this.#crashes = crashes
     this.#finished = new Set(finished)
-    // In a shared directory, a process keeps its consumers however long it blocks.
+    // In a shared directory, a process never loses its consumers by blocking. On a node or over a network, it can.
     const { info, writer, path } = job.context
     this.#slowEvents = info.isNode || (writer.isOverRpc && path === undefined) ? [] : undefined
     if (crashes.isSearching) consumer.alarms.after(crashes.searchMs, () => this.#endSearch())
@@ -66,7 +72,7 @@ export class HandlerRunner implements DeliveryStrategy {
     this.#failures.report({ event, attempt: 0, error }, 'park')
   }
 
-  /** Delivers the events that are due, as long as this turn of the event loop has time. */
+  /** Delivers the events that are due. When this turn of the event loop has used its time, it continues in the next. */
   run(): void {
     const { retries, onChange, state } = this.#consumer
     const crashes = this.#crashes
@@ -93,7 +99,11 @@ export class HandlerRunner implements DeliveryStrategy {
     return this.handlers.drain(limitMs, reason)
   }
 
-  /** A handler that blocks its process loses the consumer. Without this note, every later owner would repeat that event. */
+  /**
+   * Tells the next owner which slow events succeeded. A handler that blocks its process for long makes it lose the
+   * consumer before it can save. Without this note, each later owner would repeat that event, and lose the consumer
+   * too.
+   */
   async handOver(): Promise<void> {
     const { context, name, record } = this.#consumer.state
     const finished = this.#slowEvents
@@ -108,7 +118,7 @@ export class HandlerRunner implements DeliveryStrategy {
     this.#afterSaving(() => {})
   }
 
-  /** A save that fails is repeated with the next change, and stops the consumer then if it has to. */
+  /** Saves, and then calls `next` even if the save failed. The next autosave retries, and handles a lasting error. */
   #afterSaving(next: () => void): void {
     const { state, onChange } = this.#consumer
     const resume = (): void => {
@@ -122,10 +132,12 @@ export class HandlerRunner implements DeliveryStrategy {
     state.context.time.during(saving)
   }
 
+  /** Starts the next event of a key that was taken from the schedule. */
   #handle(key: Key): void {
     const event = key.events[0]?.event as RecordedEvent | undefined
     if (event === undefined) {
-      this.#job.context.time.during(this.#readAgain(key).catch(this.#consumer.onFailure))
+      // This is a waiting key whose events are not in memory.
+      this.#job.context.time.during(this.#readBacklog(key).catch(this.#consumer.onFailure))
       return
     }
     const crashes = this.#crashes.countOf(event.position)
@@ -134,7 +146,7 @@ export class HandlerRunner implements DeliveryStrategy {
     if (this.#finished.size > 0 && this.#finished.delete(event.checkpoint)) {
       this.#succeeded(key, event)
     } else if (crashes > 0 && this.#crashes.isExhausted(event.position, attemptsLeft)) {
-      const message = `The process has ended ${crashes} times while the handler had this event, and no other one.`
+      const message = `The process ended ${crashes} times while it was handling only this event.`
       this.#fail(key, event, {
         cause: 'crash',
         message,
@@ -148,11 +160,12 @@ export class HandlerRunner implements DeliveryStrategy {
     }
   }
 
-  async #readAgain(key: Key): Promise<void> {
+  /** Reads a waiting key's events from the log, and then handles the first of them. */
+  async #readBacklog(key: Key): Promise<void> {
     const { state, onChange } = this.#consumer
-    const { events, readTo } = await state.readAgain(key)
+    const { events, loadedTo } = await state.readBacklog(key)
     if (this.#isStopped) return
-    if (state.schedule.load(key, events, readTo)) this.#handle(key)
+    if (state.schedule.load(key, events, loadedTo)) this.#handle(key)
     onChange()
   }
 
@@ -176,11 +189,12 @@ export class HandlerRunner implements DeliveryStrategy {
     delivery: EventDelivery,
   ): void {
     this.handlers.add(delivery)
-    // A manual clock waits for a handler that ends in this turn. Nobody knows how long others take.
+    // Make a test's manual clock wait for handlers that end in this turn. It cannot wait for those that take longer.
     this.#job.context.time.during(Promise.resolve())
     this.#consumer.retries.watch()
     const end = (settle: () => void): void => {
-      // If nobody waits for the handler any longer, its event is delivered again.
+      // The consumer has closed without waiting for this handler, so the result is ignored and the event is
+      // redelivered.
       if (!this.handlers.end(delivery)) return
       settle()
       this.#consumer.onChange()
@@ -210,6 +224,7 @@ export class HandlerRunner implements DeliveryStrategy {
     }
   }
 
+  /** Applies the retry policy to a failed attempt, and reports the outcome to the program. */
   #fail(key: Key, event: RecordedEvent, failure: FailedAttempt): void {
     const { error, attempts = 1 } = failure
     const attempt = key.attempts + attempts

@@ -1,4 +1,6 @@
-// The consumer that programs see: it runs while this process owns its name, and is on standby while another one does.
+// The `Consumer` that `consume()` returns without `distribute`. It asks the writer for the consumer's name, runs while
+// this process owns the name, and is on standby while another process does. Each period of ownership is one
+// `LogConsumer`.
 
 import { inspect } from 'node:util'
 import {
@@ -24,15 +26,20 @@ import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
 import { confirmRelease } from '../ownership/release.js'
 import { LogConsumer } from '../run/consumer.js'
 import { type HandlerJob, prepare } from '../run/start.js'
-import { presentDelivery } from './delivery.js'
+import { currentDelivery } from './delivery.js'
 import { HandlerRunner } from './handler-runner.js'
 
-/** The pause before the writer is asked again for a consumer that nobody runs at the moment. */
+/** The delay before a retry, when a run was interrupted or no process is running the consumer. */
 const PAUSE_MS = 20
-/** How long consume() waits until other processes can know of a standby's filters. The journal may be down. */
-const NOTING_MS = 500
+/**
+ * How long `consume()` waits for a standby's handover note to be stored. It is limited because the journal may be down.
+ */
+const NOTE_TIMEOUT_MS = 500
 
-/** Whether an error ends a run, and not the consumer. Events after the saved checkpoint come again, here or elsewhere. */
+/**
+ * Whether an error ends only the current run. The consumer then resumes from its saved checkpoint, in this process or
+ * in another.
+ */
 const isInterruption = (error: unknown): boolean =>
   isWriterUnavailable(error) ||
   isBucketUnavailable(error) ||
@@ -43,34 +50,38 @@ export class OwnedConsumer implements Consumer {
   readonly stopped: Promise<void>
   readonly #job: HandlerJob
   readonly #onEnd: () => void
-  /** Releases the name. */
+  /** Aborting this ends the `HOLD_CONSUMER` call, which releases the name. */
   readonly #hold = new AbortController()
   /** Keeps the process alive while it is on standby. */
   readonly #alive = new KeepAlive()
   #keepsAlive = true
-  #holds = false
-  /** Aborted with the error that ended the ownership. The checkpoint may belong to a log that is gone, so it is not saved. */
+  /** Whether the writer's latest request was to run, rather than to stand by. */
+  #isOwner = false
+  /**
+   * Aborted if the `HOLD_CONSUMER` call fails. Nothing is saved after that, because the checkpoint may belong to a log
+   * that no longer exists.
+   */
   readonly #lost = new AbortController()
   #running: LogConsumer | undefined
-  /** The position at which it stopped running. */
+  /** The position at which the last run ended. */
   #position = -1
   #standby: Standby | undefined
-  /** Starts and stops, one after the other. */
+  /** Serialises the transitions between running and standby. */
   #changing: Promise<void> = Promise.resolve()
   #ending: Promise<void> | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
-  /** Settles the call of `consume()`, until it is known whether this one runs. */
-  #begun: { resolve(): void; reject(error: unknown): void } | undefined
+  /** Settles the call of `consume()`. Undefined once that has resolved. */
+  #pendingConsume: { resolve(): void; reject(error: unknown): void } | undefined
   #unregister: (() => void) | undefined
 
   readonly #onAbort = (): void => void this.close()
 
-  /** Resolves when the consumer runs, or is on standby. `onEnd` is called when it has ended. */
+  /** Resolves once the consumer is running or on standby. `onEnd` is called when it has ended. */
   static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
     const consumer = new OwnedConsumer(job, onEnd)
     const { context, name, holder, options } = job
     const begun = new Promise<void>((resolve, reject) => {
-      consumer.#begun = { resolve, reject }
+      consumer.#pendingConsume = { resolve, reject }
     })
     const ask = inPresentContext((request: OwnerRequest) => consumer.#answer(request))
     const abort = (): void => consumer.#fail(options.signal?.reason)
@@ -118,28 +129,28 @@ export class OwnedConsumer implements Consumer {
 
   async #answer(request: OwnerRequest): Promise<OwnerReply> {
     if ('given' in request) return this.#running?.answer(request)
-    this.#holds = request.to === 'run'
+    this.#isOwner = request.to === 'run'
     await this.#change()
     return undefined
   }
 
-  /** Runs or goes on standby, as the writer last said. */
+  /** Starts a run or goes on standby, following the writer's latest request. */
   #change(): Promise<void> {
     this.#changing = this.#changing
-      .then(() => (this.#holds ? this.#run() : this.#standBy()))
-      .catch((error: unknown) => this.#takeFailure(error))
+      .then(() => (this.#isOwner ? this.#run() : this.#standBy()))
+      .catch((error: unknown) => this.#handleFailure(error))
     return this.#changing
   }
 
-  #takeFailure(error: unknown): void {
-    // The writer says what to do when the name has gone to another process.
+  #handleFailure(error: unknown): void {
+    // Another process owns the name now. The writer will tell this one to stand by.
     if (hasCode(error, 'ERR_CONSUMER_RUNNING')) return
-    // A node may be recovered while its program runs.
-    if (this.#begun === undefined && isInterruption(error)) this.#startAgain()
+    // Once `consume()` has resolved, an outage must not end the consumer: a node may recover while its program runs.
+    if (this.#pendingConsume === undefined && isInterruption(error)) this.#startAgain()
     else this.#fail(error)
   }
 
-  /** Goes on from the saved checkpoint when the writer is back. */
+  /** Starts a new run from the saved checkpoint. This repeats until the writer is available again. */
   #startAgain(): void {
     if (this.#ending !== undefined) return
     this.#position = this.position
@@ -154,7 +165,7 @@ export class OwnedConsumer implements Consumer {
     const prepared = await prepare(job, this.#standby, this.#lost.signal)
     this.#standby = undefined
     if (this.#ending !== undefined) return
-    this.#noteBegun()
+    this.#resolveConsume()
     const running = new LogConsumer(
       prepared.state,
       job.options,
@@ -167,7 +178,7 @@ export class OwnedConsumer implements Consumer {
         if (this.#running === running) void this.end()
       },
       (error: unknown) => {
-        if (this.#running === running) this.#takeFailure(error)
+        if (this.#running === running) this.#handleFailure(error)
       },
     )
   }
@@ -180,21 +191,22 @@ export class OwnedConsumer implements Consumer {
     this.#applyKeepsAlive()
     const ended = running?.end()
     this.#standby ??= await beginStandby(this.#job, this.#position < 0 ? undefined : this.#position)
-    if (this.#begun !== undefined) await within(NOTING_MS, this.#standby.noted, undefined)
-    if (this.#ending === undefined) this.#noteBegun()
+    if (this.#pendingConsume !== undefined)
+      await within(NOTE_TIMEOUT_MS, this.#standby.noted, undefined)
+    if (this.#ending === undefined) this.#resolveConsume()
     await ended
   }
 
-  /** Lets `consume()` resolve. From here on the consumer ends with the store and the signal. */
-  #noteBegun(): void {
-    if (this.#begun === undefined) return
+  /** Resolves the call of `consume()`. From now on, closing the store or aborting the signal closes the consumer. */
+  #resolveConsume(): void {
+    if (this.#pendingConsume === undefined) return
     const { context, options } = this.#job
     if (context.shutdown.isClosing) throw closed()
     options.signal?.throwIfAborted()
     this.#unregister = context.shutdown.add('consumers', () => this.end())
     onAbort(options.signal, this.#onAbort)
-    this.#begun.resolve()
-    this.#begun = undefined
+    this.#pendingConsume.resolve()
+    this.#pendingConsume = undefined
   }
 
   async upTo(position?: number): Promise<void> {
@@ -214,7 +226,7 @@ export class OwnedConsumer implements Consumer {
         )
           return
       } catch (error) {
-        // A run that is ending says that it is closed. Whether the consumer is, the next round shows.
+        // A run that is ending rejects with ERR_CLOSED even if the consumer continues. The next iteration checks that.
         const isLost =
           running !== this.#running || isInterruption(error) || hasCode(error, 'ERR_CLOSED')
         if (running === undefined ? !this.#hold.signal.aborted : !isLost) throw error
@@ -235,7 +247,7 @@ export class OwnedConsumer implements Consumer {
 
   #applyKeepsAlive(): this {
     this.#running?.keepAlive(this.#keepsAlive)
-    // A standby, or a consumer that waits for a remote writer, has nothing else that keeps the process alive.
+    // Nothing else keeps the process alive on standby, or while the consumer waits for a remote writer.
     const isWaiting = this.#running === undefined || this.#job.context.writer.isOverRpc
     this.#alive.set(this.#keepsAlive && isWaiting && this.#ending === undefined)
     return this
@@ -245,12 +257,12 @@ export class OwnedConsumer implements Consumer {
     const limitMs = closingTimeout(options)
     const running = this.#running
     const ended = this.end(limitMs)
-    // The end waits for this handler, which may wait for this call.
-    if (running && presentDelivery()?.isFor(this.#job)) await running.saved().catch(() => {})
+    // Closing waits for the running handlers. If one of them is the caller, waiting for the end would deadlock.
+    if (running && currentDelivery()?.isFor(this.#job)) await running.saved().catch(() => {})
     else await ended
   }
 
-  /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
+  /** Closes the consumer, and resolves when it has ended. Unlike `close()`, this waits even for a calling handler. */
   end(limitMs = CLOSING_MS): Promise<void> {
     void this.#running?.end(limitMs)
     this.#ending ??= this.#finish(undefined)
@@ -262,7 +274,7 @@ export class OwnedConsumer implements Consumer {
     this.#ending ??= this.#finish({ error })
   }
 
-  /** Releases the name once the checkpoint is saved. */
+  /** Waits for the run's last save, releases the name, and settles `stopped`. */
   async #finish(failure: { readonly error: unknown } | undefined): Promise<void> {
     offAbort(this.#job.options.signal, this.#onAbort)
     const ended = await this.#running?.stopped.then(
@@ -276,7 +288,7 @@ export class OwnedConsumer implements Consumer {
     this.#unregister?.()
     this.#onEnd()
     const end = failure ?? ended
-    if (this.#begun !== undefined) this.#begun.reject(end?.error)
+    if (this.#pendingConsume !== undefined) this.#pendingConsume.reject(end?.error)
     else if (end === undefined) this.#settle.resolve()
     else this.#settle.reject(end.error)
   }

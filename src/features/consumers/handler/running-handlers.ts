@@ -1,12 +1,12 @@
-// The handlers of a consumer that have not ended.
+// Tracks the asynchronous handlers that are still running, so that closing can wait for them or abort them.
 
 import { FOREVER_MS } from '../../../base/loop/alive.js'
 import { type Time, type Timer, within } from '../../../base/loop/time.js'
 import { warn } from '../../../base/warnings.js'
-import { type EventDelivery, presentDelivery } from './delivery.js'
+import { currentDelivery, type EventDelivery } from './delivery.js'
 
 const LONG_WAIT_MS = 10_000
-/** The warning of a long wait comes once in a process. */
+/** This warning is raised at most once per process. */
 let hasWarnedOfLongWait = false
 
 export class RunningHandlers {
@@ -22,7 +22,7 @@ export class RunningHandlers {
     this.#running.add(delivery)
   }
 
-  /** Notes that a handler has ended. Returns false if nobody waits for it any longer. */
+  /** Call this when a handler ends. Returns false if `drain()` had already stopped waiting for it. */
   end(delivery: EventDelivery): boolean {
     const wasRunning = this.#running.delete(delivery)
     if (this.#running.size === 0) this.#onIdle?.()
@@ -30,8 +30,9 @@ export class RunningHandlers {
   }
 
   /**
-   * Warns if a handler that `upTo()` waits for still runs after a long time, unless the timer is cancelled. The handler may have
-   * made that call itself, and then neither ends. Nobody can know that for certain, so the call is not rejected.
+   * Warns if `upTo()` is still waiting for the same handler after 10 seconds. Cancel the returned timer when `upTo()`
+   * ends. The handler may be awaiting that very call, which is a deadlock. That cannot be detected with certainty, so
+   * the call is not rejected.
    */
   warnOfLongWait(upTo: number, time: Time): Timer {
     const awaited = [...this.#running].filter(({ position }) => position <= upTo)
@@ -41,17 +42,20 @@ export class RunningHandlers {
       hasWarnedOfLongWait = true
       warn(
         'TETRALOG_LONG_WAIT',
-        `upTo() of the consumer '${this.#consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If this handler awaits upTo() itself, neither ends.`,
+        `upTo() of the consumer '${this.#consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If that handler is itself awaiting upTo(), this is a deadlock.`,
       )
     })
     timer.unref()
     return timer
   }
 
-  /** Waits for the handlers. After a time, which is the machine's because a test may not move its own, it aborts their signals. */
+  /**
+   * Waits for the running handlers, and aborts the signals of those that take longer than `limitMs`. The limit uses
+   * real time, because a test may never advance its manual clock.
+   */
   async drain(limitMs: number, reason: unknown): Promise<void> {
-    const caller = presentDelivery()
-    // A handler that has called this counts as running once it returns a promise.
+    const caller = currentDelivery()
+    // If a handler made this call, it is added to `#running` only once it has returned its promise.
     await undefined
     if (this.#running.size > 0) {
       const idle = new Promise<void>((resolve) => {
@@ -68,10 +72,10 @@ export class RunningHandlers {
   }
 }
 
-/** Warns of a handler that probably waits for what waits for it. */
+/** Warns about a handler that started the closing and then outlasted it, probably because it awaited the closing. */
 function warnOfOwnClose(consumer: string, position: number): void {
   warn(
     'TETRALOG_CLOSED_BY_HANDLER',
-    `A handler of the consumer '${consumer}' has closed it, or the store, and did not end in time, so the event at position ${position} comes again. The store waits for handlers when it closes: do not await that within one.`,
+    `A handler of the consumer '${consumer}' closed the consumer or the store, and did not end in time, so the event at position ${position} will be delivered again. Closing the store waits for handlers, so do not await it inside one.`,
   )
 }

@@ -1,4 +1,8 @@
-// Events that a consumer has passed under the filters of one release, while another release that wants them was on standby.
+// Delivers the events that a consumer skipped during a rolling deployment that changed its filters.
+//
+// Suppose a new version of a service adds `refunded` to a consumer's filter. While it waits as a standby, the old
+// version moves the checkpoint past `refunded` events. When the new version takes over, it finds those events and adds
+// them as waiting keys. The checkpoint never moves back, and ordering and retries work as usual.
 
 import { warn } from '../../../base/warnings.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
@@ -11,21 +15,22 @@ import { scheduleTimer } from '../run/timers.js'
 import { deliverable, keyOf, pendingAt } from '../state/key.js'
 import { type ConsumerRecord, listKeys, readRecord } from '../state/records.js'
 import type { ConsumerState } from '../state/state.js'
-import { type Handover, idOf, type Period, sendNote } from './handover.js'
+import { filtersIdOf, type Handover, type Period, sendNote } from './handover.js'
 
-/** Events that are compared at once. */
+/** How many events are compared with the earlier filters at a time. */
 const PAGE = 1024
 
-/** The consumer's position when a process went on standby. */
+/** Where the consumer was when a process went on standby. */
 export interface Standby {
-  /** Undefined if the consumer had no record yet. */
+  /** The `since` of the consumer's record at that time, or undefined if it had no record yet. */
   readonly since: string | undefined
+  /** The backfill starts after this position. */
   readonly after: number
-  /** Resolves when other processes can know of it. */
+  /** Resolves when the handover note is stored. It is set only if the standby's filters differ from the owner's. */
   readonly noted?: Promise<void> | undefined
 }
 
-/** `position` is how far this process has run the consumer itself, if it has. */
+/** Records where a standby began to wait. `position` is how far this process ran the consumer itself, if it did. */
 export async function beginStandby(job: Job, position: number | undefined): Promise<Standby> {
   const { context, name, filters, holder } = job
   const record = await readRecord(context.state, name).catch(() => undefined)
@@ -36,26 +41,26 @@ export async function beginStandby(job: Job, position: number | undefined): Prom
   if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
   if (!isSameDue(record.due, job.options.due)) warnOfOtherDue(name)
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
-  const waits = idOf(filters)
-  if (waits === idOf(record.filters)) return { since, after }
+  const waits = filtersIdOf(filters)
+  if (waits === filtersIdOf(record.filters)) return { since, after }
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
 }
 
 function warnOfOtherDue(consumer: string): void {
   warn(
     'TETRALOG_DUE_DIFFERS',
-    `The consumer '${consumer}' runs elsewhere with another due. This standby will stop with an error when it takes over, if events are scheduled or waiting then. Stop the consumer everywhere, and reset it.`,
+    `The consumer '${consumer}' is running elsewhere with a different option due. This standby will stop with an error when it takes over, if events are scheduled or waiting then. Stop the consumer everywhere, and reset it.`,
   )
 }
 
 function warnOfOwnProcess(consumer: string): void {
   warn(
     'TETRALOG_CONSUMER_TWICE',
-    `The consumer '${consumer}' runs in this process already, with another Store, so this handler is on standby. After a hot reload, close the earlier consumer or its store first.`,
+    `The consumer '${consumer}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, close the earlier consumer or its store first.`,
   )
 }
 
-/** Returns the period of the filters in a record. It ends before the events that are still to be backfilled. */
+/** Returns a record's filters, with the position up to which they are done. That is before any unfinished backfill. */
 export async function periodOf({ context, name }: Job, record: ConsumerRecord): Promise<Period> {
   let upTo = positionOf(record.after)
   for await (const page of listKeys(context.state, name, record.since))
@@ -63,7 +68,10 @@ export async function periodOf({ context, name }: Job, record: ConsumerRecord): 
   return { filters: record.filters, upTo }
 }
 
-/** Gives an owner whose filters differ from those of the stored record the events that it has missed, as waiting keys or timers. */
+/**
+ * Finds the events that the new owner's filters match and that earlier filters skipped, and adds them to its state as
+ * waiting keys or timers.
+ */
 export async function backfill(
   job: Job,
   state: ConsumerState,
@@ -71,13 +79,13 @@ export async function backfill(
   { waiting, periods }: Handover,
   standby: Standby | undefined,
 ): Promise<void> {
-  const id = idOf(job.filters)
+  const id = filtersIdOf(job.filters)
   const checkpoint = positionOf(stored.after)
   const isOfRecord = standby !== undefined && (standby.since ?? stored.since) === stored.since
   const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? checkpoint
   let after = Math.max(
     Math.min(waitsAfter, isOfRecord ? standby.after : checkpoint),
-    periods.findLast(({ filters }) => idOf(filters) === id)?.upTo ?? -1,
+    periods.findLast(({ filters }) => filtersIdOf(filters) === id)?.upTo ?? -1,
   )
   const passed = new Map<string, number[]>()
   for (const { filters, upTo } of [...periods, { filters: stored.filters, upTo: checkpoint }]) {
@@ -106,7 +114,7 @@ export async function backfill(
   }
 }
 
-/** Yields the events of a period that match the job's filters and not those of the period. */
+/** Yields the events of a period that match the job's filters, but not the filters that applied during the period. */
 async function* passedEvents(
   { context: { session }, name, filters }: Job,
   first: number,

@@ -1,5 +1,6 @@
-// What the processes that have a consumer leave for its next owner. Only the owner may write the consumer's record, so this
-// is a value of its own.
+// The handover: what standbys and former owners need to tell a consumer's next owner. Only the current owner may write
+// the consumer's record, so the handover is a separate value in the state log. Processes change it by sending notes to
+// the writer.
 
 import { createHash } from 'node:crypto'
 import { stringifyJson } from '../../../base/platform.js'
@@ -12,35 +13,41 @@ import { NOTE_HANDOVER } from '../calls.js'
 import type { ConsumerContext } from '../context.js'
 import { handoverName, nullIfLost, readRecord } from '../state/records.js'
 
+/** How many finished events a handover remembers. */
 const MAX_FINISHED = 64
-const MAX_RELEASES = 8
+/** How many sets of filters it remembers, both of standbys and of earlier periods. */
+const MAX_FILTER_SETS = 8
 
-/** Filters that the consumer had up to a position. */
+/** The filters that a consumer had up to a position. */
 export interface Period {
   readonly filters: readonly CheckedFilter[]
   readonly upTo: number
 }
 
 export interface Handover {
-  /** The note counts only if the consumer's record has the same `since`. */
+  /** The handover is valid only if this equals the `since` of the consumer's record, so a reset discards it. */
   readonly since: string
-  /** Events whose handlers have succeeded in a process that had lost the consumer by then. */
+  /** Events whose handlers succeeded in a process that had already lost the consumer. */
   readonly finished: readonly Checkpoint[]
-  /** Standbys with other filters than the owner's, and the consumer's position when the first of each came. */
+  /** The filters of standbys that differ from the owner's, each with the checkpoint when its first standby arrived. */
   readonly waiting: readonly (readonly [filtersId: string, after: number])[]
-  /** The earlier filters, oldest first. */
+  /** The consumer's earlier filters, oldest first. */
   readonly periods: readonly Period[]
 }
 
+/**
+ * A change to the handover. `finished` lists events that succeeded. `waits` announces a standby with other filters.
+ * `begins` announces that an owner has taken over with new filters. The last two hold the id of those filters.
+ */
 export type HandoverNote =
   | { readonly finished: readonly Checkpoint[] }
   | { readonly waits: string; readonly after: number }
   | { readonly begins: string; readonly ended: Period }
 
-export const idOf = (filters: readonly CheckedFilter[]): string =>
+export const filtersIdOf = (filters: readonly CheckedFilter[]): string =>
   createHash('sha256').update(stringifyJson(filters)).digest('base64url')
 
-/** Returns null if the note is lost. A consumer can run without it. */
+/** Returns null if the handover was lost to damage. A consumer can run without it. */
 const read = (state: StateLog, name: string): Promise<Uint8Array | undefined | null> =>
   state.get('waiting', handoverName(name)).catch(nullIfLost)
 
@@ -62,7 +69,7 @@ export async function removeHandover(state: StateLog, name: string): Promise<voi
     await state.set('waiting', handoverName(name), undefined, -1)
 }
 
-/** Replaces the earlier filters of a consumer by what `erase` leaves of them. */
+/** Passes each period's filters through `erase`, which removes the names that only deleted events had. */
 export async function erasePeriods(
   state: StateLog,
   name: string,
@@ -81,7 +88,9 @@ export async function erasePeriods(
   }
 }
 
-/** Never rejects: a server of an older version lacks the call, and the consumer has to run all the same. */
+/**
+ * Sends a note to the writer. It never rejects, because the consumer must also run on older servers without this call.
+ */
 export function sendNote(
   { writer }: StoreContext,
   name: string,
@@ -102,10 +111,10 @@ function withNote(handover: Handover, note: HandoverNote): Handover {
   if ('begins' in note) {
     const isKnown = stringifyJson(periods.at(-1)) === stringifyJson(note.ended)
     const all = isKnown ? periods : [...periods, note.ended]
-    return { ...handover, waiting: others, periods: all.slice(-MAX_RELEASES) }
+    return { ...handover, waiting: others, periods: all.slice(-MAX_FILTER_SETS) }
   }
   const after = Math.min(note.after, waiting.find(([other]) => other === id)?.[1] ?? note.after)
-  return { ...handover, waiting: [...others, [id, after] as const].slice(-MAX_RELEASES) }
+  return { ...handover, waiting: [...others, [id, after] as const].slice(-MAX_FILTER_SETS) }
 }
 
 export interface NamedNote {
@@ -114,14 +123,15 @@ export interface NamedNote {
   readonly note: HandoverNote
 }
 
-/** The writer's side. A note that comes twice changes nothing. */
+/** Applies a note in the writer. Applying the same note twice changes nothing. */
 export function noteHandover(
   { state, owners }: ConsumerContext,
   { name, since, note }: NamedNote,
 ): Promise<void> {
   return owners.inOrder(async () => {
     const record = await readRecord(state, name)
-    if (record?.since !== since || ('waits' in note && note.waits === idOf(record.filters))) return
+    if (record?.since !== since || ('waits' in note && note.waits === filtersIdOf(record.filters)))
+      return
     await state.change('waiting', handoverName(name), (bytes) =>
       encodeRecord(withNote(decode(bytes, since), note)),
     )

@@ -1,4 +1,9 @@
-// The writer's record of who runs which consumer. A name has one owner at a time, in any process; the others are on standby.
+// Decides, in the writer, which process runs each consumer.
+//
+// Any number of processes may call `consume()` with the same name, but only one may handle events and save the
+// checkpoint. That one is the owner, and the others are on standby. Each keeps a `HOLD_CONSUMER` call open, through
+// which the writer tells it when to run, and forwards calls such as `retry()`. In a cluster, an owner also needs its
+// node to hold the consumer's lease.
 
 import { hostname } from 'node:os'
 import { consumerRunning, hasCode, isOutdatedDecision } from '../../../base/errors.js'
@@ -12,20 +17,27 @@ import type { ParkedSelection } from '../parked.js'
 import type { Progress } from '../progress.js'
 import { type Owner, readRecord } from '../state/records.js'
 
-/** An owner that has lost its connection, or its writer, has this long to come back, unless its process is seen to be gone. */
+/**
+ * How long a name stays reserved for an owner that lost its connection or its writer, unless its process is known to
+ * have ended.
+ */
 const GRACE_MS = 3000
 const POLL_MS = 50
 
-/** How long the writer waits for the reply of an owner. Each parked key that the request is about adds a millisecond. */
+/** How long the writer waits for an owner's reply. Each parked key that the request affects adds a millisecond. */
 const answerMs = ({ only }: ConsumerRequest): number => 5000 + (only?.count ?? 0)
 
-/** What the writer asks of a consumer that runs, by name. */
+/** The methods that the writer can call on a running consumer. */
 export interface RunningConsumerCalls {
   progress(): Promise<Progress>
-  /** Saves everything that has changed by now. Returns the time of the call on the consumer's clock; an owner of version 1 does not. */
+  /**
+   * Saves all changes so far. Returns the time of the call on the consumer's clock, except from an owner of RPC version
+   * 1.
+   */
   saved(): Promise<number | undefined>
   retry(key: string | undefined, only?: ParkedSelection): Promise<number>
   skip(key: string, only?: ParkedSelection): Promise<boolean>
+  /** Saves a key again after its events were deleted or redacted. See `passDeleted()` in `parked.ts`. */
   passDeleted(key?: string): Promise<void>
   upTo(position: number): Promise<void>
 }
@@ -33,35 +45,37 @@ export interface RunningConsumerCalls {
 export type OwnerRequest = { readonly to: 'standBy' | 'run' } | ConsumerRequest
 
 export interface ConsumerRequest {
+  /** The method to call. */
   readonly to: keyof RunningConsumerCalls
+  /** Its first argument. */
   readonly given: unknown
   readonly only?: ParkedSelection | undefined
 }
 
-/** The reply to a request for a consumer; undefined if it no longer runs. */
+/** An owner's reply, or undefined if it is no longer running the consumer. */
 export type OwnerReply = { readonly value: unknown } | undefined
 
 export type OwnerCall = Call<OwnerRequest, OwnerReply>
 
 /** The leases of consumers among the nodes of a cluster. A consumer runs only on the node that has its lease. */
 export interface ConsumerLeases {
-  /** Returns the fencing token for what a consumer saves, if this node has its lease. */
+  /** Returns the fencing token that guards a consumer's saves, or undefined if this node does not hold its lease. */
   fencingTokenOf(name: string): FencingToken | undefined
   runsElsewhere(name: string): Promise<boolean>
-  /** Lets an owner run whenever this node has the lease, and keeps it on standby otherwise, until the call is stopped. */
+  /** Runs an owner whenever this node holds the lease, and keeps it on standby otherwise, until the call is aborted. */
   run(name: string, holding: string, call: OwnerCall, begin: () => Promise<void>): Promise<void>
-  /** Changes a consumer that runs on no node, and keeps it from starting meanwhile. */
+  /** Changes a consumer that is not running on any node, and prevents it from starting meanwhile. */
   whileStopped<T>(name: string, change: () => Promise<T>): Promise<T>
-  /** Calls a consumer that runs on another node. Returns undefined if it does not, or does not reply in time. */
+  /** Calls a consumer on another node. Returns undefined if it is not running there, or does not reply in time. */
   ask(name: string, request: ConsumerRequest, timeoutMs: number | undefined): Promise<OwnerReply>
 }
 
 /** Calls a consumer that runs on this node. */
 export type AskHere = (name: string, request: ConsumerRequest) => Promise<OwnerReply>
 
-/** A name that is taken: by an owner, or for a change. */
+/** The reservation of a name, either by an owner or for a change to the stopped consumer. */
 interface NameLease {
-  /** Its owner. */
+  /** Undefined if the name is reserved for a change. */
   readonly holder?: Owner
   readonly call?: OwnerCall
 }
@@ -69,9 +83,9 @@ interface NameLease {
 export class ConsumerOwners {
   readonly #state: StateLog
   readonly #taken = new Map<string, NameLease>()
-  /** The last holding of each name that this writer has given; '' after a change. */
+  /** The id of each name's most recent owner under this writer, or '' if it was last reserved for a change. */
   readonly #last = new Map<string, string>()
-  /** When names were given up. Before that it is the time at which this writer began. */
+  /** When each name was last released. Other names count as free since this writer started. */
   readonly #freeSince = new Map<string, number>()
   readonly #beganAt = now()
   readonly #onFree = new Set<() => void>()
@@ -82,7 +96,7 @@ export class ConsumerOwners {
     this.#state = state
   }
 
-  /** Lets an owner run only while this node has the lease of its name. */
+  /** Makes ownership depend on the cluster's leases. A node calls this when it opens. */
   useLeases(create: (askHere: AskHere) => ConsumerLeases): void {
     this.#nodes = create((name, request) => this.#askHere(name, request))
   }
@@ -96,7 +110,7 @@ export class ConsumerOwners {
     return [...this.#taken.keys()].filter((name) => this.#isHere(name))
   }
 
-  /** Lets a caller run a consumer as soon as its name is free, until the call is stopped. */
+  /** Makes the caller the owner as soon as the name is free, until the call is aborted. */
   async hold(name: string, holder: Owner, call: OwnerCall): Promise<void> {
     const { signal } = call
     const own = { holder, call }
@@ -105,17 +119,18 @@ export class ConsumerOwners {
       const previous = (await readRecord(this.#state, name))?.holder
       const taken = this.#taken.get(name)
       const isOwn = (this.#last.get(name) ?? previous?.holding) === holder.holding
-      const isFree = isOwn || (taken === undefined && !this.#mayComeBack(name, previous))
-      // One that comes back has to learn first that another one has run meanwhile.
-      const mustBeTold = isFree
+      const isFree = isOwn || (taken === undefined && !this.#mayReconnect(name, previous))
+      // A caller is told to stand by if it has to wait for another owner. So is an owner that reconnects after another
+      // one has run, because it must discard its state in memory.
+      const mustStandBy = isFree
         ? call.isRepeated === true && !isOwn
         : taken === undefined || taken.holder !== undefined
-      if (mustBeTold && !isStandby) {
+      if (mustStandBy && !isStandby) {
         isStandby = true
         await call.ask?.({ to: 'standBy' })
       } else if (isFree) return this.#run(name, own)
       else if (taken === undefined || this.#taken.has(name))
-        await this.#change(taken === undefined, signal)
+        await this.#waitForRelease(taken === undefined, signal)
     }
   }
 
@@ -123,12 +138,12 @@ export class ConsumerOwners {
     const { holder, call } = own
     this.#taken.set(name, own)
     this.#last.set(name, holder.holding)
-    // At once, so that the name is free when its consumer has closed.
+    // Release synchronously on abort, so that the name is already free when `close()` resolves.
     const release = (): void => this.#release(name, own)
     onAbort(call.signal, release)
     try {
       const begin = async (): Promise<void> => {
-        // The new owner must read all that the one before has saved.
+        // The new owner must be able to read everything that the previous one saved.
         await this.#state.settled()
         if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
       }
@@ -140,14 +155,18 @@ export class ConsumerOwners {
     }
   }
 
-  #mayComeBack(name: string, previous: Owner | undefined): boolean {
+  /** Whether the previous owner is within its grace period, and may still reconnect. */
+  #mayReconnect(name: string, previous: Owner | undefined): boolean {
     if (previous === undefined) return false
     if (previous.host === hostname() && !isAlive(previous.pid)) return false
     return now() - (this.#freeSince.get(name) ?? this.#beganAt) < GRACE_MS
   }
 
-  /** Resolves when a name is given up or the signal is aborted, and with `isSoon` after a moment. */
-  #change(isSoon: boolean, signal: AbortSignal | undefined): Promise<void> {
+  /**
+   * Resolves when any name is released or the signal is aborted. With `isSoon`, it resolves after `POLL_MS` at the
+   * latest.
+   */
+  #waitForRelease(isSoon: boolean, signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {
         this.#onFree.delete(end)
@@ -164,13 +183,16 @@ export class ConsumerOwners {
     if (this.#taken.get(name) !== own) return
     this.#taken.delete(name)
     this.#freeSince.set(name, now())
-    for (const tell of [...this.#onFree]) tell()
+    for (const notify of [...this.#onFree]) notify()
   }
 
-  /** Saves what an owner sends, all or nothing, unless another owner has had the name since. */
+  /**
+   * Commits an owner's values atomically. Rejects with ERR_CONSUMER_RUNNING if it is no longer the most recent owner.
+   */
   async commit(name: string, holding: string, values: readonly NewValue[]): Promise<void> {
     const recorded = this.#last.has(name) ? undefined : await readRecord(this.#state, name)
-    if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding) throw this.#running(name)
+    if ((this.#last.get(name) ?? recorded?.holder?.holding) !== holding)
+      throw this.#runningError(name)
     if (!this.#isHere(name)) throw consumerRunning(name, undefined, 'node')
     const token = this.#nodes?.fencingTokenOf(name)
     await this.#state.commit(values, token ? [token] : []).catch((error: unknown) => {
@@ -178,17 +200,17 @@ export class ConsumerOwners {
     })
   }
 
-  /** Runs changes one after the other, for a value that several processes read and write. */
+  /** Serialises changes to a value that several processes modify, such as the handover. */
   inOrder(change: () => Promise<void>): Promise<void> {
     return this.#changes.run(change)
   }
 
-  /** Changes a consumer that does not run, and keeps it from starting meanwhile. */
+  /** Changes a stopped consumer, and prevents it from starting meanwhile. Rejects if the consumer is running. */
   async whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
     for (let taken = this.#taken.get(name); taken !== undefined; taken = this.#taken.get(name)) {
-      if (taken.holder !== undefined) throw this.#running(name)
-      // Another change has the name.
-      await this.#change(false, undefined)
+      if (taken.holder !== undefined) throw this.#runningError(name)
+      // The name is reserved for another change.
+      await this.#waitForRelease(false, undefined)
     }
     const own = {}
     this.#taken.set(name, own)
@@ -201,8 +223,8 @@ export class ConsumerOwners {
   }
 
   /**
-   * Calls a consumer where it runs. Returns undefined if it does not, or does not answer for some seconds; `upTo` may take any
-   * time.
+   * Calls a method of a consumer, wherever it runs. Returns undefined if it is not running, or does not reply within a
+   * few seconds. Only `upTo` has no timeout.
    */
   async ask<N extends keyof RunningConsumerCalls>(
     name: string,
@@ -212,7 +234,7 @@ export class ConsumerOwners {
   ): Promise<{ readonly value: Awaited<ReturnType<RunningConsumerCalls[N]>> } | undefined> {
     const request = { to, given, only }
     if (this.#isHere(name)) return (await this.#askHere(name, request)) as never
-    // Figures are asked for often, and the saved ones are at most a second old.
+    // Progress is requested often, and the saved figures are at most a second old, so other nodes are not asked.
     if (to === 'progress') return undefined
     return (await this.#nodes?.ask(
       name,
@@ -228,10 +250,11 @@ export class ConsumerOwners {
   async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {
     const call = this.#taken.get(name)?.call
     if (call === undefined) return undefined
-    // An owner recognizes these requests by the member `given`, which is dropped on the way between nodes if it is undefined.
+    // Owners recognise these requests by the property `given`. If it is undefined, it is lost between nodes, so restore
+    // it.
     const answer = Promise.resolve(call.ask?.({ ...request, given: request.given })).catch(
       (error: unknown) => {
-        // One that cannot save has lost the name, and does not run any more.
+        // These errors mean that the owner has lost the name, which is the same as not running.
         if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
         return undefined
       },
@@ -241,7 +264,7 @@ export class ConsumerOwners {
       : within(answerMs(request), answer, undefined)
   }
 
-  #running(name: string): Error {
+  #runningError(name: string): Error {
     if (!this.#isHere(name)) return consumerRunning(name, undefined, 'node')
     const holder = this.#taken.get(name)?.holder
     return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined, 'elsewhere')

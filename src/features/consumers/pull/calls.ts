@@ -1,4 +1,5 @@
-// Declares the writer calls for pull consumers. They carry positions: each caller reads the events itself.
+// Declares the writer calls for pull consumers. They carry only positions, and each caller reads the events itself, so
+// that upcasting, decryption and deletions apply as in any other read.
 
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../../log/writer.js'
@@ -6,17 +7,21 @@ import type { Selection } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
 import type { PullRecord } from '../state/records.js'
 
-export interface Definition extends Selection {
+/** Everything that is needed to create a pull consumer, or to change an existing one. */
+export interface PullDefinition extends Selection {
   readonly name: string
   readonly pull: PullRecord
-  /** Where a new consumer begins. */
+  /** Where the consumer starts, if it is new. */
   readonly start: FollowStart
-  /** Set by a worker. It keeps the metadata, and gets ERR_CONSUMER_RUNNING while anybody uses the consumer with another selection. */
+  /**
+   * Set if the caller is a worker. The existing metadata is then kept, and the call fails with ERR_CONSUMER_RUNNING
+   * while the consumer is in use with a different selection.
+   */
   readonly worker?: 'new' | 'standby' | undefined
   readonly identity?: WorkerIdentity | undefined
 }
 
-export const CREATE_CONSUMER: CallDeclaration<Definition, void> = {
+export const CREATE_CONSUMER: CallDeclaration<PullDefinition, void> = {
   name: 'createConsumer',
   action: 'consumers.create()',
   right: 'append',
@@ -24,34 +29,34 @@ export const CREATE_CONSUMER: CallDeclaration<Definition, void> = {
   writes: 'checkpoint',
 }
 
-/** The same with `due`, under a name that writers without timers reject. */
+/** `CREATE_CONSUMER` for a definition with `due`. Older writers, which would ignore that option, reject this name. */
 export const CREATE_TIMED: typeof CREATE_CONSUMER = {
   ...CREATE_CONSUMER,
   name: 'createTimedConsumer',
 }
 
-/** One call of `consume()` with `distribute`. */
+/** Identifies a worker, which is one call of `consume()` with `distribute`. */
 export interface WorkerIdentity {
   readonly id: string
-  /** Identifies its filters, order and `due`. It gets events only while the consumer has the same. */
+  /** A digest of its filters, order and `due`. The worker gets events only while the consumer's digest is the same. */
   readonly selection: string
-  // Workers of earlier releases lack these.
+  // Workers of earlier releases omit the remaining fields.
   readonly host?: string | undefined
   readonly pid?: number | undefined
-  /** Whether its renewals say if the handler has started. */
+  /** Whether its renewals report if the handler has started. */
   readonly reportsStart?: boolean | undefined
 }
 
-export interface Receive {
+export interface ReceiveRequest {
   readonly name: string
   readonly limit: number
   readonly waitMs: number
   readonly worker?: WorkerIdentity | undefined
-  /** Names a caller of `receive()`. */
+  /** Identifies a caller of `receive()`, so that its failures can be compared with those of other callers. */
   readonly caller?: string | undefined
 }
 
-/** With `mustReport`, a worker renews the lease before it starts the handler. */
+/** A lease on one event. If `mustReport` is set, the worker must renew the lease before it starts the handler. */
 export type Grant = readonly [
   position: number,
   attempt: number,
@@ -59,82 +64,90 @@ export type Grant = readonly [
   mustReport?: boolean,
 ]
 
-/** What a worker shows of its consumer. */
-export interface Status {
+/** The consumer's `position` and `live`, as its workers show them. */
+export interface PullStatus {
   readonly position: number
   readonly live: boolean
 }
 
-export interface Received extends Status {
+export interface Received extends PullStatus {
   readonly grants: readonly Grant[]
   readonly leaseMs: number
   /** See `Origin.generation`. */
   readonly generation: number
-  /** Missing if the dispatcher is of a release without `RetryLater`. */
+  /** Missing if the dispatcher belongs to a release without `RetryLater`. */
   readonly canDefer?: true
 }
 
-/** Returns undefined if the consumer ran nowhere during the wait. */
-export const RECEIVE: CallDeclaration<Receive, Received | undefined> = {
+/** Waits for events and leases them. Returns undefined if no run of the consumer could be reached during the wait. */
+export const RECEIVE: CallDeclaration<ReceiveRequest, Received | undefined> = {
   name: 'receiveEvents',
   action: 'consumers.receive()',
   right: 'append',
   lasts: 'long',
 }
 
-/** `fail` is a `retry` that is no sign of an outage, and `defer` a `release` until some time. */
+/**
+ * What a receiver can do with a lease. Two actions are not lists of `settle()`: `fail` is a `retry` that is known to be
+ * the event's fault, and `defer` is a `release` that delays the event until a certain time.
+ */
 export const ACTIONS = ['done', 'retry', 'fail', 'park', 'release', 'defer', 'renew'] as const
 export type Action = (typeof ACTIONS)[number]
 
-export interface Entry extends Deferral {
+/** One action on one leased event. */
+export interface SettlementEntry extends Deferral {
   readonly position: number
   readonly action: Action
-  /** With it, the entry affects no other lease of the event. */
+  /** If this is set, the entry affects only that lease, and no later lease of the same event. */
   readonly leaseId?: number
-  /** Lets `done` count although the lease is unknown, as after a restart of the writer. */
+  /** Accepts `done` even if the lease is unknown, as it is after a restart of the writer. */
   readonly anyLease?: boolean
-  /** Set in a renewal if no handler has the event yet. */
+  /** Set in a renewal if the handler has not started yet. */
   readonly isWaiting?: boolean
   readonly error?: string
 }
 
-export interface Settle {
+export interface SettleRequest {
   readonly name: string
-  readonly entries: readonly Entry[]
+  readonly entries: readonly SettlementEntry[]
   readonly worker?: WorkerIdentity | undefined
-  /** The id of a worker that closes. Its remaining leases are released. */
+  /** The id of a worker that is closing. Its remaining leases are released. */
   readonly leaving?: string | undefined
 }
 
+/** `ignored` means that the entry had no effect, for example because its lease had expired. */
 export type EntryResult = Outcome | 'ok' | 'ignored'
 
-export interface Settled extends Status {
-  /** One for each entry. */
+export interface SettleReply extends PullStatus {
+  /** One result for each entry, in the same order. */
   readonly results: readonly EntryResult[]
 }
 
-export const SETTLE: CallDeclaration<Settle, Settled> = {
+export const SETTLE: CallDeclaration<SettleRequest, SettleReply> = {
   name: 'settleEvents',
   action: 'consumers.settle()',
   right: 'append',
   lasts: 'long',
 }
 
-/** The same with `defer`, under a name that writers without it reject. */
+/** `SETTLE` for entries that include `defer`. Older writers, which lack that action, reject this name. */
 export const SETTLE_DEFERRING: typeof SETTLE = { ...SETTLE, name: 'settleDeferring' }
 
-/** A request to a consumer's dispatcher, which may run on another node. `upTo` is the newest position that its caller knows. */
+/**
+ * A request to a consumer's dispatcher, which may run on another node. `upTo` is the head of the log as the caller sees
+ * it.
+ */
 export type PullRequest =
-  | ({ readonly to: 'receive'; readonly upTo: number } & Receive)
-  | ({ readonly to: 'settle' } & Settle)
+  | ({ readonly to: 'receive'; readonly upTo: number } & ReceiveRequest)
+  | ({ readonly to: 'settle' } & SettleRequest)
   | { readonly to: 'isInUse'; readonly name: string; readonly byWorkers: boolean }
 
 export interface PullReplies {
   readonly receive: Received
-  readonly settle: Settled
+  readonly settle: SettleReply
   readonly isInUse: boolean
 }
 
-/** Returns the entries that release received events. */
-export const releasesOf = (grants: readonly Grant[]): Entry[] =>
+/** Returns the entries that release these leases. */
+export const releasesOf = (grants: readonly Grant[]): SettlementEntry[] =>
   grants.map(([position, , leaseId]) => ({ position, action: 'release', leaseId }))

@@ -1,4 +1,4 @@
-// consumers.create(), receive() and settle(), in the process that calls them.
+// `consumers.create()`, `receive()` and `settle()`, in the calling process. `pull-consumers.ts` is the writer's side.
 
 import { consumerRunning, readOnly } from '../../../base/errors.js'
 import { unlessAborted } from '../../../base/loop/abort.js'
@@ -16,7 +16,7 @@ import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js
 import { warnOfRules } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
-import type { Entry } from './calls.js'
+import type { SettlementEntry } from './calls.js'
 import {
   CREATE_CONSUMER,
   CREATE_TIMED,
@@ -29,19 +29,19 @@ import {
 import { settleAfterWrites, whileRenewing } from './held-leases.js'
 import { checkReceive, entriesOf, leaseText, pullOptions } from './options.js'
 
-/** How long closing waits for a call. Without a limit, it would wait for the failover of a consumer's node. */
+/** How long closing the store waits for one of these calls. Without a limit, it could wait for a whole failover. */
 const CLOSING_MS = 2000
 
 export async function createConsumer(
   context: StoreContext,
-  givenName: unknown,
+  rawName: unknown,
   match: unknown,
-  givenOptions: unknown,
+  rawOptions: unknown,
 ): Promise<void> {
   const { session, info, order, writer, ownConsumers, shutdown } = context
-  const name = consumerName(givenName)
+  const name = consumerName(rawName)
   const filters = followedFilters(match, 'filter')
-  const options = pullOptions(givenOptions)
+  const options = pullOptions(rawOptions)
   session.refuseIfClosed()
   refuseInvalid(session, filters)
   session.personal?.refuseSearch(filters, 'filter', 'a consumer')
@@ -60,7 +60,7 @@ export async function createConsumer(
   await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))
 }
 
-/** Makes `close()` wait for a call, before it stops the pull consumers. */
+/** Makes `store.close()` wait for a call before it stops the pull consumers. */
 function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T> {
   const wait = async () => void (await within(CLOSING_MS, call, undefined))
   return call.finally(shutdown.add('consumers', wait))
@@ -68,13 +68,16 @@ function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T>
 
 const callers = new WeakMap<StoreContext, string>()
 
-/** Unless a program names its workers, each open store counts as one. */
+/** Returns the default for the option `worker` of `receive()`: each open store counts as one worker. */
 function callerOf(context: StoreContext): string {
   if (!callers.has(context)) callers.set(context, crypto.randomUUID())
   return callers.get(context) as string
 }
 
-/** The leases are renewed until their events are read, and while `deliver` passes them on. */
+/**
+ * Leases events and reads them. The leases are renewed during the read, and also while `deliver` runs, which the HTTP
+ * server uses to send its response.
+ */
 export async function receiveEvents(
   context: StoreContext,
   name: unknown,
@@ -123,7 +126,10 @@ async function leasesOf(
   }))
 }
 
-/** Reads the events of new leases. Releases those that were deleted meanwhile, and all of them after an error. */
+/**
+ * Reads the events of new leases. It releases the leases of events that have since been deleted, and all leases on an
+ * error.
+ */
 export async function readLeased(
   { session, writer }: StoreContext,
   name: string,
@@ -132,7 +138,7 @@ export async function readLeased(
 ): Promise<Map<Grant, RecordedEvent>> {
   let unread = grants
   try {
-    // The reader of a shared directory may be behind its writer.
+    // In a shared directory, this process's view of the log may be behind the writer's.
     if (writer.isOverRpc && !session.isRemote) await readHead(session)
     const events = await readEvents(
       session,
@@ -144,24 +150,27 @@ export async function readLeased(
       grants.flatMap((grant, index) => (events[index] ? [[grant, events[index]] as const] : [])),
     )
   } finally {
-    // If this fails, the leases expire.
+    // If the release fails, the leases expire instead.
     if (unread.length > 0)
       await writer.call(SETTLE, { name, entries: releasesOf(unread) }).catch(() => {})
   }
 }
 
-/** Encrypts the messages about encrypted events. An event that was deleted since may have been one, and keeps no message. */
+/**
+ * Encrypts the error messages of entries whose events are encrypted. The message for a deleted event is dropped,
+ * because that event may have been encrypted.
+ */
 async function withSavedMessages(
   { session }: StoreContext,
-  entries: readonly Entry[],
-): Promise<Entry[]> {
+  entries: readonly SettlementEntry[],
+): Promise<SettlementEntry[]> {
   const failed = entries.filter(({ error }) => error !== undefined)
   const events = await readEvents(
     session,
     failed.map(({ position }) => position),
   )
   const byPosition = new Map(failed.map(({ position }, nth) => [position, events[nth]]))
-  // All entries have the same message. Under one person's key, or under none, it would outlive the erasure of another.
+  // All entries share one message. If they concern several subjects, no single key would let each of them erase it.
   const isOfSeveral = new Set(events.map((event) => event?.subject)).size > 1
   return entries.map(({ error, ...entry }) => {
     const event = byPosition.get(entry.position)
@@ -172,13 +181,14 @@ async function withSavedMessages(
 
 export async function settleEvents(
   context: StoreContext,
-  givenName: unknown,
+  rawName: unknown,
   settlement: unknown,
 ): Promise<SettleResult<number | string>> {
-  const name = consumerName(givenName)
+  const name = consumerName(rawName)
   const entries = entriesOf(name, settlement)
   context.session.refuseIfClosed()
-  const send = (sent: readonly Entry[]) => settleAfterWrites(context, { name, entries: sent })
+  const send = (sent: readonly SettlementEntry[]) =>
+    settleAfterWrites(context, { name, entries: sent })
   const given = [...entries.values()]
   const mayQuote = context.session.keys && given.some(({ error }) => error !== undefined)
   const settling = mayQuote ? withSavedMessages(context, given).then(send) : send(given)

@@ -1,5 +1,5 @@
-// The leases that this process holds. It renews them from their grant on, while their events are read and while handlers run, and
-// reports the results in batches.
+// The receiver's side of leases. It renews each lease from the moment it is granted, while its event is read and while
+// its handler runs, and reports the results to the writer in batches.
 
 import { leaseLost } from '../../../base/errors.js'
 import type { Timer } from '../../../base/loop/time.js'
@@ -7,15 +7,15 @@ import { nextTick, pause } from '../../../base/platform.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { EventDelivery } from '../handler/delivery.js'
 import {
-  type Entry,
   type EntryResult,
   type Grant,
+  type PullStatus,
   type Received,
   SETTLE,
   SETTLE_DEFERRING,
-  type Settle,
-  type Settled,
-  type Status,
+  type SettlementEntry,
+  type SettleReply,
+  type SettleRequest,
 } from './calls.js'
 
 const RENEWALS_PER_LEASE = 4
@@ -26,25 +26,31 @@ interface HeldLease {
   /** Whether its handler has started, or is about to. */
   isStarted: boolean
   delivery?: EventDelivery
-  /** The last time at which it was known to be valid. */
+  /** The last time at which the lease was known to be valid. */
   confirmedAt: number
 }
 
 interface Report {
-  readonly entry: Entry
+  readonly entry: SettlementEntry
   readonly onResult: ((result: EntryResult) => void) | undefined
 }
 
-/** A handler may not have awaited its writes, and its event is not done before they are. */
-export async function settleAfterWrites(context: StoreContext, settle: Settle): Promise<Settled> {
+/**
+ * Sends a settlement once this store's pending writes have settled. A handler may not have awaited its writes, and its
+ * event must not count as done before they are stored.
+ */
+export async function settleAfterWrites(
+  context: StoreContext,
+  settle: SettleRequest,
+): Promise<SettleReply> {
   const { queue, order, writer } = context
-  const has = (wanted: Entry['action']): boolean =>
+  const has = (wanted: SettlementEntry['action']): boolean =>
     settle.entries.some(({ action }) => action === wanted)
   if (has('done')) await Promise.all([queue.settledBefore(queue.sequence), order.settled()])
   return writer.call(has('defer') ? SETTLE_DEFERRING : SETTLE, settle)
 }
 
-/** Keeps new leases from expiring until their events have reached the receiver. */
+/** Renews new leases until `work` has settled, so that they do not expire before their events reach the receiver. */
 export async function whileRenewing<T>(
   context: StoreContext,
   name: string,
@@ -58,22 +64,23 @@ export async function whileRenewing<T>(
 
 export class HeldLeases {
   readonly #context: StoreContext
-  readonly #holder: Pick<Settle, 'name' | 'worker'>
-  readonly #onStatus: (status: Status) => void
-  /** By lease id, until the result is reported. */
+  readonly #holder: Pick<SettleRequest, 'name' | 'worker'>
+  readonly #onStatus: (status: PullStatus) => void
+  /** The leases by id, until their results have been reported. */
   readonly #held = new Map<number, HeldLease>()
   readonly #reports: Report[] = []
-  /** The consumer's option, which another process may change. */
+  /** Taken from the latest reply, because another process may change the consumer's option. */
   #leaseMs = 0
   #lastBatch = Promise.resolve()
   #timer: Timer | undefined
+  /** How many renewals are in flight. */
   #renewals = 0
   #isClosed = false
 
   constructor(
     context: StoreContext,
-    holder: Pick<Settle, 'name' | 'worker'>,
-    onStatus: (status: Status) => void,
+    holder: Pick<SettleRequest, 'name' | 'worker'>,
+    onStatus: (status: PullStatus) => void,
   ) {
     this.#context = context
     this.#holder = holder
@@ -93,8 +100,9 @@ export class HeldLeases {
   }
 
   /**
-   * Returns the grants whose handlers may start. If they were asked for long ago, they may have expired on the way, and later
-   * events may be done. So then they are renewed first, as they are if the writer wants to know of the start.
+   * Returns the grants whose handlers may start. A reply that took long may hold leases that have already expired, and
+   * another worker may have handled later events of their keys. Such leases are renewed first, and so are those with
+   * `mustReport`.
    */
   async confirm(grants: readonly Grant[], askedAt: number): Promise<readonly Grant[]> {
     const isRecent = this.#context.time.now() - askedAt < this.#leaseMs / 2
@@ -110,19 +118,20 @@ export class HeldLeases {
     ;(this.#held.get(leaseId) as HeldLease).delivery = delivery
   }
 
-  /** Stops renewing those of the grants that no handler has got. */
+  /** Stops renewing those of the grants that were not passed to a handler. */
   dropUnused(grants: readonly Grant[]): void {
     for (const [, , id] of grants)
       if (this.#held.get(id)?.delivery === undefined) this.#held.delete(id)
   }
 
-  report(entry: Entry, onResult?: Report['onResult']): void {
+  /** Queues a result for the next batch. `onResult` is called with the writer's verdict. */
+  report(entry: SettlementEntry, onResult?: Report['onResult']): void {
     if (this.#reports.push({ entry, onResult }) > 1) return
     this.#lastBatch = this.#lastBatch.then(() => this.#send())
     this.#context.time.during(this.#lastBatch)
   }
 
-  /** Resolves when all results so far are reported. */
+  /** Resolves when all results queued so far have been sent. */
   flushed(): Promise<void> {
     return this.#lastBatch
   }
@@ -142,8 +151,11 @@ export class HeldLeases {
     }
   }
 
-  /** After an error that lasts, the events are delivered again. The worker meets that error when it receives. */
-  async #settle(entries: readonly Entry[]): Promise<readonly EntryResult[]> {
+  /**
+   * Sends entries, and retries on temporary errors. After any other error it gives up, so the events are redelivered.
+   * The worker then gets the same error from its next request for events.
+   */
+  async #settle(entries: readonly SettlementEntry[]): Promise<readonly EntryResult[]> {
     for (; !this.#isClosed; await pause(RETRY_MS)) {
       try {
         const settled = await settleAfterWrites(this.#context, { ...this.#holder, entries })
@@ -162,7 +174,7 @@ export class HeldLeases {
     this.#timer = time.after(Math.min(this.#leaseMs / RENEWALS_PER_LEASE, 1000), () => {
       this.#timer = undefined
       if (this.#renewals > 0) this.#abortUnconfirmed()
-      // This does not wait for the last renewal, whose answer may be stuck behind a large event.
+      // Do not wait for the previous renewal, whose reply may be queued behind a large event.
       if (this.#held.size > 0)
         time.during(this.#renew([...this.#held.keys()]).catch(() => this.#abortUnconfirmed()))
       this.#renewLater()
@@ -174,7 +186,7 @@ export class HeldLeases {
     const { writer, time } = this.#context
     const [leases, sentAt] = [ids.map((id) => this.#held.get(id) as HeldLease), time.now()]
     const entries = leases.map(
-      ({ position, isStarted }, index): Entry => ({
+      ({ position, isStarted }, index): SettlementEntry => ({
         position,
         action: 'renew',
         leaseId: ids[index] as number,
@@ -192,6 +204,7 @@ export class HeldLeases {
     return results
   }
 
+  /** Aborts the handlers whose leases have probably expired, because no renewal was confirmed in time. */
   #abortUnconfirmed(): void {
     const expiredBy = this.#context.time.now() - this.#leaseMs
     for (const lease of this.#held.values()) if (lease.confirmedAt <= expiredBy) this.#abort(lease)

@@ -1,4 +1,4 @@
-// Leases the events of a pull consumer to the receivers that wait, in the order of their calls.
+// The delivery strategy of pull consumers. It leases due events to the waiting receivers, in the order of their calls.
 
 import { overloaded } from '../../../base/errors.js'
 import { offAbort, onAbort } from '../../../base/loop/abort.js'
@@ -9,21 +9,28 @@ import type { WorkerInfo } from '../../../types/index.js'
 import type { DeliveryStrategy, LogConsumer } from '../run/consumer.js'
 import type { Key, Positioned } from '../state/key.js'
 import type { LeasingRecord, PullRecord, RunState } from '../state/records.js'
-import { type EntryResult, type Grant, type Receive, releasesOf, type Settle } from './calls.js'
+import {
+  type EntryResult,
+  type Grant,
+  type ReceiveRequest,
+  releasesOf,
+  type SettleRequest,
+} from './calls.js'
 import { Leases } from './leases.js'
 import { type AttachedWorker, Workers } from './workers.js'
 
 const MAX_RECEIVERS = 1024
-/** For this long after a crash, leases are saved before their events go out. */
+/** For this long after a crash, each lease is saved before its event is handed out. */
 const CAUTIOUS_MS = 1500
-/** How long one receiver may wait for due events to be loaded from disk. Settlements wait meanwhile. */
+/** How long one receiver may spend loading due events from disk. Settlements are blocked meanwhile. */
 const LOADING_MS = 200
 
+/** A call that is waiting for events. */
 interface Receiver {
   readonly limit: number
   readonly worker: AttachedWorker | undefined
   readonly reportsStart: boolean
-  /** Whether its wait is over, so that an empty answer will do. */
+  /** Whether its `waitMs` has passed, so that it gets a reply even if there are no events. */
   isDue: boolean
   answer(grants: readonly Grant[] | undefined): void
 }
@@ -35,12 +42,13 @@ export class LeaseDispatcher implements DeliveryStrategy {
   readonly #leases: Leases
   readonly #receivers = new Set<Receiver>()
   readonly #runBy: (time: number) => void
-  /** Granting and settling both read events in between, and must not see each other half done. */
+  /** Serialises granting and settling. Both await reads, and neither may see the other's changes half made. */
   readonly #mutex = new Mutex()
-  /** If the last run crashed, this is undefined until the first event goes out. */
+  /** Until this time, leases are saved before delivery. After a crash, it is undefined until the first lease. */
   #cautiousUntil: number | undefined
-  /** The last key that was given a final attempt after an expiry. */
+  /** The key that most recently got its final attempt after an expiry. See `#mayLease()`. */
   #suspect: Key | undefined
+  /** Whether the current pass of `#serve()` has taken a key from the schedule. */
   #hasTaken = false
   #isQueued = false
   #isStopped = false
@@ -54,7 +62,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     this.#cautiousUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
   }
 
-  /** Whether somebody waits for events, or has some. */
+  /** Whether any receiver is waiting for events or holds a lease. */
   get isBusy(): boolean {
     return this.#receivers.size + this.#leases.size > 0
   }
@@ -67,7 +75,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return { position }
   }
 
-  /** Whether an event is hidden is checked when it is leased. */
+  /** Reads nothing, because `#load()` checks whether an event is hidden when it is leased. */
   async read(positions: readonly number[]): Promise<Positioned[]> {
     return positions.map((position) => ({ position }))
   }
@@ -80,9 +88,9 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return this.#mutex.run(() => this.#leases.inherit())
   }
 
-  /** Returns undefined if the run ends first. */
+  /** Waits for events and leases them. Returns undefined if the run ends first. */
   receive(
-    request: Receive,
+    request: ReceiveRequest,
     signal: AbortSignal | undefined,
   ): Promise<readonly Grant[] | undefined> {
     const { name, limit, waitMs, worker: identity, caller } = request
@@ -90,7 +98,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
       if (this.#isStopped || signal?.aborted) return resolve(undefined)
       if (this.#receivers.size >= MAX_RECEIVERS) {
         throw overloaded(
-          `${MAX_RECEIVERS} receivers wait for the consumer '${name}' already: use fewer, with a higher limit.`,
+          `${MAX_RECEIVERS} receivers are already waiting for the consumer '${name}': use fewer receivers, each with a higher limit.`,
         )
       }
       const leave = (): void => receiver.answer([])
@@ -99,7 +107,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
         this.run()
       }
       const timer = waitMs > 0 ? setTimeout(endWait, waitMs).unref() : undefined
-      // Without backoff, every attempt counts, wherever it fails.
+      // Without `retryDelayMs`, every attempt counts, so there is no need to track the caller's health.
       const isJudged = caller !== undefined && this.#pull.retryDelayMs !== undefined
       const worker = identity
         ? this.#workers.see(identity)
@@ -127,8 +135,8 @@ export class LeaseDispatcher implements DeliveryStrategy {
     })
   }
 
-  /** Returns undefined if the run has ended. */
-  settle({ entries, worker, leaving }: Settle): Promise<EntryResult[] | undefined> {
+  /** Applies a settlement. Returns undefined if the run has ended. */
+  settle({ entries, worker, leaving }: SettleRequest): Promise<EntryResult[] | undefined> {
     return this.#mutex.run(async () => {
       if (this.#isStopped) return undefined
       if (worker !== undefined) this.#workers.see(worker)
@@ -157,6 +165,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return this.#mutex.run(() => {})
   }
 
+  /** Makes one pass over the waiting receivers, healthy ones first, and leases them whatever is due. */
   async #serve(): Promise<void> {
     this.#isQueued = false
     this.#hasTaken = false
@@ -172,7 +181,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
       const keys = await this.#take(receiver, backsOffUntil !== undefined)
       if (keys.length === 0) break
       const grants = keys.map((key) => this.#leases.grant(key, worker, reportsStart))
-      // A save that fails is repeated with the next change.
+      // If this save fails, the next autosave repeats it.
       if (worker?.isDistributed && this.#mayCrash(keys))
         await this.#consumer.state.save().catch(() => {})
       if (this.#receivers.has(receiver)) receiver.answer(grants)
@@ -182,13 +191,16 @@ export class LeaseDispatcher implements DeliveryStrategy {
     if (this.#hasTaken) this.#consumer.onChange()
   }
 
-  /** A handler may run in the writer's process, and crash it. Only a saved lease lets that count as an attempt. */
+  /**
+   * Whether to save the leases before delivery. A handler may run in the writer's process and crash it, and that counts
+   * as an attempt only if the lease was saved.
+   */
   #mayCrash(keys: readonly Key[]): boolean {
     this.#cautiousUntil ??= now() + CAUTIOUS_MS
     return now() < this.#cautiousUntil || keys.some(({ record }) => record?.isExpiry === true)
   }
 
-  /** A worker that backs off is probed with a single event, a new one if there is any. */
+  /** Takes the keys to lease to a receiver. A failing worker gets a single event as a probe, preferably a new one. */
   async #take({ limit, worker }: Receiver, isProbe: boolean): Promise<Key[]> {
     const { state, retries } = this.#consumer
     const { native } = state.context.session
@@ -215,7 +227,10 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return keys
   }
 
-  /** Events whose workers have died get their final attempts one at a time, so that only the one that kills is parked. */
+  /**
+   * Allows only one final attempt after an expiry at a time. An event that crashes its worker also expires that
+   * worker's other leases, and those events must not be parked with it.
+   */
   #mayLease(key: Key): boolean {
     const isSuspect = ({ state, record }: Key): boolean =>
       state === 'running' && record?.isExpiry === true && record.counted + 1 >= this.#pull.attempts
@@ -226,12 +241,12 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return true
   }
 
-  /** Returns whether the next event of a key can be delivered. A hidden one is passed over. */
+  /** Prepares a key's next event, and returns whether it can be delivered. A hidden event is skipped. */
   async #load(key: Key): Promise<boolean> {
     const { state } = this.#consumer
     if (key.events.length === 0) {
-      const { events, readTo } = await state.readAgain(key, false)
-      return state.schedule.load(key, events.map(this.keep), readTo)
+      const { events, loadedTo } = await state.readBacklog(key, false)
+      return state.schedule.load(key, events.map(this.keep), loadedTo)
     }
     const [event] = await readEvents(state.context.session, [key.nextPosition], false)
     if (event !== undefined) return true

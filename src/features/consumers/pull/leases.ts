@@ -1,4 +1,4 @@
-// The leases of one pull consumer: grants them, lets them expire, and applies settlements.
+// The writer's side of the leases of one pull consumer: it grants them, expires them, and applies settlements.
 
 import { randomInt } from 'node:crypto'
 import { invalidArgument } from '../../../base/errors.js'
@@ -8,12 +8,15 @@ import type { LogConsumer } from '../run/consumer.js'
 import type { Cause } from '../run/retries.js'
 import { type Key, keyOf } from '../state/key.js'
 import type { LeasingRecord } from '../state/records.js'
-import type { Entry, EntryResult, Grant } from './calls.js'
+import type { EntryResult, Grant, SettlementEntry } from './calls.js'
 import type { AttachedWorker, Workers } from './workers.js'
 
-/** The shortest time between two searches for expired leases. */
+/** The minimum time between two scans for expired leases. */
 const SWEEP_MS = 20
-/** A timer that is this late shows that the thread was blocked, so renewals may be waiting. They get a moment. */
+/**
+ * A timer that fires `lateMs` late means that the thread was blocked, so renewals may be queued. They get `graceMs` to
+ * arrive before any lease expires.
+ */
 const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
 const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
@@ -23,7 +26,7 @@ interface ActiveLease {
   readonly key: Key
   readonly worker: AttachedWorker | undefined
   expiresAt: number
-  /** Whether a handler has the event, as far as is known. Only then does an expiry use up an attempt. */
+  /** Whether a handler is known to have started. Only then does an expiry use up an attempt. */
   isStarted: boolean
 }
 
@@ -32,18 +35,21 @@ export class Leases {
   readonly #workers: Workers
   readonly #leaseMs: number
   readonly #sweepBy: (time: number) => void
-  /** By position. */
+  /** The current leases, by position. */
   readonly #active = new Map<number, ActiveLease>()
-  /** For a key whose next event was delivered before: its position, and the expired leases that may still report success. */
+  /**
+   * For each key whose next event has been leased before: that event's position, and the ids of its expired leases,
+   * whose holders may still report success.
+   */
   readonly #ended = new WeakMap<Key, { position: number; expiredIds: readonly number[] }>()
-  /** Earlier runs may have delivered the events up to here. */
+  /** Earlier runs may have delivered the events up to this position. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
   #toInherit: LeasingRecord['leases']
-  /** Begins at random, so that the ids of different runs differ. */
+  /** Starts at a random number, so that different runs use different ids. */
   #lastId = randomInt(2 ** 47)
 
-  /** `earlier` is what the last run saved. It is undefined for a consumer that is new, or was reset. */
+  /** `earlier` is what the previous run saved. It is undefined if the consumer is new or was reset. */
   constructor(
     consumer: LogConsumer,
     workers: Workers,
@@ -74,7 +80,7 @@ export class Leases {
     return { leases, workers: this.#workers.infos, upTo: isClosed ? this.#grantedUpTo : undefined }
   }
 
-  /** Takes over the leases that workers had in the last run. */
+  /** Restores the leases that workers held during the previous run, so that their events are not delivered twice. */
   async inherit(): Promise<void> {
     const { state } = this.#consumer
     for (const [position, id, , worker = ''] of this.#toInherit) {
@@ -83,7 +89,7 @@ export class Leases {
       const [next] =
         key.events.length > 0
           ? [{ position: key.nextPosition }]
-          : (await state.readAgain(key, false)).events
+          : (await state.readBacklog(key, false)).events
       if (next?.position !== position || key.state === 'gone') continue
       state.schedule.startOutOfTurn(key, { position })
       this.#begin(key, id, this.#workers.see({ id: worker }), true)
@@ -92,8 +98,11 @@ export class Leases {
   }
 
   /**
-   * Leases the next event of a key that was taken from the schedule. A receiver that `reportsStart` does so with its first renewal,
-   * which costs nothing. But a handler may crash its process before that, so after an expiry the report has to come first.
+   * Leases the next event of a key that was taken from the schedule.
+   *
+   * A worker with `reportsStart` confirms in its first renewal that the handler has started, which needs no extra call.
+   * But a handler can crash its process before that renewal. So after an expiry, the grant makes the worker renew
+   * first.
    */
   grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
     this.#begin(key, ++this.#lastId, worker, !reportsStart)
@@ -117,8 +126,8 @@ export class Leases {
     this.#sweepBy(now + this.#leaseMs)
   }
 
-  /** Applies all entries, or none if one names an event that was never delivered. */
-  async settle(entries: readonly Entry[]): Promise<EntryResult[]> {
+  /** Applies all entries, or none if one of them names the position of an event that was never delivered. */
+  async settle(entries: readonly SettlementEntry[]): Promise<EntryResult[]> {
     const keys = entries.map(({ position }) => this.#active.get(position)?.key)
     for (const [index, entry] of entries.entries()) keys[index] ??= await this.#lateKeyOf(entry)
     const hasSuccess = entries.some(({ action }) => action === 'done')
@@ -130,8 +139,10 @@ export class Leases {
       if (worker?.id === workerId) this.#apply({ position, action: 'release' }, key, false)
   }
 
-  /** Finds the key of an event that is not leased now. */
-  async #lateKeyOf({ position, action, leaseId }: Entry): Promise<Key | undefined> {
+  /**
+   * Finds the key for an entry whose event is not currently leased, as when a worker reports after its lease expired.
+   */
+  async #lateKeyOf({ position, action, leaseId }: SettlementEntry): Promise<Key | undefined> {
     const isAhead = position > this.#grantedUpTo
     const key = isAhead ? undefined : await this.#keyOf(position)
     const isUndelivered =
@@ -139,7 +150,7 @@ export class Leases {
       position >= key.nextPosition &&
       position > this.#earlierUpTo &&
       position !== this.#ended.get(key)?.position &&
-      // An evicted key has lost its entry in `#ended`.
+      // A key that was evicted has lost its entry in `#ended`, but its due time shows that its event was delivered.
       !(position === key.nextPosition && key.record?.dueAt)
     if (!isAhead && !isUndelivered) return key
     if (leaseId !== undefined) return undefined
@@ -158,7 +169,7 @@ export class Leases {
     return schedule.get(name)
   }
 
-  #apply(entry: Entry, key: Key | undefined, hasSuccess: boolean): EntryResult {
+  #apply(entry: SettlementEntry, key: Key | undefined, hasSuccess: boolean): EntryResult {
     const { position, action, leaseId } = entry
     const { state, retries, alarms } = this.#consumer
     if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
@@ -180,7 +191,7 @@ export class Leases {
     if (!holdsLease) return 'ignored'
     if (action === 'renew') {
       lease.expiresAt = alarms.now() + this.#leaseMs
-      // Only a worker says when its handler starts. For `receive()`, that is when the call returns.
+      // Only workers report when their handler starts. For a caller of `receive()`, it starts when that call returns.
       lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
       return 'ok'
     }
@@ -198,9 +209,9 @@ export class Leases {
     return 'ok'
   }
 
-  #causeOf(action: Entry['action'], { worker }: ActiveLease, hasSuccess: boolean): Cause {
+  #causeOf(action: SettlementEntry['action'], { worker }: ActiveLease, hasSuccess: boolean): Cause {
     if (action === 'park') return 'permanent'
-    // A settlement with a success shows that neither the service nor the worker is down.
+    // If the same settlement reports a success, neither the downstream service nor the worker is down.
     if (action === 'fail' || hasSuccess) return 'event'
     return worker !== undefined && this.#workers.failed(worker) ? 'worker' : 'unknown'
   }
@@ -224,6 +235,7 @@ export class Leases {
     })
   }
 
+  /** Treats each expired lease as a failure, and schedules the next scan. */
   #sweep(): void {
     const now = this.#consumer.alarms.now()
     let next = Infinity

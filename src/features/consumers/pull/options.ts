@@ -1,4 +1,5 @@
-// Validates the arguments of pull consumers. The writer validates its calls again, because they may come from any client.
+// Validates the arguments of pull consumers. The writer validates them again with the `check…` functions, because its
+// calls may come from any client.
 
 import { crc32 } from 'node:zlib'
 import { describe } from '../../../base/describe.js'
@@ -21,14 +22,14 @@ import {
   orderingOf,
   type Selection,
 } from '../options.js'
-import { idOf } from '../ownership/handover.js'
+import { filtersIdOf } from '../ownership/handover.js'
 import type { PullRecord } from '../state/records.js'
 import {
   ACTIONS,
-  type Definition,
-  type Entry,
-  type Receive,
-  type Settle,
+  type PullDefinition,
+  type ReceiveRequest,
+  type SettlementEntry,
+  type SettleRequest,
   type WorkerIdentity,
 } from './calls.js'
 
@@ -49,7 +50,7 @@ const MAX_POSITIONS = 32_768
 
 export function pullOptions(
   options: unknown = {},
-): Pick<Definition, 'order' | 'due' | 'pull'> & { readonly start: FollowStart | 'now' } {
+): Pick<PullDefinition, 'order' | 'due' | 'pull'> & { readonly start: FollowStart | 'now' } {
   const given = readFields(options, 'options', PULL_OPTIONS)
   const { retryDelayMs, metadata } = given
   const pull = {
@@ -80,7 +81,7 @@ export function settingsOf(order: Order, { metadata, ...rest }: PullRecord): Pul
   return { order, ...rest, ...(metadata !== undefined && { metadata: parseJson(metadata) }) }
 }
 
-export function checkDefinition(given: Definition): Definition {
+export function checkDefinition(given: PullDefinition): PullDefinition {
   const { order, due, pull } = pullOptions({
     ...settingsOf(given.order, given.pull),
     due: given.due,
@@ -99,7 +100,7 @@ export function checkDefinition(given: Definition): Definition {
 
 /** See `WorkerIdentity.selection`. */
 export const selectionOf = ({ filters, order, due }: Selection): string =>
-  `${order}:${idOf(filters)}${due ? stringifyJson(due) : ''}`
+  `${order}:${filtersIdOf(filters)}${due ? stringifyJson(due) : ''}`
 
 function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undefined {
   if (worker === undefined) return undefined
@@ -113,12 +114,14 @@ function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undef
   }
 }
 
-export function checkReceive(given: { readonly [K in keyof Receive]?: unknown }): Receive {
+export function checkReceive(
+  given: { readonly [K in keyof ReceiveRequest]?: unknown },
+): ReceiveRequest {
   return {
     name: consumerName(given.name),
     limit: integer(given.limit ?? 10, 'options.limit', 1, MAX_EVENTS),
     waitMs: integer(given.waitMs ?? 0, 'options.waitMs', 0, MAX_WAIT_MS),
-    worker: checkWorker(given.worker as Receive['worker']),
+    worker: checkWorker(given.worker as ReceiveRequest['worker']),
     caller: given.caller === undefined ? undefined : callerName(given.caller),
   }
 }
@@ -138,7 +141,7 @@ function refuseTooMany(count: number): void {
   if (count > MAX_POSITIONS) throw limitExceeded('settlement', 'positions', MAX_POSITIONS, count)
 }
 
-/** Returns the id of a lease as programs get it. The checksum exposes one that is mistyped, or of another consumer. */
+/** Returns the lease string that programs get. Its checksum detects a mistyped lease, or one of another consumer. */
 export function leaseText(name: string, position: number, leaseId: number): string {
   const text = `${position}.${leaseId.toString(36)}`
   return `${text}.${crc32(`${name} ${text}`).toString(36)}`
@@ -148,12 +151,12 @@ function leaseOf(
   name: string,
   value: unknown,
   argument: string,
-): Pick<Entry, 'position' | 'leaseId'> {
+): Pick<SettlementEntry, 'position' | 'leaseId'> {
   if (typeof value !== 'string') return { position: positionOf(value, argument) }
   const [first = '', second = ''] = value.split('.')
   const [position, leaseId] = [Number(first), Number.parseInt(second, 36)]
   if (value === leaseText(name, position, leaseId)) return { position, leaseId }
-  const problem = `is ${describe(value)}, which is no lease of the consumer '${name}': pass the lease that receive() returned, or the event's position as a number`
+  const problem = `is ${describe(value)}, which is not a lease of the consumer '${name}': pass the lease that receive() returned, or the event's position as a number`
   throw invalidArgument(argument, problem)
 }
 
@@ -167,8 +170,11 @@ function retryTimeOf(value: unknown): number {
   )
 }
 
-/** Returns the entries of a settlement, each with the lease or position by which the caller named it. */
-export function entriesOf(name: string, settlement: unknown): Map<number | string, Entry> {
+/** Validates a settlement, and returns its entries, keyed by the lease or position that the caller passed. */
+export function entriesOf(
+  name: string,
+  settlement: unknown,
+): Map<number | string, SettlementEntry> {
   const given = readFields(settlement, 'settlement', [...SETTLEMENT_LISTS, 'error', 'retryAt'])
   const { error, retryAt } = given
   if (error !== undefined && typeof error !== 'string')
@@ -188,7 +194,10 @@ export function entriesOf(name: string, settlement: unknown): Map<number | strin
     release: deferral,
     renew: false as const,
   }
-  const [entries, lists] = [new Map<number | string, Entry>(), new Map<number | string, string>()]
+  const [entries, lists] = [
+    new Map<number | string, SettlementEntry>(),
+    new Map<number | string, string>(),
+  ]
   for (const action of SETTLEMENT_LISTS) {
     const [list, argument] = [given[action] ?? [], `settlement.${action}`]
     if (!Array.isArray(list))
@@ -201,7 +210,10 @@ export function entriesOf(name: string, settlement: unknown): Map<number | strin
       const lease = leaseOf(name, value, `${argument}[${index}]`)
       const other = lists.get(value) ?? action
       if (other !== action)
-        throw invalidArgument(argument, `has ${value}, and so has '${other}': choose one list`)
+        throw invalidArgument(
+          argument,
+          `contains ${value}, which is also in '${other}': choose one list`,
+        )
       lists.set(value, action)
       entries.set(value, { ...lease, action, ...more[action] })
     }
@@ -209,7 +221,7 @@ export function entriesOf(name: string, settlement: unknown): Map<number | strin
   return entries
 }
 
-export function checkSettle({ name, entries, worker, leaving }: Settle): Settle {
+export function checkSettle({ name, entries, worker, leaving }: SettleRequest): SettleRequest {
   refuseTooMany(entries.length)
   for (const { position, action, retryAt = 0, retryAfterMs = 0 } of entries) {
     positionOf(position, 'settlement')

@@ -1,4 +1,10 @@
-// Handles the writer calls for pull consumers. A call goes to the consumer's current run, and starts one if no node has any.
+// The writer's side of pull consumers, and the place to start reading this folder.
+//
+// A pull consumer shares its events among workers in many processes, so none of those can own it. The writer runs it
+// instead, and leases each event to one receiver at a time. An event whose lease expires is delivered again.
+// Checkpoints, retries and dead letters use the same code as for a handler.
+//
+// This class routes each call to the consumer's current run, and starts a run if no node has one.
 
 import { describe } from '../../../base/describe.js'
 import {
@@ -17,45 +23,48 @@ import type { ConsumerContext } from '../context.js'
 import type { OwnerReply } from '../ownership/owners.js'
 import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../state/records.js'
 import {
-  type Definition,
+  type PullDefinition,
   type PullReplies,
   type PullRequest,
-  type Receive,
   type Received,
+  type ReceiveRequest,
   releasesOf,
-  type Settle,
-  type Settled,
+  type SettleReply,
+  type SettleRequest,
 } from './calls.js'
 import { whileRenewing } from './held-leases.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
 import { PullRun } from './pull-run.js'
 
-/** The pause before searching again for a consumer that is changing its owner, and the time that this may take. */
+/** While a consumer changes its owner, calls retry every `RETRY_MS` for up to `FAILOVER_MS`. */
 const RETRY_MS = 50
 const FAILOVER_MS = 20_000
+/** How long `create()` waits for a new worker to be attached. */
 const ATTACHING_MS = 1000
 
 /** Reaches the pull consumers that run on other nodes. */
 export interface OtherNodes {
-  /** Returns undefined if no other node answers for the consumer. A `receive` may come back empty before its wait is over. */
+  /**
+   * Returns undefined if no other node replies for the consumer. A `receive` may return empty before its wait is over.
+   */
   request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply>
-  /** Takes over the consumer from the node that owns it, and keeps it during some work. */
+  /** Takes the consumer's lease from the node that holds it, and keeps it during `work`. */
   preempt<T>(name: string, work: () => Promise<T>): Promise<T>
 }
 
 export class PullConsumers {
-  /** Set on a node. */
+  /** Set if the store is a cluster node. */
   nodes: OtherNodes | undefined
   readonly #contextOf: () => ConsumerContext
   readonly #running = new Map<string, PullRun>()
-  /** Held while a consumer is started or changed. */
+  /** A name's lock is held while its consumer is being started or changed. */
   readonly #locks = new Locks()
 
   constructor(contextOf: () => ConsumerContext) {
     this.#contextOf = contextOf
   }
 
-  async create(given: Definition): Promise<void> {
+  async create(given: PullDefinition): Promise<void> {
     const definition = checkDefinition(given)
     const { name } = definition
     const { session, owners } = this.#contextOf()
@@ -70,8 +79,8 @@ export class PullConsumers {
     }
   }
 
-  /** Returns false if the name has another owner. */
-  async #define(given: Definition): Promise<boolean> {
+  /** Creates the consumer or changes its definition. Returns false if the name has another owner. */
+  async #define(given: PullDefinition): Promise<boolean> {
     const { name, worker } = given
     const record = await this.#record(name)
     if (record === undefined && worker === 'standby')
@@ -86,7 +95,7 @@ export class PullConsumers {
       if (!isSame && (await this.#isInUse(name, record, false)))
         throw consumerRunning(name, undefined, 'elsewhere')
     } else if (await this.#isInUse(name, record, true)) {
-      // The definition belongs to the workers.
+      // While workers are attached, their options take precedence over those of `consumers.create()`.
       if (isSame) return true
       throw definitionInUse(name)
     }
@@ -94,21 +103,27 @@ export class PullConsumers {
   }
 
   async #isInUse(name: string, record: ConsumerRecord, byWorkers: boolean): Promise<boolean> {
-    // The workers of a writer that has gone are about to come back.
+    // If the record lists workers, they may be about to reconnect after a restart. Starting a run lets them count.
     const run = record.leasing?.workers?.length
       ? await this.#find(name)
       : (this.#running.get(name) ?? this.nodes)
     return (await run?.request({ to: 'isInUse', name, byWorkers }, undefined))?.value === true
   }
 
-  /** Lets a worker own the definition before it first asks for events. If this fails, that call attaches it. */
-  async #attach({ name, identity }: Definition): Promise<void> {
+  /**
+   * Attaches a new worker, so that its definition cannot be replaced before it first asks for events. If this fails,
+   * that first request attaches it.
+   */
+  async #attach({ name, identity }: PullDefinition): Promise<void> {
     if (identity === undefined) return
     const attaching = this.#request({ to: 'settle', name, entries: [], worker: identity })
     await within(ATTACHING_MS, attaching, undefined).catch(() => {})
   }
 
-  async receive(given: Receive, signal: AbortSignal | undefined): Promise<Received | undefined> {
+  async receive(
+    given: ReceiveRequest,
+    signal: AbortSignal | undefined,
+  ): Promise<Received | undefined> {
     const receive = checkReceive(given)
     const upTo = this.#contextOf().session.native.newest()
     for (const until = now() + receive.waitMs; ; ) {
@@ -121,7 +136,10 @@ export class PullConsumers {
     }
   }
 
-  /** On a node, the caller must be able to read the events, and what the handlers of earlier ones have appended. */
+  /**
+   * On a node, catches up with the journal before it returns the leases. The caller must be able to read their events,
+   * and whatever the handlers of earlier events have appended.
+   */
   async #handOut(name: string, received: Received, signal?: AbortSignal): Promise<Received> {
     try {
       const context = this.#contextOf()
@@ -130,7 +148,7 @@ export class PullConsumers {
       signal?.throwIfAborted()
       return received
     } catch (error) {
-      // Otherwise the leases expire.
+      // Release the leases, so that their events need not wait for the expiry.
       await this.#request({ to: 'settle', name, entries: releasesOf(received.grants) }).catch(
         () => {},
       )
@@ -138,7 +156,7 @@ export class PullConsumers {
     }
   }
 
-  async settle(given: Settle, signal: AbortSignal | undefined): Promise<Settled> {
+  async settle(given: SettleRequest, signal: AbortSignal | undefined): Promise<SettleReply> {
     const request = { to: 'settle', ...checkSettle(given) } as const
     for (const until = now() + FAILOVER_MS; now() < until; await this.#beforeRetry()) {
       const settled = await this.#request(request)
@@ -150,13 +168,13 @@ export class PullConsumers {
     )
   }
 
-  /** Rejects if the journal is unavailable. */
+  /** Waits before a request is repeated. Rejects if the journal is unavailable. */
   async #beforeRetry(): Promise<void> {
     await wait(RETRY_MS)
     await this.#contextOf().session.catchUp?.()
   }
 
-  /** Answers another node. */
+  /** Handles a request that another node has forwarded. It never starts a run. */
   async requestHere(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
     const find = async () => this.#running.get(request.name)
     const run = (await find()) ?? (await this.#locks.run(request.name, find))
@@ -168,12 +186,15 @@ export class PullConsumers {
     signal?: AbortSignal,
   ): Promise<PullReplies[R['to']] | undefined> {
     const { name } = request
-    // A run that starts reads up to the head first, which may wait for the bucket.
+    // Finding a run may start one, which reads the log and so may wait for the bucket. The caller can abort that wait.
     const find = () => this.#locks.run(name, () => this.#find(name))
     const target = this.#running.get(name) ?? (await unlessAborted(find(), signal))
     return (await target?.request(request, signal))?.value as PullReplies[R['to']] | undefined
   }
 
+  /**
+   * Returns where to send a consumer's requests: to its run here, which is started if necessary, or to the other nodes.
+   */
   async #find(name: string): Promise<PullRun | OtherNodes | undefined> {
     if (this.#running.has(name)) return this.#running.get(name)
     await this.#stored(name)
@@ -181,12 +202,12 @@ export class PullConsumers {
     return (await this.#start(name, () => this.#stored(name))) ?? this.nodes
   }
 
-  async #start(name: string, define: () => Promise<Definition>): Promise<PullRun | undefined> {
+  async #start(name: string, define: () => Promise<PullDefinition>): Promise<PullRun | undefined> {
     const context = this.#contextOf()
     if (context.info.readOnly) throw readOnly()
     if (context.shutdown.hasReached('commands')) throw closed()
     const starting = PullRun.start(context, name, define)
-    // The store's own workers settle their events in the stage before.
+    // Stop in the stage after 'consumers', in which this store's own workers settle their last events.
     const unregister = context.shutdown.add('commands', async () => (await starting)?.stop())
     const run = await starting.catch(() => undefined)
     const forget = (): void => {
@@ -205,7 +226,7 @@ export class PullConsumers {
     return readRecord(this.#contextOf().state, name)
   }
 
-  async #stored(name: string): Promise<Definition> {
+  async #stored(name: string): Promise<PullDefinition> {
     const { session, state } = this.#contextOf()
     let record = await this.#record(name)
     if (record?.pull === undefined) {
@@ -221,17 +242,17 @@ export class PullConsumers {
     )
   }
 
-  /** Whether the consumer runs here although nobody uses it. */
+  /** Whether the consumer is running here without being used. */
   isIdle(name: string): boolean {
     return this.#running.get(name)?.isInUse === false
   }
 
-  /** Frees the name for a process with a handler. */
+  /** Stops an idle run, so that a process with a handler can take the name. */
   async stopIfIdle(name: string): Promise<void> {
     if (this.isIdle(name)) await this.#running.get(name)?.stop()
   }
 
-  /** Changes a consumer while it does not run. A pull consumer is stopped for that, and its receivers wait. */
+  /** Changes a consumer while it is stopped. A pull consumer is stopped for the change, and its receivers wait. */
   whileStopped<T>(name: string, change: () => Promise<T>): Promise<T> {
     return this.#locks.run(name, async () => {
       const run = (): Promise<T> => this.#contextOf().owners.whileStopped(name, change)

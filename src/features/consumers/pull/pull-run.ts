@@ -1,4 +1,5 @@
-// One run of a pull consumer in the writer. It owns the consumer's name, as a process with a handler does otherwise.
+// One run of a pull consumer. It lives in the writer, and owns the consumer's name just as a process with a handler
+// would.
 
 import { consumerRunning, hasCode } from '../../../base/errors.js'
 import { within } from '../../../base/loop/time.js'
@@ -7,13 +8,13 @@ import type { ConsumerContext } from '../context.js'
 import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
 import { LogConsumer } from '../run/consumer.js'
 import { newOwner, prepare } from '../run/start.js'
-import type { Definition, PullReplies, PullRequest, Received, Status } from './calls.js'
+import type { PullDefinition, PullReplies, PullRequest, PullStatus, Received } from './calls.js'
 import { LeaseDispatcher } from './lease-dispatcher.js'
 import { selectionOf } from './options.js'
 
-/** A run ends when nobody has used it for this long. The next call starts another. */
+/** A run ends after it has been unused for this long. The next call starts a new one. */
 const IDLE_MS = 10_000
-/** A receiver waits at most this long for the run to read what was appended before the call. */
+/** How long `receive()` waits for the run to read the events that were appended before the call. */
 const READING_MS = 2000
 
 export class PullRun {
@@ -23,14 +24,14 @@ export class PullRun {
   readonly #selection: string
   readonly #terms: Pick<Received, 'leaseMs' | 'generation' | 'canDefer'>
   #calledAt = now()
-  /** The last call of `receive()`, whose callers need not wait all the time, as workers do. */
+  /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
 
-  /** Returns undefined if the name has another owner. `define` is called once the name is taken. */
+  /** Takes the name, and then calls `define` and starts the run. Returns undefined if the name has another owner. */
   static start(
     context: ConsumerContext,
     name: string,
-    define: () => Promise<Definition>,
+    define: () => Promise<PullDefinition>,
   ): Promise<PullRun | undefined> {
     const [holder, hold] = [newOwner(), new AbortController()]
     let consumer: LogConsumer<LeaseDispatcher> | undefined
@@ -68,7 +69,7 @@ export class PullRun {
 
   private constructor(
     consumer: LogConsumer<LeaseDispatcher>,
-    definition: Definition,
+    definition: PullDefinition,
     generation: number,
     hold: AbortController,
   ) {
@@ -83,7 +84,7 @@ export class PullRun {
       clearInterval(idle)
       hold.abort()
     })
-    // Callers get the error.
+    // The error reaches callers through `request()`, so it is not an unhandled rejection.
     this.stopped.catch(() => {})
   }
 
@@ -92,7 +93,7 @@ export class PullRun {
     return isBusy || workers.length > 0 || now() < this.#polledAt + IDLE_MS
   }
 
-  /** Returns undefined if the run has ended. */
+  /** Handles one request. Returns undefined if the run has ended. */
   async request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
     this.#calledAt = now()
     const value = await this.#reply(request, signal)
@@ -125,11 +126,11 @@ export class PullRun {
     return grants && { grants, ...this.#terms, ...this.#status }
   }
 
-  get #status(): Status {
+  get #status(): PullStatus {
     return { position: this.#consumer.position, live: this.#consumer.live }
   }
 
-  /** Never rejects. */
+  /** Ends the run and releases the name. It never rejects. */
   async stop(): Promise<void> {
     await this.#consumer.end()
     await this.stopped.catch(() => {})

@@ -1,4 +1,5 @@
-// consume() with `distribute`: a worker that runs a handler for its share of a pull consumer's events.
+// The `Consumer` that `consume()` returns with `distribute`. It is one of several workers of a pull consumer: it asks
+// the writer for leases, runs the handler for their events, and reports the results.
 
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
@@ -13,7 +14,7 @@ import { type InspectArguments, shown, shownFilters } from '../../../log/read/in
 import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
 import { savedMessage } from '../encrypted-errors.js'
-import { EventDelivery, presentDelivery } from '../handler/delivery.js'
+import { currentDelivery, EventDelivery } from '../handler/delivery.js'
 import { causeOf, deferralOf, FailureReports, textOf } from '../handler/failures.js'
 import { RunningHandlers } from '../handler/running-handlers.js'
 import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
@@ -24,28 +25,28 @@ import {
   CREATE_CONSUMER,
   CREATE_TIMED,
   type Grant,
+  type PullStatus,
   RECEIVE,
   type Received,
   SETTLE,
-  type Status,
   type WorkerIdentity,
 } from './calls.js'
 import { readLeased } from './client.js'
 import { HeldLeases } from './held-leases.js'
 import { selectionOf } from './options.js'
 
-/** How long one call waits for events. A worker that is not live asks sooner, to learn when it is. */
+/** How long one request waits for events. A worker that is behind asks more often, to find out when it is live. */
 const WAIT_MS = { live: 10_000, behind: 500 } as const
-/** The pause after an error, and between the attempts of a standby. */
+/** The delay after a temporary error, and between a standby's attempts to join. */
 const RETRY_MS = 500
-/** The time that closing takes at most to report the last results. */
+/** How long closing may spend reporting the last results. */
 const LEAVING_MS = 3000
-/** A worker's wait outlasts an outage of the writer, and keeps no process alive by itself. */
+/** `RECEIVE` as a long-lived call, which survives an outage of the writer and does not keep the process alive. */
 const WAIT_FOR_EVENTS: typeof RECEIVE = { ...RECEIVE, lasts: 'long-lived' }
 
 const ACTIONS = { permanent: 'park', event: 'fail', unknown: 'retry' } as const
 
-const mayPass = (error: unknown): boolean =>
+const isTransient = (error: unknown): boolean =>
   (error as { retryable?: boolean }).retryable === true ||
   hasCode(error, 'ERR_JOURNAL') ||
   hasCode(error, 'ERR_CONSUMER_RUNNING')
@@ -59,7 +60,7 @@ export class Worker implements Consumer {
   readonly #failures: FailureReports
   readonly #closing = new AbortController()
   readonly #alive = new KeepAlive()
-  #status: Status = { position: -1, live: false }
+  #status: PullStatus = { position: -1, live: false }
   #state: 'new' | 'active' | 'standby' = 'new'
   #running = 0
   #onFree: (() => void) | undefined
@@ -67,7 +68,7 @@ export class Worker implements Consumer {
   #onEnd = (): void => {}
   #settle!: { resolve(): void; reject(error: unknown): void }
 
-  /** Resolves when the worker takes part, or is on standby. `onEnd` is called when it has ended. */
+  /** Resolves once the worker has joined the consumer or is on standby. `onEnd` is called when it has ended. */
   static async begin(job: HandlerJob, onEnd: () => void): Promise<Consumer> {
     const [{ shutdown }, { signal }] = [job.context, job.options]
     const worker = new Worker(job)
@@ -125,7 +126,9 @@ export class Worker implements Consumer {
     )
   }
 
-  /** Creates the consumer, or goes on standby while it runs with other filters or without `distribute`. */
+  /**
+   * Creates or joins the consumer. Goes on standby if it is running with another selection, or without `distribute`.
+   */
   async #join(): Promise<void> {
     const { context, name, filters, options, start } = this.#job
     const { order, due, attempts, leaseMs, retryDelayMs } = options
@@ -156,7 +159,7 @@ export class Worker implements Consumer {
 
   async #work(): Promise<void> {
     const { signal } = this.#closing
-    // The caller of consume() has the consumer before its handler is called.
+    // Let `consume()` resolve before the handler is first called.
     await new Promise<void>(nextTick)
     while (!signal.aborted) {
       try {
@@ -164,7 +167,7 @@ export class Worker implements Consumer {
       } catch (error) {
         if (signal.aborted) return
         if (await this.#isDisplaced(error)) await this.#standBy()
-        else if (mayPass(error)) await pause(RETRY_MS)
+        else if (isTransient(error)) await pause(RETRY_MS)
         else throw error
       }
     }
@@ -175,13 +178,14 @@ export class Worker implements Consumer {
     if (!this.#closing.signal.aborted) await this.#join()
   }
 
-  /** Whether an error says that the consumer exists, but no longer as this worker knows it. */
+  /** Whether an error means that the consumer still exists, but with a definition that excludes this worker. */
   async #isDisplaced(error: unknown): Promise<boolean> {
     if ((error as { argument?: unknown }).argument !== 'name')
       return hasCode(error, 'ERR_CONSUMER_RUNNING')
     return (await readRecord(this.#job.context.state, this.name)) !== undefined
   }
 
+  /** Waits for a free handler, asks for as many events as can run, and starts their handlers. */
   async #receive(): Promise<void> {
     const { context, name, options } = this.#job
     const { signal } = this.#closing
@@ -190,10 +194,10 @@ export class Worker implements Consumer {
       await new Promise<void>((resolve) => {
         this.#onFree = resolve
       })
-      // Handlers that end in the same tick share the next call.
+      // Wait a tick, so that handlers that end together share one request.
       return new Promise<void>(nextTick)
     }
-    // Results that wait to be reported must not pile up.
+    // Limit the number of results that are waiting to be reported.
     if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
     const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
     const receive = { name, limit, waitMs, worker: this.#identity }
@@ -256,7 +260,7 @@ export class Worker implements Consumer {
       while (!(await context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
         await wait(20)
       if (!this.active) return
-      // The listeners of this worker have been called then, and `position` is current.
+      // After this, the worker's listeners have been called, and `position` is up to date.
       await this.#leases.flushed()
       this.#status = await context.writer.call(SETTLE, { name, entries: [] })
     } finally {
@@ -276,8 +280,8 @@ export class Worker implements Consumer {
 
   async close(options?: { readonly timeoutMs?: number | undefined }): Promise<void> {
     const ended = this.#end(closingTimeout(options))
-    // The end waits for a handler that has called this.
-    if (!presentDelivery()?.isFor(this.#job)) await ended
+    // Closing waits for the running handlers. If one of them is the caller, waiting for the end would deadlock.
+    if (!currentDelivery()?.isFor(this.#job)) await ended
   }
 
   #end(limitMs: number, failure?: { readonly error: unknown }): Promise<void> {
@@ -289,7 +293,7 @@ export class Worker implements Consumer {
     const reason = consumerClosed(this.name)
     this.#closing.abort(failure?.error ?? reason)
     await this.#handlers.drain(limitMs, reason)
-    // If this fails, the leases expire.
+    // If leaving fails, the leases expire instead.
     await within(LEAVING_MS, this.#leave(), undefined).catch(() => {})
     this.#leases.close()
     this.unref()

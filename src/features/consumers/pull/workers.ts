@@ -1,25 +1,29 @@
-// The workers that are attached to a pull consumer, and their health.
+// Tracks the workers that are attached to a pull consumer, and their health.
 //
-// A worker that cannot reach a service fails fast, so it is always free, and would get most events and use up their attempts.
-// While other workers do better, its failures do not count, and it gets one event at a time, at growing intervals.
+// A worker that cannot reach a downstream service fails quickly, so it is always free. It would get most of the events,
+// and use up their attempts. Therefore, as long as other workers do better, its failures do not count as attempts, and
+// it gets only one event at a time, at growing intervals.
 import type { WorkerInfo } from '../../../types/index.js'
 import type { LeasingRecord } from '../state/records.js'
 
-/** A worker without a lease or a waiting call may be between two calls for this long. */
+/** A worker with no lease and no open request stays attached for this long, because it may be between two requests. */
 const GAP_MS = 2000
-/** The longest backoff. It applies only while another worker has succeeded within this time. */
+/** The longest backoff. A worker backs off only if another one has succeeded within this time. */
 const MAX_BACKOFF_MS = 5000
-/** After this many failures in a row, the worker is suspected instead of the events. */
+/** After this many consecutive failures, the worker is suspected rather than the events. */
 const FAILURES_IN_A_ROW = 2
 
 export class AttachedWorker {
   readonly id: string
-  /** False for a caller of `receive()`. Its health is judged too, but it has no say in the definition, and its leases are not saved. */
+  /**
+   * False for a caller of `receive()`. Its health is tracked too, but it does not fix the consumer's definition, and
+   * its leases are not saved.
+   */
   isDistributed = true
   host = ''
   pid = 0
   seenAt = -Infinity
-  /** Its leases, and its calls that wait for events. */
+  /** The number of its leases and open requests. */
   busy = 0
   failures = 0
   failingSince = 0
@@ -39,13 +43,13 @@ export class Workers {
   readonly #now: () => number
   readonly #byId = new Map<string, AttachedWorker>()
 
-  /** The workers of the last run get a moment to come back. */
+  /** The previous run's workers start out attached, which leaves them `GAP_MS` to reconnect. */
   constructor(now: () => number, earlier: LeasingRecord | undefined) {
     this.#now = now
     for (const [id, info] of earlier?.workers ?? []) this.see({ ...info, id })
   }
 
-  /** Notes a sign of life. Workers of earlier releases do not say where they run. */
+  /** Records that a worker is alive, and attaches it if it is new. Workers of earlier releases send no host or pid. */
   see({
     id,
     host,
@@ -89,14 +93,14 @@ export class Workers {
     worker.succeededAt = this.#now()
   }
 
-  /** Returns whether the worker is to blame for the failure. */
+  /** Records a failure. Returns true if the worker is to blame rather than the event. */
   failed(worker: AttachedWorker): boolean {
     worker.failedAt = this.#now()
     if (worker.failures++ === 0) worker.failingSince = worker.failedAt
     return worker.isFailing && this.attached.some((other) => other.failures === 0)
   }
 
-  /** Returns the time until which a worker gets nothing, or undefined if it is served as usual. */
+  /** Returns the time until which a failing worker gets no events, or undefined if it is served normally. */
   backsOffUntil(worker: AttachedWorker): number | undefined {
     if (!worker.isFailing) return undefined
     const { failingSince, failedAt } = worker

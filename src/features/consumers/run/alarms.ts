@@ -1,4 +1,5 @@
-// The JavaScript timers of one run of a consumer. They are cancelled together, and keep the process alive together or not at all.
+// The JavaScript timers of one run. They are called alarms to distinguish them from a consumer's durable timers. They
+// are cancelled together, and either all of them keep the process alive or none does.
 import type { Time, Timer } from '../../../base/loop/time.js'
 
 export class Alarms {
@@ -15,7 +16,9 @@ export class Alarms {
     return this.#time.now()
   }
 
-  /** Calls back once, unless the alarms are cancelled. Maintenance never keeps the process alive. */
+  /**
+   * Calls `callback` once, unless the alarms are cancelled first. A maintenance alarm never keeps the process alive.
+   */
   after(ms: number, callback: () => void, kind?: 'maintenance'): Timer | undefined {
     if (this.isCancelled) return undefined
     const ring = (): void => {
@@ -28,7 +31,10 @@ export class Alarms {
     return timer
   }
 
-  /** Returns a function that asks for a callback by some time. Only the earliest of the pending requests has a timer. */
+  /**
+   * Returns a function that requests a call of `callback` at a certain time. Only the earliest request is kept, so the
+   * callback must repeat any later request that it still needs.
+   */
   earliest(callback: (dueAt: number) => void): (dueAt: number) => void {
     let pending: { readonly dueAt: number; readonly timer: Timer | undefined } | undefined
     return (dueAt) => {

@@ -1,13 +1,13 @@
-// Decides when a running consumer saves: shortly after a change, or at once if much has changed.
+// Decides when a running consumer saves: shortly after a change, or immediately if many changes have accumulated.
 import type { LogConsumer } from './consumer.js'
 
-/** It is longer on a node, where each save costs a journal entry and a sync on every node. */
+/** The delay between a change and its save. It is longer in a cluster, where a save costs a sync on every node. */
 const DELAY_MS = { plain: 100, node: 1000 } as const
 
 export class Autosave {
   readonly #consumer: LogConsumer
   #isScheduled = false
-  /** False during an urgent save, and from a failed one until the next succeeds. */
+  /** Whether an urgent save may start. It is false during one, and after a failed save until the next succeeds. */
   #mayHurry = true
 
   constructor(consumer: LogConsumer) {
@@ -38,7 +38,7 @@ export class Autosave {
       if (consumer.state.isSaveUrgent) this.changed()
     } catch (error) {
       this.#mayHurry = false
-      // A full disk may have space again.
+      // The error may be temporary, such as a full disk.
       if ((error as { retryable?: boolean }).retryable === true) this.changed()
       else consumer.onFailure(error)
     }

@@ -1,6 +1,13 @@
-// One run of a consumer. A consumer has to deliver each event at least once, in order within its key, and resume after a crash,
-// while some events fail and others are not due yet. This class drives the parts that do so: it reads the log into the schedule,
-// loads retries and timers when they are due, lets a `DeliveryStrategy` hand out events, and saves the progress.
+// One run of a consumer, from the moment it gets the name until it closes or loses it. `LogConsumer` connects the
+// parts:
+//
+// - `LogReader` reads the log into the schedule.
+// - A `DeliveryStrategy` takes keys from the schedule, and delivers their events.
+// - `Retries` decides what happens after a success or a failure.
+// - `Timers` loads durable timers when they are due.
+// - `Autosave` saves the progress.
+//
+// Whenever one of them has changed something, it calls `onChange()`, which starts whatever work has become possible.
 
 import { consumerClosed, hasCode } from '../../../base/errors.js'
 import { within } from '../../../base/loop/time.js'
@@ -22,31 +29,36 @@ import { LogReader } from './log-reader.js'
 import { Retries, type RetryOptions } from './retries.js'
 import { Timers } from './timers.js'
 
-/** JavaScript timers do not notice when the clock jumps, so a consumer with waiting events also checks this often. */
+/** JavaScript timers do not notice a jump of the clock, so a consumer with waiting events also checks it this often. */
 const CLOCK_CHECK_MS = 1000
-/** `get()` waits this long for new timers to be scheduled, so that it counts those that were just appended. */
+/** How long `consumers.get()` waits for the run to read the log, so that it counts timers that were just appended. */
 const SCHEDULING_MS = 200
 
-/** How events go out: to a handler (`handler-runner.ts`), or as leases (`pull/lease-dispatcher.ts`). */
+/** How events are delivered: to a handler (`handler/handler-runner.ts`), or as leases (`pull/lease-dispatcher.ts`). */
 export interface DeliveryStrategy {
   readonly handlers?: RunningHandlers
   readonly workers?: readonly WorkerInfo[]
   /** A save that `upTo()` has to wait for. */
   readonly saving?: Promise<void> | undefined
-  /** Returns what the schedule keeps of an event. */
+  /** Returns the part of an event that the schedule keeps in memory. */
   keep(event: RecordedEvent): Positioned
-  /** Returns the same for due timers, or undefined where an event is hidden. */
+  /** Reads the events of due timers, in the form that `keep()` returns. A hidden event is undefined. */
   read(positions: readonly number[]): Promise<(Positioned | undefined)[]>
+  /** Returns the fields that this strategy adds to the consumer's record. */
   runState(isClosed: boolean): RunState
   /** Delivers the events that are due. */
   run(): void
+  /**
+   * Stops delivering, and waits up to `limitMs` for running handlers. Those that take longer are aborted with `reason`.
+   */
   stop(limitMs: number, reason: unknown): Promise<void>
-  /** Called for an event that was parked without an attempt. */
+  /** Called for a timer that was parked without an attempt, because it has no valid due time. */
   onParked?(event: RecordedEvent, error: Error): void
-  /** Called if the last save is rejected, because the name has another owner. */
+  /** Called if the run's last save is rejected because the name has a new owner. */
   handOver?(): Promise<void>
 }
 
+/** A call that waits for a condition, which `#wake()` checks after each change. */
 interface Waiter {
   isDone(): boolean
   resolve(value?: PromiseLike<never>): void
@@ -71,7 +83,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   #ending: Promise<void> | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
 
-  /** Call this when an event has finished, failed or become due. */
+  /** Call this when an event was read, has finished, has failed or has become due. */
   readonly onChange = (): void => {
     this.#wake()
     this.#autosave.changed()
@@ -106,7 +118,8 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
         hasCaughtUp: this.#reader.hasCaughtUp,
       }),
       openTimers: () => this.timers?.open ?? [],
-      // Handlers may have written without waiting for it. Those of a pull consumer wait before they settle.
+      // A handler may not have awaited its appends, and the checkpoint must not be saved before they are durable. The
+      // receivers of a pull consumer wait for theirs before they settle.
       async sync() {
         if (record.pull !== undefined) return
         await context.order.settled()
@@ -122,7 +135,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   get position(): number {
     const { schedule, waiting, record } = this.state
-    // A follower that waits reports other events only some time after it has passed them.
+    // An idle follower reports non-matching events only after a delay, so take its position directly.
     waiting.logReadTo = Math.max(waiting.logReadTo, this.#reader.follower.position)
     const wholeLog = record.order === 'log' ? waiting.unfinishedInMemory.get('') : undefined
     return Math.min(schedule.checkpoint, (wholeLog?.nextPosition ?? Infinity) - 1)
@@ -130,7 +143,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   get live(): boolean {
     const { schedule, waiting } = this.state
-    const isIdle = schedule.isDone(waiting.logReadTo) && schedule.keys.size === 0
+    const isIdle = schedule.isDone(waiting.logReadTo) && schedule.windowKeys.size === 0
     return this.#reader.isLive && isIdle && this.#loading === undefined
   }
 
@@ -147,7 +160,8 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
           events: state.missed + this.#reader.follower.missed.found,
           upTo: waiting.logReadTo,
         },
-        started: [...schedule.keys.values()].filter((key) => key.startedAt !== undefined).length,
+        started: [...schedule.windowKeys.values()].filter((key) => key.startedAt !== undefined)
+          .length,
         unstarted: this.timers?.open.filter(
           ([, position]) => schedule.get(`${position}`)?.startedAt === undefined,
         ),
@@ -168,7 +182,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     const warning = this.delivery.handlers?.warnOfLongWait(position, context.time)
     try {
       const done = this.#until(isDone)
-      // What is due is decided by the clock, even if its alarm has not rung.
+      // A timer is due when the clock says so, even if its alarm has not fired yet.
       if (timers) this.#wake()
       await done
     } finally {
@@ -177,7 +191,10 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     await this.delivery.saving
   }
 
-  /** Resolves when the schedule has the events up to a position and those that are due, or is full, or the consumer ends. */
+  /**
+   * Resolves when the log has been read up to a position and the due events are loaded. It resolves earlier if the
+   * window is full or the run ends.
+   */
   async catchUp(position: number): Promise<void> {
     await this.#readTo(position)
     await this.loadDue()
@@ -213,6 +230,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return passDeleted(this.state, key).finally(this.onChange)
   }
 
+  /** Saves all changes so far, and returns the time at which it was called. */
   async saved(): Promise<number> {
     const time = this.alarms.now()
     await this.state.save()
@@ -220,14 +238,14 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return time
   }
 
-  /** Says whether waiting keeps the process alive. */
+  /** Sets whether an idle consumer keeps the process alive. */
   keepAlive(keepsAlive: boolean): void {
     if (keepsAlive) this.#reader.follower.ref()
     else this.#reader.follower.unref()
     this.alarms.keepAlive(keepsAlive)
   }
 
-  /** Does whatever has become possible. */
+  /** Delivers what is due, sets alarms for what is due later, resolves finished waiters, and resumes reading. */
   #wake(): void {
     if (this.#ending !== undefined) return
     const now = this.alarms.now()
@@ -243,7 +261,10 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.#reader.resumeIfRoom()
   }
 
-  /** Sets an alarm for whatever falls due after `now`. What was due by then is waiting for a handler, not for the clock. */
+  /**
+   * Loads what is due from disk, and sets an alarm for the next due time after `now`. Keys that are already due need no
+   * alarm: they are waiting for a free handler, and the end of a handler calls `onChange()`.
+   */
   #watchDueTimes(now: number): void {
     void this.loadDue()
     const times = [this.retries.nextRetryAt, this.state.waiting.nextLoadAt, this.timers?.nextLoadAt]
@@ -259,7 +280,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.alarms.after(CLOCK_CHECK_MS, check, 'maintenance')
   }
 
-  /** Loads the next retries and timers that are due from disk. Returns undefined if there are none. Never rejects. */
+  /** Loads the next due retries and timers from disk. Returns undefined if there are none. It never rejects. */
   loadDue(): Promise<void> | undefined {
     if (this.#loading !== undefined || this.#ending !== undefined) return this.#loading
     const { waiting, context } = this.state
@@ -278,7 +299,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return this.#loading
   }
 
-  /** Closes the consumer. Resolves when it has ended, and so after the handler that has called, if one has. */
+  /** Ends the run, and resolves once its handlers have ended and its last save is done. */
   async end(limitMs = CLOSING_MS): Promise<void> {
     this.#ending ??= this.#end(limitMs, undefined)
     await this.#ending
@@ -292,9 +313,9 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.alarms.cancel()
     this.#stopStepping?.()
     await this.delivery.stop(limitMs, consumerClosed(name))
-    // The next owner need not wait for this one to come back.
+    // Clear the owner, so that the next one need not wait for this one to reconnect.
     state.record = { ...state.record, holder: undefined }
-    // The error that stopped the consumer says more than those that follow from it.
+    // If an error stopped the consumer, report that one rather than a failure of this save.
     const end = await state.save('ifMoved').then(
       () => failure,
       async (error: unknown) => {

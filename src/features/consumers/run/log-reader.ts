@@ -1,4 +1,5 @@
-// Reads the events of a running consumer from the log, as fast as there is room for them, into its window or its timers.
+// Reads the log for a running consumer, and adds each event to the schedule, or to the timer queue if the consumer has
+// `due`. It pauses while the window is full, or while an urgent save is pending.
 
 import { nextTick } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
@@ -14,7 +15,7 @@ export class LogReader {
   hasCaughtUp: boolean
   readonly #consumer: LogConsumer
   #isLive = false
-  /** The count of missed events above which the consumer warns. */
+  /** The consumer warns when its count of missed events exceeds this. */
   #missedWithoutWarning: number
   /** The head of the log when the consumer last fell behind. */
   #catchUpTo: number | undefined
@@ -22,7 +23,7 @@ export class LogReader {
 
   constructor(consumer: LogConsumer) {
     const { context, record, missed } = consumer.state
-    // Only a handler that gets events straight from the log needs their data keys now.
+    // Timers and leased events are read again at delivery, so they need not be decrypted here.
     const decrypt = record.due || record.pull ? false : undefined
     this.follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
     this.hasCaughtUp = record.hasCaughtUp === true
@@ -30,7 +31,7 @@ export class LogReader {
     this.#missedWithoutWarning = missed
   }
 
-  /** Whether it has read all that is stored. */
+  /** Whether it has reached the end of the log. */
   get isLive(): boolean {
     return this.#isLive && this.follower.isConnected
   }
@@ -50,7 +51,7 @@ export class LogReader {
   async run(): Promise<void> {
     const consumer = this.#consumer
     const { schedule, waiting, record, name, context } = consumer.state
-    // The caller of consume() has the consumer before its handler is called.
+    // Let `consume()` resolve before the handler is first called.
     await new Promise<void>(nextTick)
     await consumer.timers?.writerTime()
     for (;;) {
@@ -60,7 +61,7 @@ export class LogReader {
           consumer.onChange()
         })
       }
-      if (this.#isLive && schedule.keys.size === 0) consumer.retries.noteEpoch()
+      if (this.#isLive && schedule.windowKeys.size === 0) consumer.retries.noteEpoch()
       const batch = await this.follower.next()
       if (batch === undefined || consumer.alarms.isCancelled) return void consumer.end()
       const events = deliverable(name, record.filters, batch.events)
@@ -75,7 +76,7 @@ export class LogReader {
     }
   }
 
-  /** A key that waits on disk reads its events again when it continues, so they are left out here. */
+  /** Adds a batch without the events of evicted keys. Those keys read their events from the log when they continue. */
   #addUnlessEvicted(
     batch: FollowedBatch<EventType>,
     events: readonly RecordedEvent[],
@@ -106,7 +107,7 @@ export class LogReader {
     this.hasCaughtUp ||= live
   }
 
-  /** Warns once. A new consumer does not warn of the events that expired before it first caught up. */
+  /** Warns once per run about missed events. A new consumer ignores those that expired before it first caught up. */
   #warnOfMissed(): void {
     const { state } = this.#consumer
     const missed = state.missed + this.follower.missed.found
@@ -115,7 +116,7 @@ export class LogReader {
     if (!this.hasCaughtUp) return
     warn(
       'TETRALOG_EVENTS_MISSED',
-      `The consumer '${state.name}' misses events, because retention rules have hidden them before it reached them, or they were lost to damage. store.consumers.get() says how many. Let it run more often, or the rules keep events for longer.`,
+      `The consumer '${state.name}' missed events, because they expired before it reached them, or were lost to damage. store.consumers.get() reports how many. Run it more often, or change the retention rules to keep events for longer.`,
     )
   }
 }

@@ -1,28 +1,44 @@
-// Tells an outage, in which no event can succeed, from events that fail for reasons of their own.
+// Distinguishes an outage, during which no event can succeed, from events that fail for reasons of their own.
+//
+// A failure is suspect, meaning a possible sign of an outage, unless enough other events have succeeded since its event
+// first failed. Two suspect keys with no success in between start an outage, and any success ends it. `retries.ts` acts
+// on the result.
 
-/** After successes, an outage is announced once this many keys have failed in a row, or nothing has succeeded for this long. */
+/**
+ * If this run has had a success, an outage is announced only once it has this many suspect keys, or has lasted this
+ * long.
+ */
 const ANNOUNCE_AFTER = { keys: 20, ms: 1000 } as const
-/** A failed event is held to be at fault once one new event has succeeded for every three waiting keys. */
+/**
+ * A failing event is itself at fault once, since its first failure, one new event has succeeded for every three waiting
+ * keys.
+ */
 const FAILURES_PER_SUCCESS = 3
-/** In a quiet log, each key may use up its attempts before the next one fails. After this many, the next is an outage. */
+/**
+ * In a quiet log, each key may be parked before the next one fails, so there are never two suspects at once. After this
+ * many keys were parked without a success, the next suspect key starts an outage.
+ */
 const MAX_PARKED_IN_A_ROW = 2
 
-/** What one run passes on to the next, so that restarts during an outage use up no attempts. */
+/** The part of the detector that is saved, so that restarts during an outage use up no attempts. */
 export interface OutageRecord {
   readonly isOn: boolean
   readonly firstSuccesses: number
 }
 
-export class Outage implements OutageRecord {
-  /** Whether attempts have stopped counting. It starts with two suspect keys, and ends with a success. */
+export class OutageDetector implements OutageRecord {
+  /** Whether there is an outage, so that failed attempts do not count. */
   isOn: boolean
-  /** How many events have succeeded at their first attempt. Successful retries prove nothing, because they follow every outage. */
+  /**
+   * How many events have succeeded at their first attempt. Successful retries are not counted: a service that comes
+   * back for a moment produces many, which would make the remaining events look guilty.
+   */
   firstSuccesses: number
   /** The time of the first suspect failure since the last success. */
   startedAt = 0
   /** The keys that have failed since the last success, and are not known to be at fault. */
   readonly #suspects = new Set<string>()
-  /** Those of them that have been parked. */
+  /** The suspects that have been parked since the last success. */
   readonly #parked = new Set<string>()
   #hasSucceeded = false
 
@@ -39,9 +55,12 @@ export class Outage implements OutageRecord {
     if (this.#parked.size > 0) this.#parked.clear()
   }
 
-  /** `firstSuccesses` is that count at the event's first failure, and `waiting` the number of keys that wait for a retry. */
+  /**
+   * Records a failure of unknown cause. `firstSuccesses` is the value that this counter had when the event first
+   * failed, and `waiting` is the number of waiting keys that are not parked.
+   */
   failed(key: string, firstSuccesses: number, waiting: number, now: number): void {
-    // The earlier suspects have been deleted or parked.
+    // The earlier suspects have all been deleted or parked, so start afresh.
     if (waiting === 0) {
       this.isOn = false
       this.#suspects.clear()
@@ -55,12 +74,15 @@ export class Outage implements OutageRecord {
       (this.#parked.size >= MAX_PARKED_IN_A_ROW && !this.#parked.has(key))
   }
 
-  /** A consumer that makes no retries at all expects one key after the other to be parked, so then `isEvidence` is false. */
+  /**
+   * Records that a key was parked. `isEvidence` is false if that says nothing about an outage, as in a consumer without
+   * retries, which parks every key that fails.
+   */
   parked(key: string, isEvidence: boolean): void {
     if (this.#suspects.delete(key) && isEvidence) this.#parked.add(key)
   }
 
-  /** Whether it is worth announcing. A few failures in a row among successes are not. */
+  /** Whether the outage should be announced through `onPaused`. A few consecutive failures among successes are not. */
   isCertain(now: number): boolean {
     const isLong =
       this.#suspects.size >= ANNOUNCE_AFTER.keys || now - this.startedAt >= ANNOUNCE_AFTER.ms

@@ -1,74 +1,83 @@
-// The retry policy of every consumer: backoff, dead-lettering, and what changes during an outage.
+// The retry policy of all consumers: backoff, parking (dead-lettering), and their exceptions during an outage.
 //
-// Nobody can tell a long run of bad events from an outage, except by trying the events behind them. So new events are always
-// delivered, and failing ones never hold them up. An outage affects only the failed events: their attempts stop counting, so none
-// is dead-lettered, and their retries are throttled, so the service that is down gets a few requests instead of all of them.
+// The only way to distinguish a long series of bad events from an outage is to try the events behind them. So new
+// events are always delivered, and failing ones never hold them up. An outage affects only the events that have failed.
+// Their attempts stop counting, so that none is parked, and their retries are throttled, so that the service that is
+// down is not flooded.
 
 import { publishChange } from '../../../base/telemetry.js'
 import type { ConsumerChange } from '../../../types/index.js'
 import { isThrottled, type Key, type KeyRecord, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
 import type { Alarms } from './alarms.js'
-import { Outage } from './outage.js'
+import { OutageDetector } from './outage.js'
 
-/** After this long, a running handler stops holding back other keys. */
+/** After this long, a running handler counts as slow, and stops holding up other keys. */
 export const SLOW_MS = 1000
-/** During an outage, retries are apart by this share of its duration, up to a limit. So a short one delays them very little. */
+/**
+ * During an outage, the gap between retries is this fraction of its duration so far, up to `maxMs`. A short outage
+ * therefore delays them very little.
+ */
 const THROTTLE = { share: 1 / 1000, maxMs: 100 } as const
-/** The longest delay after a failure that is not the event's fault, unless the first delay is longer. */
+/** The longest backoff after a failure that is not the event's fault, unless the configured first delay is longer. */
 const BLAMELESS_MS = 1000
 
 export interface RetryOptions {
   readonly attempts: number
-  /** Without it, a retry is immediate, and every attempt counts. */
-  readonly retryDelayMs?: readonly [first: number, most: number] | undefined
+  /** Without it, retries are immediate and outages are not detected. Only pull consumers can omit it. */
+  readonly retryDelayMs?: readonly [first: number, max: number] | undefined
   readonly onExhausted?: 'park' | 'stop'
 }
 
 /**
- * What a failure is blamed on.
+ * What a failure is blamed on, which decides whether it counts towards the limit of `attempts`.
  *
- * - `unknown`: the event, or an outage.
- * - `event`: it is no sign of an outage, but does not count during one.
- * - `crash`: it always counts.
- * - `permanent`: no further attempt is made.
- * - `worker`: a worker at which everything fails. It does not count.
- * - `undelivered`: no handler has started, so it is no attempt at all.
+ * - `unknown`: the event or an outage. During an outage, only an event's first attempt counts.
+ * - `event`: the event. It counts like `unknown`, but is no evidence of an outage.
+ * - `crash`: the handler crashed the process. It always counts.
+ * - `permanent`: the handler ruled out further attempts, as with `PermanentError`.
+ * - `worker`: a worker on which everything fails. It does not count.
+ * - `undelivered`: the lease expired before a handler started, so it is not an attempt at all.
  */
 export type Cause = 'unknown' | 'event' | 'crash' | 'permanent' | 'worker' | 'undelivered'
 
 export interface FailedAttempt {
   readonly cause: Cause
+  /** The text to save in the key's record. It is encrypted if the event is. */
   readonly message: string
   readonly error: unknown
+  /** Set if the failure is the expiry of a lease. */
   readonly isExpiry?: true
-  /** The number of attempts that this stands for. Default: 1. */
+  /** How many attempts this failure represents, which can be several after crashes. Default: 1. */
   readonly attempts?: number
 }
 
-/** When a deferred event is due: at a time, or after a delay. */
+/** When an event that was postponed with `RetryLater` is due: at a certain time, or after a delay. */
 export interface Deferral {
   readonly retryAt?: number
   readonly retryAfterMs?: number
 }
 
-/** What follows a failure. `pause` is a retry that announces an outage. */
+/** What follows a failure. `pause` is a retry that also announces an outage. */
 export type Outcome = 'retry' | 'pause' | 'park' | 'stop'
 
 export class Retries {
-  readonly outage: Outage
+  readonly outage: OutageDetector
   readonly #state: ConsumerState
   readonly #options: RetryOptions
   readonly #alarms: Alarms
   readonly #onChange: () => void
+  /** Whether the current outage has been announced. Retries are throttled only from then on. */
   #isAnnounced = false
-  /** During an outage, the time before which no further retry starts. */
+  /** During an outage, no throttled retry starts before this time. */
   #nextProbeAt = 0
+  /** Whether a waiting key goes next, if one is due. This alternates, so that neither kind of key starves. */
   #prefersWaiting = true
-  /** Until then new events go first, so that failing retries take at most half of the handlers' time. */
+  /** New events go first until this time, so that failing retries take at most half of the handlers' time. */
   #prefersNewUntil = 0
-  /** No event in the window was read before this deletion epoch. */
+  /** Every event in the window was read at this deletion epoch or a later one. */
   #epoch = 0
+  /** Whether the alarm of `watch()` is set. */
   #isWatching = false
 
   constructor(state: ConsumerState, options: RetryOptions, alarms: Alarms, onChange: () => void) {
@@ -76,7 +85,7 @@ export class Retries {
     this.#options = options
     this.#alarms = alarms
     this.#onChange = onChange
-    this.outage = new Outage(state.record.outage)
+    this.outage = new OutageDetector(state.record.outage)
     this.noteEpoch()
   }
 
@@ -84,17 +93,19 @@ export class Retries {
     return this.#isAnnounced && this.outage.isOn && this.#state.waiting.unfinished > 0
   }
 
-  /** Call this while the window is empty. */
+  /** Records the current deletion epoch for the events that are read next. Call it only while the window is empty. */
   noteEpoch(): void {
     this.#epoch = this.#state.context.session.native.deletionEpoch
   }
 
-  /** The time at which `take()` can return the next waiting key. */
+  /** The earliest time at which `take()` can return a waiting key. */
   get nextRetryAt(): number {
     return this.#state.waiting.nextDueAt(this.#nextProbeAt)
   }
 
-  /** Takes the next key to run. Waiting keys and new ones alternate, unless `prefersNew`. */
+  /**
+   * Takes the next key to run, if a handler is free. Waiting keys and new ones alternate, unless `prefersNew` is set.
+   */
   take(prefersNew = false): Key | undefined {
     const now = this.#alarms.now()
     const prefersWaiting = this.#prefersWaiting && !prefersNew && now >= this.#prefersNewUntil
@@ -109,7 +120,9 @@ export class Retries {
     return key
   }
 
-  /** Starts to look for slow handlers, until none is running. */
+  /**
+   * Checks periodically for slow handlers, and moves their keys out of the window. It stops when no candidates remain.
+   */
   watch(afterMs = SLOW_MS): void {
     if (this.#isWatching) return
     this.#isWatching = true
@@ -132,14 +145,14 @@ export class Retries {
     this.#nextProbeAt = 0
   }
 
-  /** Delivers the event again at a time that the handler chose. This is no attempt. */
+  /** Handles `RetryLater`: the event is delivered again at the time that the handler chose, and no attempt is used. */
   defer(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
     const { schedule, timers, clockOffset, record } = this.#state
     const isTimer = record.due !== undefined && key.attempts === 0
     const now = this.#preferNew(key) + (isTimer ? clockOffset : 0)
     const dueAt = Math.max(Math.ceil(retryAt ?? now + retryAfterMs), now + 1)
     if (isTimer) {
-      // It has no attempts to remember, so it is simply scheduled again.
+      // A timer without failed attempts needs no record, so it simply goes back into the timer queue.
       timers.push([dueAt, key.nextPosition])
       schedule.done(key)
     } else {
@@ -153,6 +166,10 @@ export class Retries {
     }
   }
 
+  /**
+   * Records a failed attempt at a running key's next event. The key then waits for a retry or is parked, unless the
+   * outcome is `stop`, in which case the caller must stop the consumer.
+   */
   failed(key: Key, { cause, message, error, isExpiry, attempts = 1 }: FailedAttempt): Outcome {
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
@@ -168,7 +185,7 @@ export class Retries {
     if (mayBeOutage) outage.failed(key.name, firstSuccesses, waiting.unfinished, now)
     const isExcused = outage.isOn && (cause === 'unknown' || cause === 'event')
     const isBlameless = cause === 'worker' || cause === 'undelivered'
-    // A first attempt counts even in an outage, so that bad events in a row get no more attempts than a single one.
+    // A first attempt counts even during an outage, so that a series of bad events gets no extra attempts.
     const counts = !isBlameless && (!isExcused || before.attempts === 0)
     const record: KeyRecord = {
       position,
@@ -187,13 +204,13 @@ export class Retries {
     }
     const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts
     if (cause !== 'permanent' && !isExhausted) {
-      const [first, most] = retryDelayMs ?? [0, 0]
+      const [first, max] = retryDelayMs ?? [0, 0]
       const dueAt =
         now +
         backoff(
           record.attempts,
           first,
-          isBlameless ? Math.min(Math.max(first, BLAMELESS_MS), most) : most,
+          isBlameless ? Math.min(Math.max(first, BLAMELESS_MS), max) : max,
         )
       schedule.postpone(key, { ...record, dueAt }, retryDelayMs === undefined)
       if (this.#isAnnounced || !outage.isCertain(now)) return 'retry'
@@ -202,7 +219,7 @@ export class Retries {
       return 'pause'
     }
     if (onExhausted === 'stop') {
-      // The next consumer of this name makes all attempts again.
+      // Reset the counts, so that the next run of this consumer has all its attempts again.
       schedule.postpone(key, { ...record, attempts: 0, counted: 0 })
       return 'stop'
     }
@@ -212,7 +229,9 @@ export class Retries {
     return 'park'
   }
 
-  /** Lets a new event go next, because that says more about an outage than a retry does. Returns the present time. */
+  /**
+   * Makes a new event go next, because its result says more about an outage than a retry's. Returns the current time.
+   */
   #preferNew({ startedAt }: Key): number {
     const now = this.#alarms.now()
     this.#prefersWaiting = false
@@ -229,8 +248,11 @@ export class Retries {
   }
 }
 
-/** Returns the delay after a number of failures. It doubles, and has jitter so that not all retries come at once. */
-function backoff(failures: number, first: number, most: number): number {
-  const longest = Math.min(first * 2 ** Math.min(Math.max(failures - 1, 0), 64), most)
+/**
+ * Returns the delay after a number of failures. It doubles with each failure up to `max`, and is then shortened by a
+ * random amount of up to half, so that retries do not all come at once.
+ */
+function backoff(failures: number, first: number, max: number): number {
+  const longest = Math.min(first * 2 ** Math.min(Math.max(failures - 1, 0), 64), max)
   return Math.ceil(longest * (0.5 + Math.random() / 2))
 }

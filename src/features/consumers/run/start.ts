@@ -1,4 +1,5 @@
-// Starts a consumer whose name this process owns.
+// Prepares a run, once this process owns the consumer's name: loads the saved state, checks that the options are
+// compatible with it, and saves the record with which the run starts.
 
 import { hostname } from 'node:os'
 import { invalidArgument } from '../../../base/errors.js'
@@ -13,11 +14,11 @@ import { checkpointBefore, Follower, type FollowStart } from '../../../log/subsc
 import type { Checkpoint, Delivery, RecordedEvent } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
 import { isSameDue } from '../due.js'
-import { Crashes } from '../handler/crashes.js'
+import { CrashDetector } from '../handler/crashes.js'
 import type { Origin } from '../handler/delivery.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
-import { idOf, readHandover, sendNote } from '../ownership/handover.js'
+import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
 import {
   type ConsumerRecord,
   encodeKey,
@@ -32,10 +33,10 @@ import {
 import type { SaveCall } from '../state/saving.js'
 import { ConsumerState } from '../state/state.js'
 
-/** A lease costs little memory, because only its position is held. So pull consumers read further ahead. */
+/** A pull consumer holds only positions in memory, so it can afford a larger window and more slow keys. */
 const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
 
-/** A consumer that is to be run. */
+/** The validated description of a consumer that is to be run. */
 export interface Job {
   readonly context: StoreContext
   readonly name: string
@@ -43,28 +44,26 @@ export interface Job {
   readonly options: Pick<CheckedConsumerOptions, 'order' | 'due' | 'concurrency' | 'lineage'> &
     Pick<PullRecord, 'retryDelayMs'>
   readonly pull?: PullRecord
-  /** Where a new consumer begins. */
+  /** Where the consumer starts, if it is new. */
   readonly start: FollowStart
-  /** The owner that runs it. */
   readonly holder: Owner
 }
 
 export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 
-/** A call of `consume()`, checked. */
+/** The validated arguments of `consume()`. */
 export interface HandlerJob extends Job {
   readonly handler: Handler
   readonly options: CheckedConsumerOptions
 }
 
-/** What a run begins with. */
-export interface Prepared {
+export interface PreparedRun {
   readonly origin: Origin
   readonly state: ConsumerState
-  readonly crashes: Crashes
-  /** Events that an earlier owner has finished, although the record says otherwise. */
+  readonly crashes: CrashDetector
+  /** Events that an earlier owner finished but could not save. */
   readonly finished: readonly Checkpoint[]
-  /** The leases of the last run. */
+  /** The leases and workers of the previous run. */
   readonly earlier: LeasingRecord | undefined
 }
 
@@ -72,13 +71,20 @@ export function newOwner(): Owner {
   return { holding: crypto.randomUUID(), host: hostname(), pid, startedAt: timeOrigin }
 }
 
-/** The entity whose events count a consumer's resets with `again`. */
+/** Returns the entity that gets one event for each reset of a consumer with `again`. */
 export function resetsOf(consumer: string): string {
   return RESERVED_PREFIX + consumer
 }
 
-/** Loads the state that the last run left, and records that this one continues it. Saves reject once `lost` is aborted. */
-export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): Promise<Prepared> {
+/**
+ * Loads the state that the previous run left, and saves the new run's first record. Saves reject once `lost` is
+ * aborted.
+ */
+export async function prepare(
+  job: Job,
+  standby?: Standby,
+  lost?: AbortSignal,
+): Promise<PreparedRun> {
   const { context, name, filters, pull, options, start, holder } = job
   const { session, writer, time } = context
   const { order, due, concurrency } = options
@@ -89,7 +95,7 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
   const record: ConsumerRecord = {
     ...stored,
     ...{ after, since, order, filters, due, pull },
-    // Earlier releases did not store this.
+    // Earlier releases did not store this field, so a record without it counts as caught up.
     hasCaughtUp: stored
       ? stored.hasCaughtUp !== false
       : positionOf(after) >= session.native.newest(),
@@ -105,29 +111,33 @@ export async function prepare(job: Job, standby?: Standby, lost?: AbortSignal): 
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
   const state = new ConsumerState({ context, name, stored, record, limits, write })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
-  if (stored !== undefined) await adopt(state, stored)
+  if (stored !== undefined) await adoptSavedState(state, stored)
   if (due || stored?.due)
     state.pendingWrites.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
   const generation = (await readVersion(session, resetsOf(name))) + 1
   const handover = await readHandover(context.state, name, since)
-  const hasOtherFilters = stored !== undefined && idOf(stored.filters) !== idOf(filters)
+  const hasOtherFilters =
+    stored !== undefined && filtersIdOf(stored.filters) !== filtersIdOf(filters)
   const ended = hasOtherFilters && (await periodOf(job, stored))
   if (hasOtherFilters) await backfill(job, state, stored, handover, standby)
 
   const head = await readHead(session)
   const isQuiet = (): boolean => state.isQuiet(head, time.now())
-  const crashes = new Crashes(stored?.run, holder.holding, concurrency, isQuiet)
+  const crashes = new CrashDetector(stored?.run, holder.holding, concurrency, isQuiet)
   state.record = { ...record, run: pull ? undefined : crashes.marker }
   await state.save('always')
-  if (ended) await sendNote(context, name, since, { begins: idOf(filters), ended })
+  if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
   const origin = { context, name, generation, lineage: options.lineage }
   const finished = handover.finished.filter((one) => due || !state.schedule.isDone(positionOf(one)))
   return { origin, state, crashes, finished, earlier: stored?.leasing }
 }
 
-/** Refuses options that do not fit the events that are waiting, and removes pages that a crash or an earlier release has left unused. */
-async function adopt(
+/**
+ * Rejects a change of `due` or `order` while events are still waiting under the old option. It also marks for removal
+ * the queue pages that an interrupted save or an earlier release has left unused.
+ */
+async function adoptSavedState(
   { context, name, record, waiting, timers, pendingWrites }: ConsumerState,
   stored: ConsumerRecord,
 ): Promise<void> {
@@ -136,7 +146,7 @@ async function adopt(
     const from = Math.min(timers.minPosition, first)
     throw invalidArgument(
       'options.due',
-      `differs from that of '${name}', which has events that are scheduled, waiting or parked. To schedule them again, call consumers.reset() first, with from: ${from}, the oldest one that is not parked. Over HTTP, delete the consumer and create it with that from`,
+      `differs from that of '${name}', which has events that are scheduled, waiting or parked. To schedule them again, call consumers.reset() first, with from: ${from}, the position of the oldest one that is not parked. Over HTTP, delete the consumer and create it with that from`,
     )
   }
   if (stored.order !== record.order && waiting.size > 0) {
@@ -153,9 +163,9 @@ async function adopt(
   }
 }
 
-/** Throws if the log does not have the starting checkpoint. */
+/** Throws if the start is not in this log, as when a checkpoint comes from before a restore. */
 export async function checkStart({ session }: StoreContext, start: FollowStart): Promise<void> {
-  // The first step of a follower compares its checkpoint with the log. This one finds nothing.
+  // A follower's first step compares its checkpoint with the log. Without filters, it reads no events.
   const follower = new Follower(session, [], start)
   await follower.next()
   follower.close()

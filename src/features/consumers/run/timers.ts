@@ -1,5 +1,5 @@
-// Durable timers. With the option `due`, the events that a consumer reads go into a queue on disk instead of the window, and come
-// out of it when they are due. From there on they are handled like any other event.
+// Durable timers. If a consumer has the option `due`, the events that it reads go into a queue on disk instead of the
+// window. They enter the schedule when they are due, and are then handled like any other event.
 
 import { publishChange } from '../../../base/telemetry.js'
 import type { DueEntry } from '../../../log/state/due-queue.js'
@@ -10,10 +10,10 @@ import { shortened } from '../handler/failures.js'
 import { type Positioned, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
 
-/** Due timers are read in batches of at least this size. */
+/** The minimum for how many due timers the schedule may hold. */
 const MIN_BATCH = 256
 
-/** Schedules the timer of an event. If the event has no valid time, this parks it, and returns the error. */
+/** Adds an event to the timer queue. If it has no valid due time, this parks it instead, and returns the error. */
 export function scheduleTimer(
   { context, name, record, timers, waiting }: ConsumerState,
   event: RecordedEvent,
@@ -36,10 +36,11 @@ export function scheduleTimer(
 }
 
 export class Timers {
-  /** While the consumer is catching up, an unread event may be due before all known ones. So nothing is delivered. */
+  /** True while the consumer is catching up. No timer is loaded then, because an unread event may be due earlier. */
   isBehind = true
   readonly #state: ConsumerState
   readonly #read: (positions: readonly number[]) => Promise<(Positioned | undefined)[]>
+  /** How many due timers the schedule may hold. */
   readonly #limit: number
   /** The due timers whose events are being read. */
   #loading: DueEntry[] = []
@@ -54,7 +55,10 @@ export class Timers {
     this.#limit = Math.max(Math.min(2 * concurrency, window), MIN_BATCH)
   }
 
-  /** Returns the time on the writer's clock. A connected process or a node has to ask, because its own clock may be wrong. */
+  /**
+   * Returns the time on the writer's clock. A connected process or a node asks for it, because its own clock may be
+   * wrong.
+   */
   async writerTime(): Promise<number> {
     const { session, info, writer, time } = this.#state.context
     if (!session.isRemote && !info.isNode) return time.now()
@@ -68,34 +72,37 @@ export class Timers {
     return [...this.#loading, ...this.#state.schedule.openTimers]
   }
 
-  /** The time on this process's clock from which `loadDue()` has work, or Infinity while it has to wait for something else. */
+  /**
+   * When `loadDue()` next has work, on this process's clock. It is Infinity while catching up, or while the schedule is
+   * too full.
+   */
   get nextLoadAt(): number {
     const { schedule, timers } = this.#state
-    const hasRoom = schedule.keys.size <= this.#limit / 2
+    const hasRoom = schedule.windowKeys.size <= this.#limit / 2
     return hasRoom && !this.isBehind ? timers.nextDueAt - this.#state.clockOffset : Infinity
   }
 
-  /** Whether all timers that are due by a time have been delivered, and are finished or waiting. */
+  /** Whether every timer that is due by `time` is finished or has become a waiting key. */
   areDoneBy(time: number): boolean {
     if (this.#state.timers.nextDueAt <= time || this.#loading.length > 0) return false
-    for (const { timerDueAt = 0 } of this.#state.schedule.keys.values())
+    for (const { timerDueAt = 0 } of this.#state.schedule.windowKeys.values())
       if (timerDueAt <= time) return false
     return true
   }
 
-  /** Moves the next due timers into the schedule. A timer whose event is hidden ends here. */
+  /** Moves the next due timers into the schedule. A timer whose event was deleted or has expired is dropped. */
   async loadDue(): Promise<void> {
     const state = this.#state
     const { schedule, timers, waiting, lock } = state
     const now = await this.writerTime()
     const entries = this.#loading
-    await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.keys.size))
+    await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.windowKeys.size))
     const positions = entries.map(([, position]) => position)
     const epoch = state.context.session.native.deletionEpoch
     const events = await this.#read(positions)
     const hidden = positions.filter((_, index) => events[index] === undefined)
     await Promise.all(hidden.map((position) => state.countIfExpired(position)))
-    // After an interrupted save, a timer can also be a waiting key.
+    // After an interrupted save, a timer may be both in the queue and a waiting key. It must not be added twice.
     await waiting.withEvicted(positions.map(String), (evicted) => {
       for (const [index, [dueAt, position]] of entries.entries()) {
         const event = events[index]

@@ -1,8 +1,11 @@
-// Waiting keys in memory, in the order of their due times.
+// A priority queue of the waiting keys that are in memory, ordered by due time.
 import { Heap } from '../../../base/heap.js'
 import type { Key, KeyRecord } from './key.js'
 
-/** An entry is outdated once its key runs or has another record. That is cheaper than removing it from the heap. */
+/**
+ * An entry becomes stale when its key starts running or gets another record. Stale entries are skipped when they reach
+ * the front, which is cheaper than removing them from the heap.
+ */
 interface Entry {
   readonly key: Key
   readonly record: KeyRecord
@@ -19,7 +22,7 @@ export class DueKeys {
     this.#heap.push({ key, record: key.record as KeyRecord })
   }
 
-  /** Infinity if there is no key. */
+  /** The earliest due time, or Infinity if the queue is empty. */
   get nextDueAt(): number {
     while (this.#heap.first !== undefined && !isCurrent(this.#heap.first)) this.#heap.shift()
     return this.#heap.first?.record.dueAt ?? Infinity
@@ -29,7 +32,7 @@ export class DueKeys {
     return this.nextDueAt < Infinity ? this.#heap.shift()?.key : undefined
   }
 
-  /** Keeps the first keys, and those that `mayRemove` rejects. Returns the others. */
+  /** Removes and returns the keys that come after the first `kept`, except those that `mayRemove` rejects. */
   removeAfter(kept: number, mayRemove: (key: Key) => boolean): Key[] {
     if (this.#heap.items.length <= kept) return []
     const removed = new Set<Key>()

@@ -1,4 +1,5 @@
-// Erases what the records of consumers hold of hidden events: entity names, error messages and the terms of filters.
+// Removes the traces of deleted and expired events from the records of consumers. Those records can hold entity names,
+// error messages that quote payloads, and filters that name an entity or a tag.
 
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
@@ -22,11 +23,16 @@ import {
   readSummarizedKeys,
 } from './records.js'
 
-/** Replaces the message of an error, which may quote any event of the entity. */
+/**
+ * Replaces an error message, which may quote any event of the entity. It is stored and compared, so it must not change.
+ */
 export const ERASED =
   'The message was erased, because events of the entity were deleted or redacted.'
 
-/** Returns what is left of a key's record. Undefined if the key has no event that can be seen from there on. */
+/**
+ * Returns a key's record without traces of hidden events: moved to the key's next visible event, or with its message
+ * erased. Returns the same object if nothing changes, and undefined if the key has no visible event left.
+ */
 export async function withoutDeleted(
   { session }: StoreContext,
   consumer: Selection,
@@ -37,7 +43,7 @@ export async function withoutDeleted(
   if (deletionEpoch === 0 && !hasExpired) return record
   const { position } = record
   const window = { after: position - 1, limit: 1, decrypt: false }
-  // Usually the key's event is still there, which a point read shows much faster than a query.
+  // The key's event usually still exists, and reading one position is much faster than a query.
   const [at] = session.isRemote ? [] : await readEvents(session, [position], false)
   const isThere = at !== undefined && keyOf(consumer.order, at) === key
   const [next] = isThere ? [at] : await eventsOfKey(session, consumer, key, window).toArray()
@@ -48,7 +54,10 @@ export async function withoutDeleted(
   return (await isOutdated(session, read, next.entity)) ? { ...record, error: ERASED } : record
 }
 
-/** Moves waiting keys past deleted events, erases their messages, and removes the records of keys that have no other events. */
+/**
+ * Applies `withoutDeleted()` to the waiting keys of all consumers, for a compaction. A running consumer is asked to do
+ * that itself. The records of a stopped one are changed here.
+ */
 export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
   const { state, owners } = context
   for await (const [name, consumer] of listRecords(state)) {
@@ -74,7 +83,10 @@ export async function passDeletedEvents(context: ConsumerContext): Promise<void>
   }
 }
 
-/** Returns how a key's record has to change. Returns undefined if it does not, or if a running consumer has done it. */
+/**
+ * Returns the new value for a key's record. Returns undefined if it needs no change, or if the running consumer has
+ * made it.
+ */
 async function changeOf(
   context: ConsumerContext,
   name: string,
@@ -98,7 +110,10 @@ async function changeOf(
   }
 }
 
-/** The summary of a stopped consumer has names and a message, and must match its keys. The next run makes a new one. */
+/**
+ * Removes the summary from a stopped consumer's record, and adds `expired` to its missed events. The summary holds key
+ * names and a message, and must match the keys. The next run rebuilds it.
+ */
 async function dropSummary({ state }: StoreContext, name: string, expired: number): Promise<void> {
   for (;;) {
     const bytes = await state.get('consumer', name)
@@ -110,8 +125,8 @@ async function dropSummary({ state }: StoreContext, name: string, expired: numbe
 }
 
 /**
- * Replaces the terms that only deleted events had in the stored filters of consumers. `consume()` brings its filters at each start,
- * so it needs none of them. Consumers that run, and pull consumers, keep theirs.
+ * Erases from consumers' saved filters the terms that only deleted events had. That is safe for a stopped consumer,
+ * because `consume()` passes its filters at each start. Running consumers and pull consumers keep their filters.
  */
 export async function eraseFilterTerms(
   { state, owners }: ConsumerContext,

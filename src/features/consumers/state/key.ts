@@ -1,5 +1,8 @@
-// A key is the unit of ordering in a consumer: an entity, a scope, the whole log, or a single event. Its events are handled one
-// after the other.
+// A key is a consumer's unit of ordering. Depending on the option `order`, it is an entity, a scope, the whole log or a
+// single event. The events of one key are handled one after another, and different keys are independent.
+//
+// A key is normally in the window (`schedule.ts`), and exists only in memory. If it fails or is slow, it becomes a
+// waiting key (`waiting-keys.ts`), and gets a `KeyRecord` that is saved in the state log.
 
 import { GROUP_PREFIX } from '../../../base/system-events.js'
 import type { CheckedFilter } from '../../../log/read/filter.js'
@@ -11,56 +14,69 @@ import type { Window } from '../../../log/read/window.js'
 import type { EventType, RecordedEvent } from '../../../types/index.js'
 import type { Order, Selection } from '../options.js'
 
-/** The schedule holds whole events for a handler, and only their positions for leases. */
+/** An event as the schedule sees it. It is the whole event for a handler, and only its position for a pull consumer. */
 export interface Positioned {
   readonly position: number
 }
 
-/** An event in memory. The checkpoint cannot pass it while it is open. */
+/** An event in memory. */
 export interface HeldEvent {
   readonly event: Positioned
+  /** Whether it holds back the checkpoint. That ends when it is finished, or when its key becomes a waiting key. */
   isOpen: boolean
 }
 
-/** Before the position `before`, only these events of the key are unfinished. The others were handled under other filters. */
+/**
+ * Before the position `before`, only the events at `positions` are unfinished. The key's other events there were
+ * handled under earlier filters. See `ownership/backfill.ts`.
+ */
 export interface Backfill {
   readonly positions: readonly number[]
   readonly before: number
 }
 
-/** What the state log holds for a waiting key. Earlier releases read the same JSON, so the names are fixed. */
+/** What the state log holds for a waiting key. Earlier releases read the same JSON, so these names must not change. */
 export interface KeyRecord {
-  /** The key has no unfinished event before this position. */
+  /** The position of the key's first unfinished event, or a lower bound for it. */
   readonly position: number
   /** The earliest time of the next attempt. */
   readonly dueAt: number
   /** Set if the handler chose `dueAt`, with `RetryLater`. */
   readonly isDeferred?: true | undefined
+  /** When the key was parked. A parked key is never due. */
   readonly parkedAt?: number | undefined
-  /** The failed attempts at the next event, and how many of them count towards the limit. */
+  /** The number of failed attempts at the key's next event. */
   readonly attempts: number
+  /** How many of them count towards the option `attempts`. See `Cause` in `run/retries.ts`. */
   readonly counted: number
   readonly failedAt?: number | undefined
+  /** The message of the last failure, or ''. */
   readonly error: string
-  /** Set if the failure was that a lease expired. The event may have crashed its worker. */
+  /** Set if the last failure was the expiry of a lease, so the event may have crashed its worker. */
   readonly isExpiry?: true | undefined
-  /** The deletion epoch at which the failed event was read. */
+  /** The deletion epoch at which the failed event was read. If its entity has changed since, `error` is erased. */
   readonly errorEpoch?: number | undefined
   /** How many events the consumer had handled successfully when this one first failed. */
   readonly successes?: number | undefined
-  /** The same for events that succeeded at their first attempt. */
+  /** The same count, but only of events that succeeded at their first attempt. */
   readonly firstSuccesses?: number | undefined
-  /** Whether nothing else succeeded while it failed. If it is parked, the next success gives it a second chance. */
+  /**
+   * Whether no other event succeeded while this one was failing, so that the cause may have been an undetected outage.
+   * If such a key is parked, the consumer's next success unparks it, once.
+   */
   readonly isAlone?: boolean | undefined
   readonly hadSecondChance?: boolean | undefined
   readonly backfill?: Backfill | undefined
 }
 
-/** Whether an outage delays the next attempt. The first two retries are exempt, because most failures pass by then. */
+/**
+ * Whether a key's next attempt is throttled during an outage. The first two retries are not, because most failures are
+ * over by then.
+ */
 export const isThrottled = ({ attempts, isDeferred }: KeyRecord): boolean =>
   attempts > 2 && !isDeferred
 
-/** Returns the record of a key that continues at a position, with all its attempts left. */
+/** Returns the record of a key that continues at a position. It is due immediately, and has all its attempts left. */
 export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
   const record = { position, dueAt: 0, attempts: 0, counted: 0, error: '' }
   const backfill = previous?.backfill
@@ -71,25 +87,31 @@ export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
 
 export class Key {
   readonly name: string
-  /** A `released` key is idle too, but goes before all others. A key is `gone` once it is finished or evicted from memory. */
+  /**
+   * A key is `idle` while it waits for its turn, and `running` from `Schedule.take()` until its result is reported. A
+   * `released` key is idle too, but goes before all others. A key is `gone` once it is finished or evicted from memory.
+   */
   state: 'idle' | 'released' | 'running' | 'gone' = 'idle'
-  /** Its events in memory, the next one first. */
+  /** Its unfinished events that are in memory, oldest first. A waiting key may have none here. */
   events: HeldEvent[] = []
-  /** When its next event was first delivered. */
+  /** When its next event was first delivered, for detecting slow handlers. A failure or a success resets it. */
   startedAt: number | undefined
-  /** Whether its handler has run for so long that it does not count towards `concurrency`. */
+  /** Whether its handler has run for so long that it no longer counts towards `concurrency`. */
   isSlow = false
-  /** The due time of a timer that has not failed. */
+  /** The due time, if the key is a timer that came from the timer queue. */
   timerDueAt: number | undefined
-  /** The deletion epoch at which `events` were read, unless they came straight from the log. */
+  /** The deletion epoch at which `events` were read. It is undefined if they came straight from the log reader. */
   readEpoch: number | undefined
 
-  /** Set while the key is waiting, which lets the checkpoint pass its events. The fields below apply only then. */
+  /** Set if this is a waiting key, whose events the checkpoint may pass. The two fields below apply only then. */
   record: KeyRecord | undefined
-  /** The checkpoint has passed no event of this key after this position. */
-  lastPassed = -1
-  /** Its events up to this position are finished or in `events`. */
-  readTo = -1
+  /**
+   * The end of its backlog. The log reader does not keep the events of a waiting key, so those up to this position must
+   * be read from the log again.
+   */
+  backlogEnd = -1
+  /** How much of the backlog has been read: its events up to this position are finished or in `events`. */
+  loadedTo = -1
 
   constructor(name: string) {
     this.name = name
@@ -109,12 +131,16 @@ export class Key {
   }
 }
 
+/** Returns the name of the key that an event belongs to. */
 export function keyOf(order: Order, event: RecordedEvent): string {
   if (order === 'none') return String(event.position)
   return order === 'log' ? '' : event[order]
 }
 
-/** Takes events that match a consumer's filters, and returns those that are delivered. */
+/**
+ * Removes the store's own system events from those that match a consumer's filters, unless the filters ask for them.
+ * The consumer of a KurrentDB group gets all of them.
+ */
 export const deliverable = (
   name: string,
   filters: readonly CheckedFilter[],
@@ -134,7 +160,7 @@ export function filtersOf(
     .map((filter) => ({ ...filter, [order]: [{ exact: key }] }))
 }
 
-/** Queries the events of a key. A timer stays scheduled when the filters change, so they do not apply to it. */
+/** Queries the events of a key. The filters do not apply to a timer, because it stays scheduled when they change. */
 export function eventsOfKey(
   session: Session,
   { filters, order, due }: Selection,

@@ -1,5 +1,6 @@
-// What the state log holds for a consumer: its own record, one record for each waiting key, and the pages of its queues.
-// docs/format.md has the layout.
+// The values that the state log holds for a consumer: its own record, one record for each waiting key, and the pages of
+// its queues. The records are JSON that other releases read too, so their field names must not change. docs/format.md
+// has the layout.
 
 import { describe } from '../../../base/describe.js'
 import { invalidArgument, isStateLost, stateLost } from '../../../base/errors.js'
@@ -15,23 +16,26 @@ import type { OutageRecord } from '../run/outage.js'
 import { type KeyRecord, pendingAt } from './key.js'
 
 export interface ConsumerRecord extends Selection, RunState {
-  /** The checkpoint. Everything up to here is done, belongs to a waiting key, or is among the timers. */
+  /** The checkpoint. Every event up to here is done, belongs to a waiting key, or is scheduled as a timer. */
   readonly after: Checkpoint | number
-  /** Positions of later events that are done too. */
+  /** The positions of finished events after the checkpoint. */
   readonly ahead?: readonly number[] | undefined
   /** How many events expired before they were handled. */
   readonly missed?: number | undefined
-  /** Whether it has ever reached the end of the log. From then on, a missed event deserves a warning. */
+  /** Whether the consumer has ever reached the end of the log. From then on, a missed event raises a warning. */
   readonly hasCaughtUp?: boolean | undefined
-  /** A random id that changes with each reset. A key's record counts only if it has the same. */
+  /** A random id that changes with each reset. A key's record is valid only if it has the same id. */
   readonly since: string
-  /** The owner that runs it from another process, until that closes it. The next writer waits for this owner. */
+  /**
+   * The owner, while it runs the consumer from another process than the writer's. After a restart, the writer reserves
+   * the name for this owner for a few seconds.
+   */
   readonly holder?: Owner | undefined
   /** Set for a projection whose checkpoint is in another database. The record then only reports its status. */
   readonly isExternal?: true | undefined
   /** Present for a pull consumer. */
   readonly pull?: PullRecord | undefined
-  /** Missing if an earlier release wrote the record, or a save was interrupted. */
+  /** Missing if an earlier release wrote the record, or if a save was interrupted. A run then reads all keys. */
   readonly waiting?: WaitingSummary | undefined
   readonly timers?: SavedQueue | undefined
   readonly outage?: OutageRecord | undefined
@@ -43,14 +47,20 @@ export interface NewestFailure {
   readonly failedAt: number
 }
 
+/** The totals of a consumer's waiting keys, so that `consumers.get()` needs to read only the consumer's record. */
 export interface WaitingSummary {
+  /** The number of waiting keys that are not parked. */
   readonly unfinished: number
   readonly parked: number
-  /** The lowest position of an unfinished key. */
+  /** The lowest position among those keys. */
   readonly first: number | undefined
   readonly newest: NewestFailure | undefined
+  /** How many events the consumer has handled successfully. */
   readonly successes: number
-  /** Lets a run start without reading all keys. It is present if some keys did not fit into memory. */
+  /**
+   * Present if some keys were evicted from memory. It lets a run start without reading all keys: `cached` names the
+   * keys that were in memory, and `retries` has the due times of the evicted ones.
+   */
   readonly index:
     | {
         readonly cached: readonly string[]
@@ -64,13 +74,13 @@ export interface WaitingSummary {
 export interface PullRecord {
   readonly attempts: number
   readonly leaseMs: number
-  readonly retryDelayMs?: readonly [first: number, most: number] | undefined
-  /** As JSON. */
+  readonly retryDelayMs?: readonly [first: number, max: number] | undefined
+  /** The option `metadata`, as JSON text. */
   readonly metadata?: string | undefined
 }
 
 export interface LeasingRecord {
-  /** The leases of workers, which the next run takes over. */
+  /** The leases that workers hold, which the next run inherits. */
   readonly leases: readonly (readonly [
     position: number,
     id: number,
@@ -78,31 +88,32 @@ export interface LeasingRecord {
     worker?: string,
   ])[]
   readonly workers?: readonly (readonly [id: string, info: WorkerInfo])[] | undefined
-  /** No later event was ever leased. It is known only after a run has closed. */
+  /** No event after this position was ever leased. It is set only if the run closed normally. */
   readonly upTo?: number | undefined
 }
 
-/** What a run leaves for the next one, beside the checkpoint. */
+/** What a run's delivery strategy saves for the next run. */
 export interface RunState {
   /** Present once a pull consumer has run. */
   readonly leasing?: LeasingRecord | undefined
-  /** Present while a crash of the run may be the fault of an event. */
+  /** The marker for crash detection. See `handler/crashes.ts`. */
   readonly run?: RunMarker | undefined
 }
 
-/** One call of `consume()`. */
+/** Identifies one call of `consume()`. */
 export interface Owner {
-  /** The owner's id, which distinguishes it from all others. */
+  /** The owner's unique id. */
   readonly holding: string
   readonly host: string
   readonly pid: number
-  /** When its process began. Together with `pid`, it identifies the process. */
+  /** When its process started. Together with `pid`, this identifies the process. */
   readonly startedAt?: number | undefined
 }
 
-// A release without timers would deliver their events at once, and drop the schedule. It does refuse a consumer that has a waiting
-// key and another order, and it quotes that order. So a consumer with timers is stored with this order and one placeholder key, and
-// its pull options have a name that such a release does not know.
+// A release without timers must not run a consumer that has them, because it would deliver their events at once and
+// drop the queue. Such a release does refuse a consumer that has a waiting key and a different order, and quotes that
+// order in its error. So a consumer with timers is stored with this text as its order and with one placeholder key. Its
+// pull options are stored under a name that such a release ignores.
 const TIMED_ORDER = 'of timers, which need a newer release of Tetralog'
 export const PLACEHOLDER_KEY = '\0'
 export const PLACEHOLDER: KeyRecord = pendingAt(0)
@@ -127,12 +138,12 @@ export async function readRecord(
   return bytes && decodeConsumer(bytes)
 }
 
-/** Rejects if no consumer has the name. */
+/** Reads a consumer's record, and rejects if no consumer has the name. */
 export async function knownRecord(state: StateLog, name: string): Promise<ConsumerRecord> {
   return (await readRecord(state, name)) ?? Promise.reject(await unknownConsumer(state, name))
 }
 
-/** Lists the consumers. Lost ones are left out. */
+/** Lists the records of all consumers, except those that were lost to damage. */
 export async function* listRecords(
   state: StateLog,
 ): AsyncGenerator<readonly [name: string, record: ConsumerRecord], void> {
@@ -148,7 +159,7 @@ export const handoverName = (consumer: string): string => `\0${consumer}`
 export const encodeKey = (record: KeyRecord, since: string): Uint8Array =>
   Buffer.from(stringifyJson({ ...record, since }))
 
-/** Returns undefined for a record from before a reset. */
+/** Returns undefined if the record is from before a reset. `current` is the consumer's `since`. */
 export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undefined {
   const { since, ...record } = decodeRecord(bytes) as KeyRecord & { readonly since: string }
   return since === current ? record : undefined
@@ -156,7 +167,7 @@ export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undef
 
 export type KeyPage = readonly (readonly [key: string, record: KeyRecord])[]
 
-/** Returns those of the keys that have a record. */
+/** Reads the records of some keys. Keys without a record are omitted. */
 export async function readKeys(
   state: StateLog,
   consumer: string,
@@ -174,8 +185,8 @@ export async function readKeys(
 }
 
 /**
- * Returns the cached keys that a consumer's summary names, or undefined if the summary does not match their records. That happens
- * when an earlier release retries or compacts, because it changes keys without knowing of the summary.
+ * Reads the records of the cached keys that a consumer's summary names. Returns undefined if they do not match the
+ * summary. That happens after an earlier release has retried or compacted, because it changes keys but not the summary.
  */
 export async function readSummarizedKeys(
   state: StateLog,
@@ -193,7 +204,9 @@ export async function readSummarizedKeys(
   return matches ? cached : undefined
 }
 
-/** Lists the waiting keys of a consumer. Rejects if one is lost, because the consumer would skip its events. */
+/**
+ * Lists the waiting keys of a consumer. Rejects if a record was lost to damage, because its events would be skipped.
+ */
 export async function* listKeys(
   state: StateLog,
   consumer: string,
@@ -209,7 +222,7 @@ export async function* listKeys(
   }
 }
 
-/** Makes the error for a name that no consumer has. Suggestions come from the first page of names, which bounds the cost. */
+/** Creates the error for an unknown consumer. To limit the cost, it suggests names only from the first page. */
 export async function unknownConsumer(state: StateLog, name: string): Promise<Error> {
   const page = (await state.list('consumer', '').next()).value ?? []
   const known = page.map((entry) => entry.name)
@@ -217,7 +230,7 @@ export async function unknownConsumer(state: StateLog, name: string): Promise<Er
   return invalidArgument('name', problem, suggest(name, known))
 }
 
-/** Returns null for a record that may be lost, because it is about to be replaced. */
+/** A `catch` handler that turns the error for a record lost to damage into null, for callers that can do without it. */
 export function nullIfLost(error: unknown): null {
   if (isStateLost(error)) return null
   throw error

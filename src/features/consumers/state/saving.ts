@@ -1,26 +1,30 @@
 // Writes a consumer's record together with its changed keys and pages, so that a crash at any moment loses no event.
+// The new checkpoint may have passed the events of waiting keys and timers, so it must never be stored before them.
 
 import { COMMIT_VALUES } from '../../../log/state/state-log.js'
 import type { NewValue } from '../../../log/writer.js'
 import { type ConsumerRecord, encodeConsumer, keyRecordName, pageName } from './records.js'
 
-/** New values by name. Undefined removes one. */
+/** New values by name. A value of undefined removes the name. */
 export type Changes = Map<string, Uint8Array | undefined>
 type Change = readonly [name: string, value: Uint8Array | undefined]
 
-/** One atomic write. */
-export interface Saved {
+/** The values of one atomic write. */
+export interface ConsumerCommit {
   readonly keys?: readonly Change[]
   readonly pages?: readonly Change[]
   readonly record?: Uint8Array
-  /** The position that the values depend on. */
+  /** The position in the log that the values depend on. */
   readonly restsOn: number
 }
 
-/** `needsCurrentWriter` is set if the writer of an earlier release would drop a part, or not write it atomically. */
-export type SaveCall = (saved: Saved, needsCurrentWriter?: boolean) => Promise<void>
+/**
+ * Sends one commit to the writer. `needsCurrentWriter` is set if an older writer would drop part of it, or would not
+ * write it atomically.
+ */
+export type SaveCall = (saved: ConsumerCommit, needsCurrentWriter?: boolean) => Promise<void>
 
-/** Stays well below what a journal entry and an RPC message can hold. */
+/** This is well below the size limits of a journal entry and an RPC message. */
 const MAX_COMMIT_BYTES = 6 << 20
 
 export async function writeChanges(
@@ -38,7 +42,9 @@ export async function writeChanges(
   if (chunksOf([...keys, ...pages]).length <= 1)
     return write({ keys, pages, record, restsOn }, needsCurrentWriter)
 
-  // This takes several commits, and between them the summary would not match the keys. Without one, the next run reads all keys.
+  // The changes need several commits, and between them the stored summary would not match the keys. So remove the
+  // summary first, which makes a run after a crash read all keys. The new record goes after everything that it refers
+  // to.
   const stored = await readStored()
   if (stored?.waiting !== undefined)
     await write({ record: encodeConsumer({ ...stored, waiting: undefined }), restsOn })
@@ -65,10 +71,10 @@ function chunksOf(changes: readonly Change[]): Change[][] {
   return chunks
 }
 
-/** Returns the values that the writer sets for one write. */
+/** Converts a commit to the values that the writer sets in the state log. */
 export function valuesOf(
   consumer: string,
-  { keys = [], pages = [], record, restsOn }: Saved,
+  { keys = [], pages = [], record, restsOn }: ConsumerCommit,
 ): NewValue[] {
   const waiting = (name: string, value: Change[1]): NewValue => ({
     kind: 'waiting',

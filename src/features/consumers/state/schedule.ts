@@ -1,8 +1,24 @@
-// Decides which event of a consumer is handled next, and tracks the checkpoint. It does no I/O, and reads no clock.
+// Decides which event a consumer handles next, and computes its checkpoint. It does no I/O and reads no clock.
 //
-// New events enter a window in memory, in the order of the log, and the checkpoint is the position before the oldest open one.
-// A key that fails or takes long would hold the window back. So it becomes a waiting key (`waiting-keys.ts`): its events leave the
-// window, and are read again when the key is due.
+// New events enter the *window*, a queue in memory in the order of the log. Each also joins the events of its key
+// (`key.ts`). Different keys can run concurrently, but a key runs one event at a time. An event in the window is *open*
+// until it is finished, and the checkpoint is the position before the oldest open event:
+//
+//   position   10     11     12     13
+//   key        a      b      a      c
+//   event      done   open   open   done     the checkpoint is 10, and `ahead` is [13]
+//
+// If event 11 failed and stayed open until its retry, the checkpoint would be stuck and the window would fill up. So
+// key b becomes a *waiting key* (`waiting-keys.ts`), whose own record says "continue at 11". Its events stop being
+// open, and are dropped from memory. They and the key's later events form its *backlog*, which is read from the log
+// again when the key is due. The same happens to a key whose handler is slow.
+//
+// A caller uses the schedule like this:
+//
+// 1. `add()` each event that the log reader delivers, while `hasRoom`.
+// 2. `take()` a key. If it has no events in memory, read its backlog and `load()` it.
+// 3. Handle the key's first event.
+// 4. Report the result with `done()`, `postpone()` or `release()`.
 import { Heap } from '../../../base/heap.js'
 import { Queue } from '../../../base/queue.js'
 import type { DueEntry } from '../../../log/state/due-queue.js'
@@ -10,38 +26,46 @@ import { type HeldEvent, Key, type KeyRecord, type Positioned, pendingAt } from 
 import type { WaitingKeys } from './waiting-keys.js'
 
 export interface ScheduleLimits {
+  /** How many keys may run at once, not counting slow ones. */
   readonly concurrency: number
-  /** The size of the window, in events. */
+  /** How many events the window holds before reading pauses. */
   readonly window: number
   /** How many slow handlers may run in addition to `concurrency`. */
   readonly slow: number
 }
 
-/** How many finished events after the checkpoint are remembered. Any others are delivered again after a restart. */
+/** How many finished events after the checkpoint are remembered. Any others are redelivered after a restart. */
 const MAX_AHEAD = 4096
-/** Slow keys cannot be evicted from memory. Beyond this number they stay in the window, which stops the reading. */
+/**
+ * A slow key cannot be evicted from memory. So once this many waiting keys are in memory, slow keys stay in the window,
+ * which eventually pauses the reading.
+ */
 const MAX_SLOW_KEYS = 16_384
 
 export class Schedule {
   readonly limits: ScheduleLimits
   readonly #waiting: WaitingKeys
-  /** Whether the whole log is one key, so that nothing else can run while it waits. */
+  /** True with `order: 'log'`. The whole log is then one key, so nothing else can run while it waits. */
   readonly #isOneKey: boolean
-  /** The keys in the window. */
-  readonly #keys = new Map<string, Key>()
+  /** The keys that have events in the window, and due timers. A key is either here or in `#waiting`, never in both. */
+  readonly #windowKeys = new Map<string, Key>()
+  /** The events from the oldest open one onwards. Finished events stay until they reach the front. */
   readonly #window = new Queue<HeldEvent>()
-  // A key may have changed since it was put into one of these, so whoever takes it checks its state.
+  // The next three queues hold the keys that can run: keys that were put back, keys with new events, and due timers. An
+  // entry is not removed when its key changes, so the code that takes one checks the key's state.
   readonly #released = new Queue<Key>()
   readonly #ready = new Queue<Key>()
   readonly #timers = new Heap<Key>(
     (one, other) => (one.timerDueAt ?? 0) - (other.timerDueAt ?? 0) || +one.name - +other.name,
   )
-  /** Finished positions that the checkpoint has not passed, because an earlier event is open. */
+  /** The positions of finished events that the checkpoint has not passed, because an earlier event is still open. */
   readonly #doneAhead: Set<number>
+  /** The number of running keys that count towards `concurrency`. */
   #running = 0
+  /** The number of running keys that do not, because they are slow. */
   #slow = 0
 
-  /** `ahead` is what the last run saved. */
+  /** `ahead` has the positions after the checkpoint that the previous run finished. */
   constructor(
     waiting: WaitingKeys,
     limits: ScheduleLimits,
@@ -57,18 +81,18 @@ export class Schedule {
   /** Whether more events can be read from the log. */
   get hasRoom(): boolean {
     if (this.#isOneKey && this.#waiting.size > 0) return false
-    this.#dropDone()
+    this.#trimWindow()
     return this.#window.length < this.limits.window
   }
 
-  /** Everything up to here is done, belongs to a waiting key, or is scheduled as a timer. */
+  /** Every event up to this position is done, belongs to a waiting key, or is scheduled as a timer. */
   get checkpoint(): number {
-    this.#dropDone()
+    this.#trimWindow()
     const next = this.#window.first
     return next === undefined ? this.#waiting.logReadTo : next.event.position - 1
   }
 
-  /** The finished positions after the checkpoint. */
+  /** The positions of finished events after the checkpoint. They are saved, so that a restart does not repeat them. */
   get ahead(): readonly number[] {
     const { checkpoint } = this
     for (const position of this.#doneAhead)
@@ -76,7 +100,8 @@ export class Schedule {
     return [...this.#doneAhead]
   }
 
-  #dropDone(): void {
+  /** Removes events from the front of the window until it begins with an open one. */
+  #trimWindow(): void {
     while (this.#window.first?.isOpen === false)
       this.#doneAhead.delete((this.#window.shift() as HeldEvent).event.position)
   }
@@ -85,30 +110,34 @@ export class Schedule {
     return this.#running + this.#slow > 0
   }
 
-  /** The keys in the window. */
-  get keys(): ReadonlyMap<string, Key> {
-    return this.#keys
+  /** The keys that have events in the window, and due timers. Waiting keys are not included. */
+  get windowKeys(): ReadonlyMap<string, Key> {
+    return this.#windowKeys
   }
 
-  /** Returns a key if it is in memory. */
+  /** Returns a key from the window, or a waiting key that is in memory. */
   get(name: string): Key | undefined {
-    return this.#keys.get(name) ?? this.#waiting.get(name)
+    return this.#windowKeys.get(name) ?? this.#waiting.get(name)
   }
 
-  /** Whether everything up to a position is done or parked, leaving timers aside. */
+  /** Whether every event up to a position is done, parked or behind a parked event. Timers are not considered. */
   isDone(position: number): boolean {
     if (this.#isOneKey && this.#waiting.parked > 0) return true
     return this.checkpoint >= position && !this.#waiting.hasUnfinishedUpTo(position)
   }
 
-  /** Adds the next event of the log. Its key must not be one that waits on disk only. */
+  /**
+   * Adds the next event of the log. If its key is waiting, the event only extends that key's backlog. The caller must
+   * leave out the events of evicted keys, which this class cannot see.
+   */
   add(name: string, event: Positioned): void {
+    // The previous run finished this event.
     if (this.#doneAhead.has(event.position)) return
-    let key = this.#keys.get(name)
+    let key = this.#windowKeys.get(name)
     if (key === undefined) {
       if (this.#waiting.noteEventIfWaiting(name, event.position)) return
       key = new Key(name)
-      this.#keys.set(name, key)
+      this.#windowKeys.set(name, key)
       this.#ready.push(key)
     }
     const held = { event, isOpen: true }
@@ -116,33 +145,42 @@ export class Schedule {
     this.#window.push(held)
   }
 
-  /** Adds a timer that is due. The checkpoint has passed its event long ago. */
+  /**
+   * Adds a due timer as a key of its own. Its event is not open, because the checkpoint passed it when it was queued.
+   */
   addTimer(event: Positioned, dueAt: number, readEpoch: number): void {
     const key = new Key(String(event.position))
     if (this.get(key.name) !== undefined) return
     key.timerDueAt = dueAt
     key.readEpoch = readEpoch
     key.events.push({ event, isOpen: false })
-    this.#keys.set(key.name, key)
+    this.#windowKeys.set(key.name, key)
     this.#timers.push(key)
   }
 
-  /** The timers that were added, and are neither finished nor waiting. */
+  /**
+   * The timers that were added, and are neither finished nor waiting. Each save lists them, since they have left their
+   * queue.
+   */
   get openTimers(): DueEntry[] {
-    return [...this.#keys.values()].map((key) => [key.timerDueAt ?? 0, key.nextPosition])
+    return [...this.#windowKeys.values()].map((key) => [key.timerDueAt ?? 0, key.nextPosition])
   }
 
   /**
-   * Returns the next key to run, if a handler is free. No retry is taken before `retriesFrom`. The events of a waiting key may not be in
-   * memory, and then the caller has to `load` them.
+   * Returns the next key to run and marks it as running. Returns undefined if no handler is free, or if no key can run.
+   *
+   * Released keys go first. Then `prefersWaiting` chooses between a waiting key that is due by `now` and a key with new
+   * events. A retry that an outage throttles is not taken before `throttledUntil`.
+   *
+   * If the returned key has no `events`, the caller must read its backlog and call `load()`.
    */
-  take(now: number, retriesFrom: number, prefersWaiting: boolean): Key | undefined {
+  take(now: number, throttledUntil: number, prefersWaiting: boolean): Key | undefined {
     if (this.#running >= this.limits.concurrency) return undefined
     const key =
       this.#takeReleased() ??
-      (prefersWaiting ? this.#waiting.takeDue(now, retriesFrom) : undefined) ??
+      (prefersWaiting ? this.#waiting.takeDue(now, throttledUntil) : undefined) ??
       this.#takeNew() ??
-      this.#waiting.takeDue(now, retriesFrom)
+      this.#waiting.takeDue(now, throttledUntil)
     if (key !== undefined) this.#start(key)
     return key
   }
@@ -154,6 +192,10 @@ export class Schedule {
     }
   }
 
+  /**
+   * Takes a key with new events, or a due timer. It skips keys that have started or begun to wait since they were
+   * queued.
+   */
   #takeNew(): Key | undefined {
     for (;;) {
       const key = this.#ready.shift() ?? this.#timers.shift()
@@ -161,11 +203,13 @@ export class Schedule {
     }
   }
 
+  /** Marks a key as running, which occupies one of the `concurrency` slots. */
   #start(key: Key): void {
     key.state = 'running'
     this.#running++
   }
 
+  /** Marks a running key as idle, which frees its slot. */
   #stop(key: Key): void {
     if (key.isSlow) this.#slow--
     else this.#running--
@@ -173,28 +217,35 @@ export class Schedule {
     key.state = 'idle'
   }
 
-  /** Runs a key out of turn, even if it is parked or not due. `next` is its next event. */
+  /**
+   * Marks a key as running even if it is parked or not due. `next` is its next event. Pull consumers need this for a
+   * lease from the previous run, and for a success that is reported after its lease expired.
+   */
   startOutOfTurn(key: Key, next: Positioned): void {
     this.#start(key)
     if (key.isParked) this.#waiting.put(key, pendingAt(next.position, key.record))
     if (key.events.length === 0) this.load(key, [next], next.position)
   }
 
-  /** Gives a running key the events that were read again. Returns false if there are none, which ends its turn. */
-  load(key: Key, events: readonly Positioned[], readTo: number): boolean {
+  /**
+   * Hands a running waiting key the next part of its backlog, which the caller has read up to `loadedTo`. Returns false
+   * if there are no events, as when they were deleted. The key is then no longer running.
+   */
+  load(key: Key, events: readonly Positioned[], loadedTo: number): boolean {
     key.events = events.map((event) => ({ event, isOpen: false }))
-    key.readTo = readTo
+    key.loadedTo = loadedTo
     const [next] = events
     if (next === undefined) {
       this.#stop(key)
       this.#waiting.resume(key, key.nextPosition)
     } else if (next.position !== key.record?.position) {
+      // The record's position was only a lower bound, or its event is gone. A different event starts with all attempts.
       this.#waiting.put(key, pendingAt(next.position, key.record))
     }
     return next !== undefined
   }
 
-  /** Finishes the next event of a running key. */
+  /** Marks the first event of a running key as finished. If the key has more events, it queues up again. */
   done(key: Key): void {
     this.#stop(key)
     const held = key.events.shift() as HeldEvent
@@ -205,45 +256,55 @@ export class Schedule {
     else if (key.events.length > 0) this.#ready.push(key)
     else {
       key.state = 'gone'
-      this.#keys.delete(key.name)
+      this.#windowKeys.delete(key.name)
     }
   }
 
-  /** Gives up the event of a parked key, and continues after it. */
+  /** Skips the event of a parked key, which then continues with its next event. */
   skip(key: Key): void {
     this.#noteDone(key.nextPosition)
     this.#waiting.resume(key, key.nextPosition + 1)
   }
 
+  /** Remembers a finished event that the checkpoint cannot pass yet. */
   #noteDone(position: number): void {
     if (position > this.checkpoint && this.#doneAhead.size < MAX_AHEAD)
       this.#doneAhead.add(position)
   }
 
-  /** Undoes `take`. The key is the next to run. */
+  /** Undoes `take()` without a result. The key goes before all keys that were not released. */
   release(key: Key): void {
     this.#stop(key)
     key.state = 'released'
     this.#released.push(key)
   }
 
-  /** Makes a running key wait, as its record says. With `isImmediate`, it is the next to run. */
+  /**
+   * Stops a running key without finishing its event, and makes it a waiting key. `record` says when it is due again, or
+   * that it is parked. With `isImmediate`, it is also released, so it runs again before other keys.
+   */
   postpone(key: Key, record: KeyRecord, isImmediate = false): void {
     if (isImmediate) this.release(key)
     else this.#stop(key)
     key.startedAt = undefined
-    this.#setAside(key, record, 0)
+    this.#moveToWaiting(key, record, 0)
   }
 
   /**
-   * Lets the keys that were started by `since` stop holding back the window and other handlers. Returns the time at which the
-   * oldest of the remaining ones was started.
+   * Stops slow keys, which are those started at or before `since`, from holding up the others. Each becomes a waiting
+   * key, so that the checkpoint can pass it. Its handler keeps running, but no longer counts towards `concurrency`.
+   *
+   * Returns the earliest start time among the keys that may need this later, or undefined if there are none.
    */
   setAsideSlow(since: number): number | undefined {
     if (this.#isOneKey) return undefined
     let oldest: number | undefined
-    for (const key of [...this.#waiting.unfinishedInMemory.values(), ...this.#keys.values()]) {
+    for (const key of [
+      ...this.#waiting.unfinishedInMemory.values(),
+      ...this.#windowKeys.values(),
+    ]) {
       const [{ startedAt }, isRunning] = [key, key.state === 'running']
+      // Skip keys that have not started, are already marked as slow, or are waiting without a running handler.
       if (startedAt === undefined || key.isSlow || (key.record && !isRunning)) continue
       const isFull =
         this.#waiting.unfinishedInMemory.size >= MAX_SLOW_KEYS ||
@@ -252,7 +313,8 @@ export class Schedule {
         oldest = Math.min(oldest ?? startedAt, startedAt)
         continue
       }
-      if (key.record === undefined) this.#setAside(key, pendingAt(key.nextPosition), 1)
+      if (key.record === undefined) this.#moveToWaiting(key, pendingAt(key.nextPosition), 1)
+      // A released key has started, but occupies no slot.
       if (!isRunning) continue
       key.isSlow = true
       this.#running--
@@ -261,15 +323,20 @@ export class Schedule {
     return oldest
   }
 
-  /** Makes a key a waiting one. It keeps only `kept` of its events, because each may hold a whole batch in memory. */
-  #setAside(key: Key, record: KeyRecord, kept: 0 | 1): void {
+  /**
+   * Makes a key a waiting key, or updates the record of one that already is. It keeps only its first `keptEvents`
+   * events: one for a slow key, which is still handling it, and none after a failure. The others are dropped, because
+   * each event may keep a whole batch in memory.
+   */
+  #moveToWaiting(key: Key, record: KeyRecord, keptEvents: 0 | 1): void {
     if (key.record === undefined) {
+      // The key leaves the window, so its events no longer hold back the checkpoint.
       for (const held of key.events) held.isOpen = false
-      key.lastPassed = key.events.at(-1)?.event.position ?? record.position
-      this.#keys.delete(key.name)
+      key.backlogEnd = key.events.at(-1)?.event.position ?? record.position
+      this.#windowKeys.delete(key.name)
     }
-    key.events.length = kept
-    key.readTo = record.position - 1 + kept
+    key.events.length = keptEvents
+    key.loadedTo = record.position - 1 + keptEvents
     this.#waiting.put(key, record)
   }
 }

@@ -1,5 +1,7 @@
-// The progress of a consumer, in memory and in the state log: its checkpoint, waiting keys and timers. A running consumer has one of
-// these, and the writer opens one to change a consumer that is stopped.
+// A consumer's progress, in memory and in the state log: its checkpoint, its waiting keys and its timers. This class
+// adds the I/O that `Schedule` leaves out: it reads backlogs, and saves all three together.
+//
+// A running consumer has one instance. The writer creates a temporary one to inspect or change a stopped consumer.
 
 import { isUnknownCall } from '../../../base/error-data.js'
 import { stateLost } from '../../../base/errors.js'
@@ -19,18 +21,19 @@ import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
 import { WaitingKeys } from './waiting-keys.js'
 
-/** While no event matches, the checkpoint is saved only after it has moved this far. */
+/** If nothing else has changed, an autosave is skipped until the checkpoint has moved by this many positions. */
 const UNSAVED_POSITIONS = 1000
-/** With this many changed keys, the consumer saves at once, and reads no further until then. */
+/** With this many changed keys, the consumer saves immediately, and pauses reading until it has. */
 const MAX_CHANGED_KEYS = 2048
-/** How many events of a waiting key are read at once. */
-const READ_AGAIN = 64
+/** How many events of a backlog are read at a time. */
+const BACKLOG_BATCH = 64
 
 export interface StateOptions {
   readonly context: StoreContext
   readonly name: string
-  /** The record in the state log, and the one that this run starts with. */
+  /** The record that is in the state log, or undefined for a new consumer. */
   readonly stored: ConsumerRecord | undefined
+  /** The record with which this run starts. */
   readonly record: ConsumerRecord
   readonly limits: ScheduleLimits
   readonly write: SaveCall
@@ -38,7 +41,7 @@ export interface StateOptions {
 
 /** What a running consumer contributes to each save. */
 export interface RunHooks {
-  /** Returns further fields for the record, as of the checkpoint. `missed` is added to the count so far. */
+  /** Returns further fields for the record, as of the checkpoint. Its `missed` is added to `ConsumerState.missed`. */
   fields(checkpoint: number): Partial<ConsumerRecord>
   /** The due timers that have left the queue, and are not finished. */
   openTimers(): SavedQueue['entries']
@@ -52,25 +55,30 @@ export class ConsumerState {
   readonly schedule: Schedule
   readonly waiting: WaitingKeys
   readonly timers: DueQueue
-  /** Held for reads that change the queues, and while a save decides what to write. */
+  /** Held while keys or timers move between disk and memory, and while a save decides what to write. */
   readonly lock = new Mutex()
   record: ConsumerRecord
   hooks: RunHooks | undefined
-  /** The writer's clock, by which timers are due, minus this process's. */
+  /** The writer's clock minus this process's clock. Timers are due by the writer's clock. */
   clockOffset = 0
-  /** The missed events of earlier runs, and those that expired while this run had them waiting. */
+  /** The events that earlier runs missed, plus those that expired in this run while they were waiting. */
   missed: number
-  /** Changes that go with the next save, beside those of keys and queues. */
+  /** Further values to write with the next save, apart from the changes to waiting keys and queues. */
   readonly pendingWrites = { keys: new Map() as Changes, pages: new Map() as Changes }
+  /** The due times of the waiting keys that were evicted from memory. */
   readonly #retries: DueQueue
   readonly #write: SaveCall
   readonly #saving = new Mutex()
-  /** False with the writer of an earlier release. The queue of retries then stays in memory, and the next run reads all keys. */
+  /**
+   * False if the writer is too old to store queue pages. The queue of retries then stays in memory, and the next run
+   * reads all keys.
+   */
   #savesIndex = true
+  /** A save that is waiting for the previous one to end. */
   #queued: Promise<void> | undefined
   #stored: ConsumerRecord | undefined
 
-  /** Makes the state of a consumer that does not run, to inspect or change it. */
+  /** Creates the state of a stopped consumer, to inspect or change it. */
   static ofStopped(context: StoreContext, name: string, record: ConsumerRecord, write: SaveCall) {
     const limits = { concurrency: 0, window: 0, slow: 0 }
     return new ConsumerState({ context, name, stored: record, record, limits, write })
@@ -99,69 +107,75 @@ export class ConsumerState {
   async #readPage(page: string): Promise<Uint8Array> {
     const bytes = await this.context.state.get('waiting', pageName(this.name, page))
     if (bytes !== undefined) return bytes
-    // This rejects if another owner has taken over, which may have removed the page.
+    // A new owner may have removed the page. In that case this empty commit rejects with ERR_CONSUMER_RUNNING.
     await this.#write({ restsOn: -1 })
     throw stateLost(this.name)
   }
 
-  /** Whether so much has changed that it has to be saved before the consumer reads on. */
+  /** Whether so much has changed that the consumer must save before it reads more events. */
   get isSaveUrgent(): boolean {
     return this.waiting.changed.size >= MAX_CHANGED_KEYS || this.timers.isFull
   }
 
-  /** Whether the log is handled up to a position, and nothing is running or due. */
+  /** Whether the log has been handled up to a position, and nothing is running or due. */
   isQuiet(position: number, now: number): boolean {
     const { schedule, waiting, timers } = this
-    if (schedule.isRunning || schedule.keys.size > 0) return false
+    if (schedule.isRunning || schedule.windowKeys.size > 0) return false
     const isBlocked = this.record.order === 'log' && waiting.size > 0
     const nextDueAt = Math.min(waiting.nextDueAt(), waiting.nextLoadAt, timers.nextDueAt)
     return (isBlocked || schedule.checkpoint >= position) && nextDueAt > now
   }
 
-  /** Reads the next events of a waiting key, for `Schedule.load()`. */
-  async readAgain(
+  /** Reads the next events of a waiting key's backlog from the log, for `Schedule.load()`. */
+  async readBacklog(
     key: Key,
     decrypt?: false,
-  ): Promise<{ events: readonly RecordedEvent[]; readTo: number }> {
+  ): Promise<{ events: readonly RecordedEvent[]; loadedTo: number }> {
     const { session } = this.context
-    const [{ lastPassed }, backfill] = [key, key.record?.backfill]
+    const [{ backlogEnd }, backfill] = [key, key.record?.backfill]
     const isOpen = ({ position }: RecordedEvent): boolean =>
       !backfill || position >= backfill.before || backfill.positions.includes(position)
-    // Expired events are counted as the key passes them, which is simple if it gets one event at a time.
-    const limit = session.native.hasExpired ? 1 : READ_AGAIN
+    // Expired events are counted as the key moves past them, which is simplest with one event at a time.
+    const limit = session.native.hasExpired ? 1 : BACKLOG_BATCH
     key.readEpoch = session.native.deletionEpoch
-    for (let after = Math.max(key.readTo, key.nextPosition - 1); ; ) {
+    for (let after = Math.max(key.loadedTo, key.nextPosition - 1); ; ) {
       const query = eventsOfKey(session, this.record, key.name, { after, limit, decrypt })
-      // Later events reach the key through the window.
-      const found = (await query.toArray()).filter((event) => event.position <= lastPassed)
-      const readTo = found.length < limit ? lastPassed : (found.at(-1) as RecordedEvent).position
+      // Events after the backlog have yet to come from the log reader, and must not be delivered twice.
+      const found = (await query.toArray()).filter((event) => event.position <= backlogEnd)
+      const loadedTo = found.length < limit ? backlogEnd : (found.at(-1) as RecordedEvent).position
       const events = deliverable(this.name, this.record.filters, found).filter(isOpen)
-      await this.#passExpired(key, (events[0]?.position ?? readTo + 1) - 1)
-      if (events.length > 0 || readTo === lastPassed) return { events, readTo }
-      after = readTo
+      await this.#passExpired(key, (events[0]?.position ?? loadedTo + 1) - 1)
+      if (events.length > 0 || loadedTo === backlogEnd) return { events, loadedTo }
+      after = loadedTo
     }
   }
 
-  /** Counts the events of a key that expired while it waited, up to a position before which it has no visible ones. */
+  /**
+   * Counts the events of a key that expired while it waited. The key must have no visible unfinished event up to
+   * `upTo`.
+   */
   async #passExpired(key: Key, upTo: number): Promise<void> {
     const { session } = this.context
-    const after = key.readTo
+    const after = key.loadedTo
     if (!session.native.hasExpired || upTo <= after) return
     const { filters } = eventsOfKey(session, this.record, key.name, {})
     const missed = await countMissed(session, filters, { after, asOf: upTo })
-    if (missed === 0 || key.readTo !== after) return
+    if (missed === 0 || key.loadedTo !== after) return
     this.missed += missed
-    key.readTo = upTo
+    key.loadedTo = upTo
   }
 
-  /** Counts an event that turned out to be hidden as missed, unless somebody deleted it. */
+  /** Counts a hidden event as missed if it expired or was lost, but not if it was deleted. */
   async countIfExpired(position: number): Promise<void> {
     const window = { after: position - 1, asOf: position }
     const missed = await countMissed(this.context.session, [{}], window)
     this.missed += missed
   }
 
-  /** Saves everything that has changed by now. By default, it skips a checkpoint that has only passed a few other events. */
+  /**
+   * Saves all changes so far. If only the checkpoint has changed, it is written once it has moved by
+   * `UNSAVED_POSITIONS`, or by any amount with 'ifMoved'. With 'always', the record is written in any case.
+   */
   async save(when?: 'always' | 'ifMoved'): Promise<void> {
     const savedIndex = this.#savesIndex
     try {
@@ -174,7 +188,7 @@ export class ConsumerState {
   }
 
   #save(when: 'always' | 'ifMoved' | undefined): Promise<void> {
-    // A save that has not started yet includes this caller's changes too.
+    // A queued save has not started yet, so it will include this caller's changes.
     if (when === undefined && this.#queued !== undefined) return this.#queued
     this.#queued = this.#saving.run(async () => {
       this.#queued = undefined
@@ -191,6 +205,7 @@ export class ConsumerState {
         const hasMoved = moved >= (when === 'ifMoved' ? 1 : UNSAVED_POSITIONS)
         if (when === 'always' || hasMoved || this.#isOutdated(planned)) await this.#store(planned)
       } catch (error) {
+        // The write may or may not have happened, so the next save must write these keys again.
         for (const name of names) {
           waiting.changed.add(name)
           if (waiting.stored.has(name)) waiting.stored.set(name, undefined)
@@ -205,9 +220,10 @@ export class ConsumerState {
     return this.#queued
   }
 
+  /** Computes the values to write. `names` are the waiting keys that have changed. */
   async #plan(names: readonly string[]): Promise<PlannedSave> {
     const { waiting, schedule, hooks, record } = this
-    // All this is taken before anything is awaited, because the keys and timers have to match the checkpoint.
+    // Take all of this before the first `await`, because the keys and timers must match the checkpoint.
     const { checkpoint, ahead } = schedule
     const fields = hooks?.fields(checkpoint)
     const queue = record.due && this.timers.snapshot()
@@ -221,7 +237,7 @@ export class ConsumerState {
     const keys: Changes = new Map(this.pendingWrites.keys)
     for (const [index, name] of names.entries()) {
       const left = visible[index]
-      // Even the removal of a record stores its name, which a compaction may just have erased.
+      // Removing a record also writes its name to the state log, and a compaction may just have erased that name.
       if (left === undefined && !waiting.stored.has(name)) continue
       waiting.stored.set(name, left)
       keys.set(name, left && encodeKey(left, record.since))
@@ -241,24 +257,25 @@ export class ConsumerState {
     return { checkpoint, record: next, keys, pages }
   }
 
-  /** Returns a key's record without what it would reveal of deleted events, and brings the key in memory up to date with that. */
+  /** Returns a key's record without traces of deleted events, and updates the key in memory to match. */
   async #visibleRecordOf(name: string): Promise<KeyRecord | undefined> {
     const key = this.waiting.get(name)
     if (key?.record === undefined) return undefined
-    const { record, lastPassed } = key
+    const { record, backlogEnd } = key
     const left = await withoutDeleted(this.context, this.record, name, record)
     const hasMoved = left?.position !== record.position
     if (hasMoved && key.events.length === 0)
-      await this.#passExpired(key, Math.min((left?.position ?? Infinity) - 1, lastPassed))
+      await this.#passExpired(key, Math.min((left?.position ?? Infinity) - 1, backlogEnd))
     if (left === record || key.record !== record) return left
     if (left?.error === ERASED) this.waiting.put(key, left)
     else if (left !== undefined && key.state === 'idle')
-      this.waiting.resume(key, Math.min(left.position, lastPassed + 1))
-    // An event that arrived meanwhile needs a record.
-    else if (key.lastPassed > lastPassed) this.waiting.changed.add(name)
+      this.waiting.resume(key, Math.min(left.position, backlogEnd + 1))
+    // An event arrived for the key during the read, so it needs a record after all.
+    else if (key.backlogEnd > backlogEnd) this.waiting.changed.add(name)
     return left
   }
 
+  /** Whether a planned save differs from what is stored, apart from its checkpoint and `hasCaughtUp`. */
   #isOutdated({ record, keys, pages }: PlannedSave): boolean {
     if (keys.size + pages.size > 0 || this.#stored === undefined) return true
     const textOf = (one: ConsumerRecord): string => stringifyJson({ ...one, hasCaughtUp: true })

@@ -1,9 +1,13 @@
-// The keys of a consumer that wait: for a retry, for a slow handler, or parked for an operator.
+// The waiting keys of a consumer: those that wait for a retry, have a slow handler, or are parked until an operator
+// acts.
 //
-// Each has a record in the state log, and memory is a cache of these. Usually all of them fit. When there are more, the parked ones
-// and those that are due last are evicted. An evicted key is found by its name when an event of it arrives, and by its due time
-// through a `DueQueue`. That queue holds positions, not names, so the event at the position says which key is meant. If that event
-// is deleted or belongs to another key, a scan of all records finds the key.
+// Each has a record in the state log, and memory is a cache of those records. Usually they all fit. If not, the keys
+// that were parked first and those that are due last are evicted. An evicted key is found again in three ways:
+//
+// - By name, when one of its events arrives or an operator asks for it.
+// - By due time, through a `DueQueue` on disk. That queue holds positions, because names would have to be erased from
+//   it after a deletion. The event at the position identifies the key.
+// - By a scan of all records, if that event is deleted or belongs to another key.
 import type { Mutex } from '../../../base/loop/mutex.js'
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
@@ -20,7 +24,7 @@ import {
   type WaitingSummary,
 } from './records.js'
 
-/** How many keys of each kind stay in memory: parked ones, retries, and others that are idle. Tests make it small. */
+/** How many keys of each kind stay in memory: parked keys, throttled retries, and other idle keys. Tests reduce it. */
 export const CACHE = { keys: 512 }
 
 export interface WaitingKeysDependencies {
@@ -40,22 +44,34 @@ export class WaitingKeys {
   successes: number
   /** The names whose records have changed since the last save began. */
   readonly changed = new Set<string>()
-  /** What the state log holds for the keys in memory. Undefined means that it may hold a record which is outdated. */
+  /**
+   * What the state log holds for each key in memory. A value of undefined means that it may hold an outdated record. A
+   * name without an entry has no record.
+   */
   readonly stored = new Map<string, KeyRecord | undefined>()
+  /** The waiting keys in memory that are not parked. */
   readonly unfinishedInMemory = new Map<string, Key>()
   readonly #parked = new Map<string, Key>()
-  /** The idle keys by due time. Those that an outage throttles are apart, so that they delay no others. */
+  /**
+   * The idle keys by due time. Those that an outage would throttle have their own queue, so that they delay no others.
+   */
   readonly #due = { retries: new DueKeys(), others: new DueKeys() }
   readonly #dependencies: WaitingKeysDependencies
+  /**
+   * What is known about the evicted keys: their counts, whether a parked one has `isAlone`, and whether a scan is
+   * needed. It is saved in the summary, so its field names must not change.
+   */
   readonly #evicted = { unfinished: 0, parked: 0, hasAlone: false, mustScan: false }
   #newestEvicted: NewestFailure | undefined
+  /** Whether a parked key in memory may have `isAlone`. */
   #hasAlone = false
-  /** False while the evicted keys are being counted. */
+  /** False while `reindex()` is counting the evicted keys. */
   #isIndexed = true
   /** The entries that have left the queue, and whose keys are being read. */
   #loading: DueEntry[] = []
+  /** The scan of all records that is in progress. */
   #scan: AsyncIterator<KeyPage> | undefined
-  /** The longest delay that any retry in the queue can have. */
+  /** The longest delay that a retry in the queue can have, from the option `retryDelayMs`. */
   #longestRetryMs = Infinity
 
   constructor(dependencies: WaitingKeysDependencies, checkpoint: number) {
@@ -65,8 +81,8 @@ export class WaitingKeys {
   }
 
   /**
-   * Loads the keys that the last run had in memory, or all keys if its index cannot be used. Retries that were saved with a delay
-   * of more than `longestRetryMs` come sooner.
+   * Loads the keys that the previous run had in memory, or reads all keys if its index cannot be used. Retries that are
+   * more than `longestRetryMs` away are brought forward, so that a shorter `retryDelayMs` takes effect.
    */
   async restore(longestRetryMs?: number): Promise<void> {
     const { context, name, record } = this.#dependencies
@@ -90,7 +106,7 @@ export class WaitingKeys {
       Object.assign(this.#evicted, { unfinished: 0, parked: 0, hasAlone: false, mustScan: false })
       this.#scan = this.#newestEvicted = undefined
       retries.clear()
-      // If this fails, the counts are wrong, and must not be saved.
+      // If the listing fails, the counts are incomplete and must not be saved.
       this.#isIndexed = false
       for await (const page of listKeys(context.state, name, record.since)) {
         for (const [key, found] of page) if (!this.#isInMemory(key)) this.#cache(key, found)
@@ -121,6 +137,7 @@ export class WaitingKeys {
     return this.unfinishedInMemory.get(name) ?? this.#parked.get(name)
   }
 
+  /** Whether a key that is not parked may have an unfinished event up to a position. It is true when in doubt. */
   hasUnfinishedUpTo(position: number): boolean {
     for (const { record } of this.unfinishedInMemory.values())
       if ((record as KeyRecord).position <= position) return true
@@ -131,23 +148,24 @@ export class WaitingKeys {
     )
   }
 
-  /** If a key waits in memory, notes that it has another event, and returns true. */
+  /** If the key is waiting in memory, extends its backlog to a new event and returns true. */
   noteEventIfWaiting(name: string, position: number): boolean {
     const key = this.unfinishedInMemory.size + this.#parked.size > 0 ? this.get(name) : undefined
     if (key === undefined) return false
-    key.lastPassed = Math.max(key.lastPassed, position)
-    // A key whose events were all deleted has no record, and now it needs one.
+    key.backlogEnd = Math.max(key.backlogEnd, position)
+    // A key whose events were all deleted has no saved record, and needs one again.
     if (this.stored.get(name) === undefined) this.changed.add(name)
     return true
   }
 
-  /** Adds a key, or changes its record. */
+  /** Adds a key or changes its record, and marks it for the next save. */
   put(key: Key, record: KeyRecord): void {
     this.changed.add(key.name)
-    this.#place(key, record)
+    this.#register(key, record)
   }
 
-  #place(key: Key, record: KeyRecord): void {
+  /** Registers a key in memory as parked or unfinished. An idle unfinished key also joins the queue for its due time. */
+  #register(key: Key, record: KeyRecord): void {
     key.record = record
     ;(key.isParked ? this.unfinishedInMemory : this.#parked).delete(key.name)
     ;(key.isParked ? this.#parked : this.unfinishedInMemory).set(key.name, key)
@@ -155,7 +173,7 @@ export class WaitingKeys {
     else if (key.state === 'idle') this.#due[isThrottled(record) ? 'retries' : 'others'].add(key)
   }
 
-  /** Adds a key that has no events in the window, or replaces one that does not run. */
+  /** Adds a key that has no events in the window. It replaces a waiting key of that name, which must not be running. */
   add(name: string, record: KeyRecord): void {
     const replaced = this.get(name)
     if (replaced !== undefined) this.#drop(replaced)
@@ -165,15 +183,18 @@ export class WaitingKeys {
   #newKey(name: string, { position }: KeyRecord): Key {
     const key = new Key(name)
     const isOneEvent = this.#dependencies.record.order === 'none'
-    key.lastPassed = isOneEvent ? Number(name) : Math.max(this.logReadTo, position)
-    key.readTo = position - 1
+    key.backlogEnd = isOneEvent ? Number(name) : Math.max(this.logReadTo, position)
+    key.loadedTo = position - 1
     return key
   }
 
-  /** Lets a key continue at a position with all its attempts, or drops it if it has caught up. */
+  /**
+   * Continues a key at a position, with all its attempts. If its backlog is finished, the key is dropped instead, and
+   * its next event goes through the window again.
+   */
   resume(key: Key, position = key.nextPosition): void {
-    const next = key.events[0]?.event.position ?? Math.max(position, key.readTo + 1)
-    if (next <= key.lastPassed) this.put(key, pendingAt(next, key.record))
+    const next = key.events[0]?.event.position ?? Math.max(position, key.loadedTo + 1)
+    if (next <= key.backlogEnd) this.put(key, pendingAt(next, key.record))
     else {
       this.changed.add(key.name)
       this.#drop(key)
@@ -186,7 +207,10 @@ export class WaitingKeys {
     this.#parked.delete(key.name)
   }
 
-  /** Counts a success. It shows that an outage is over, so keys that were parked while nothing succeeded get a second chance. */
+  /**
+   * Counts a success. It proves that there is no outage now, so keys that were parked while nothing else succeeded get
+   * a second chance.
+   */
   noteSuccess(): void {
     this.successes++
     this.#evicted.mustScan ||= this.#evicted.hasAlone
@@ -200,18 +224,22 @@ export class WaitingKeys {
     this.put(key, { ...pendingAt(key.nextPosition, key.record), hadSecondChance: true })
   }
 
-  /** The time at which the next key in memory is due, or Infinity. No retry is due before `retriesFrom`. */
-  nextDueAt(retriesFrom = 0): number {
-    return Math.min(this.#due.others.nextDueAt, Math.max(this.#due.retries.nextDueAt, retriesFrom))
+  /** When the next key in memory is due, or Infinity. Throttled retries are not due before `throttledUntil`. */
+  nextDueAt(throttledUntil = 0): number {
+    return Math.min(
+      this.#due.others.nextDueAt,
+      Math.max(this.#due.retries.nextDueAt, throttledUntil),
+    )
   }
 
-  takeDue(now: number, retriesFrom: number): Key | undefined {
-    if (this.unfinishedInMemory.size === 0 || this.nextDueAt(retriesFrom) > now) return undefined
+  /** Removes and returns the key that is due first, if it is due by `now`. */
+  takeDue(now: number, throttledUntil: number): Key | undefined {
+    if (this.unfinishedInMemory.size === 0 || this.nextDueAt(throttledUntil) > now) return undefined
     const { retries, others } = this.#due
-    return (retriesFrom <= now && retries.nextDueAt < others.nextDueAt ? retries : others).take()
+    return (throttledUntil <= now && retries.nextDueAt < others.nextDueAt ? retries : others).take()
   }
 
-  /** The time from which `loadDue()` has work. It is Infinity while the keys in memory are due earlier. */
+  /** When `loadDue()` next has work. It is Infinity as long as a key in memory is due earlier. */
   get nextLoadAt(): number {
     const dueAt = this.#isScanning ? 0 : this.#dependencies.retries.nextDueAt
     return dueAt < this.nextDueAt() ? dueAt : Infinity
@@ -232,7 +260,7 @@ export class WaitingKeys {
         const positions = entries.map(([, position]) => position)
         for (const [name, record] of await this.#readEvicted(await this.#keysAt(positions))) {
           if (record.parkedAt !== undefined || !positions.includes(record.position)) continue
-          // A shorter `retryDelayMs` may have moved the entry forward.
+          // If `retryDelayMs` was shortened, the queue's entry can be due before the record is.
           this.#load(name, record, !record.isDeferred && record.dueAt > now ? now : record.dueAt)
           found++
         }
@@ -242,12 +270,15 @@ export class WaitingKeys {
       }
       if (this.#isScanning) await this.#scanNextPage(now)
     })
-    // Every unfinished key has an entry, unless somebody has changed the records behind this run's back.
+    // Every evicted unfinished key has an entry in the queue, unless the records were changed outside this run.
     if (this.#evicted.unfinished > 0 && retries.size === 0 && !this.#isScanning)
       await this.reindex()
   }
 
-  /** Loads the keys that the queue cannot lead to: those without an event of their own at their position, and those that get a second chance. */
+  /**
+   * Scans one page of records for keys that the queue cannot find: due keys without an event of their own at their
+   * position, and parked keys that get a second chance.
+   */
   async #scanNextPage(now: number): Promise<void> {
     const { context, name, record } = this.#dependencies
     if (this.#scan === undefined) {
@@ -259,7 +290,7 @@ export class WaitingKeys {
     const page = next.done ? [] : next.value.filter(([key]) => !this.#isInMemory(key))
     const due = page.filter(([, { parkedAt, dueAt }]) => parkedAt === undefined && dueAt <= now)
     const owners = await this.#keysAt(due.map(([, { position }]) => position))
-    // They go first, so that they are not evicted again.
+    // A due time of 0 puts them first, so that they are not evicted again.
     for (const [index, [key, found]] of due.entries())
       if (owners[index] !== key) this.#load(key, found, 0)
     for (const [key, found] of page) {
@@ -276,7 +307,10 @@ export class WaitingKeys {
     return events.map((event) => event && keyOf(record.order, event))
   }
 
-  /** Looks keys up, and calls `use` with the names of those that wait on disk only. None is loaded or evicted in between. */
+  /**
+   * Calls `use` with those of the names that are evicted keys. No key is loaded or evicted between the lookup and the
+   * call.
+   */
   withEvicted(
     names: readonly string[],
     use: (evicted: ReadonlySet<string>) => void,
@@ -300,7 +334,9 @@ export class WaitingKeys {
     })
   }
 
-  /** The keys in memory that have no record, because their events were hidden when they were saved. */
+  /**
+   * The keys in memory that have no saved record, for example because all their events were hidden at the last save.
+   */
   get unsaved(): string[] {
     return [...this.unfinishedInMemory.keys(), ...this.#parked.keys()].filter(
       (name) => !this.stored.get(name),
@@ -326,6 +362,7 @@ export class WaitingKeys {
     return readKeys(context.state, name, record.since, keys)
   }
 
+  /** Moves an evicted key into memory, and updates the counts of evicted keys. */
   #load(name: string, stored: KeyRecord, dueAt?: number): Key {
     const kind = stored.parkedAt === undefined ? 'unfinished' : 'parked'
     this.#evicted[kind] = Math.max(this.#evicted[kind] - 1, 0)
@@ -344,11 +381,11 @@ export class WaitingKeys {
       : this.#dependencies.context.time.now() + this.#longestRetryMs
     const key = this.#newKey(name, stored)
     this.stored.set(name, stored)
-    this.#place(key, { ...stored, dueAt: Math.min(dueAt, latest) })
+    this.#register(key, { ...stored, dueAt: Math.min(dueAt, latest) })
     return key
   }
 
-  /** Removes saved keys from memory, if there are too many. The caller holds the lock. */
+  /** Evicts saved, idle keys from memory if there are too many. The caller must hold the lock. */
   evict(): void {
     const isSaved = ({ name, state }: Key): boolean =>
       state === 'idle' && !this.changed.has(name) && this.stored.get(name) !== undefined
@@ -369,7 +406,7 @@ export class WaitingKeys {
     this.#drop(key)
   }
 
-  /** Sums up the keys as they are now, or as `stored` has them. */
+  /** Summarises the keys, either as they are in memory or as they are saved. */
   summary(of: 'memory' | 'stored'): WaitingSummary {
     const { retries } = this.#dependencies
     const keys = [...this.unfinishedInMemory.values(), ...this.#parked.values()]
