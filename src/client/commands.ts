@@ -1,4 +1,5 @@
-// Appends, folds and commands. The server derives the ids of a command's events as a Store does, so either can repeat it.
+// The client's `append()`, `load()` and `execute()`. The server derives the ids of a command's events as a `Store`
+// does, so each recognises a command that the other has executed.
 import { applyEvent } from '../base/apply-event.js'
 import { CodedError, invalidArgument } from '../base/coded-error.js'
 import { describe } from '../base/describe.js'
@@ -18,38 +19,41 @@ import {
   encodeConditions,
   encodeEvent,
   encodeMatch,
-  Json,
   jsonOf,
   listOf,
+  RawJson,
   randomUuid,
   timeOf,
 } from './encode.js'
 import { keyMissing } from './errors.js'
 import { batchesOf } from './reads.js'
-import { type Request, sleep, type Transport, type View } from './transport.js'
+import { type CallClaims, type Request, sleep, type Transport } from './transport.js'
 
 const APPEND_KEYS = ['expect', 'unless', 'durability', 'signal'] as const
 const EXECUTE_KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const
-/** A command waits at most this long for each earlier one of this client on the same input. */
+/** How long a command waits, at most, for each of this client's earlier commands on the same input. */
 const TURN_MS = 1000
 
-type Input = { readonly entity: string } | { readonly match: Json }
+type Input = { readonly entity: string } | { readonly match: RawJson }
 
-/** The last line of a fold's events. An entity has `version`, and a query `head` and `unless`. */
-interface End {
+/**
+ * The last line of the response with a fold's events. It has `version` for an entity, or `head` and `unless` for a
+ * query. It has `receipt` if the command was already executed.
+ */
+interface FoldEnd {
   readonly version?: number
   readonly head?: number
   readonly unless?: AppendCondition
   readonly receipt?: Receipt
 }
 
-interface Reading {
+interface FoldRequest {
   readonly after?: number | undefined
   readonly asOf?: unknown
   readonly partial: unknown
   readonly command?: string
   readonly signal?: AbortSignal | undefined
-  readonly view?: View
+  readonly view?: CallClaims
 }
 
 function inputOf(fold: Fold<unknown>, over: unknown): Input {
@@ -60,7 +64,7 @@ function inputOf(fold: Fold<unknown>, over: unknown): Input {
 
 export class Commands {
   readonly #transport: Transport
-  /** The newest command on each input, and the number of those that are under way. */
+  /** For each input, the newest command and the number of commands in progress. */
   readonly #turns = new Map<string, { newest: Promise<unknown> | undefined; length: number }>()
 
   constructor(transport: Transport) {
@@ -77,7 +81,7 @@ export class Commands {
       readFields(options, 'options', APPEND_KEYS),
       { headers },
     )
-    // Only an earlier attempt of this call can have used the key.
+    // The key is new, so a duplicate can only come from the client's own retry. To the caller, that is not a duplicate.
     return hasIds ? receipt : { ...receipt, duplicate: false }
   }
 
@@ -100,7 +104,7 @@ export class Commands {
     if ('match' in input && given.unless !== undefined)
       throw invalidArgument(
         'options.unless',
-        'cannot be given over a query, which is the condition itself',
+        'cannot be set over a query, which is the condition itself',
       )
     // Concurrent commands on one input would only make each other retry, so they take turns.
     const key = jsonOf(input, 'over')
@@ -120,9 +124,14 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     decide: (state: unknown, offset: number) => unknown,
-    { id, attempts: most = 10, partial = false, ...options }: Fields<(typeof EXECUTE_KEYS)[number]>,
+    {
+      id,
+      attempts: maxAttempts = 10,
+      partial = false,
+      ...options
+    }: Fields<(typeof EXECUTE_KEYS)[number]>,
   ): Promise<object> {
-    const attempts = integer(most, 'options.attempts', 1, Number.MAX_SAFE_INTEGER)
+    const attempts = integer(maxAttempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER)
     const command = id === undefined ? randomUuid() : checkUuid(id, 'options.id')
     const reading = {
       partial: boolean(partial, 'options.partial'),
@@ -159,7 +168,8 @@ export class Commands {
           { view },
         )
         if (receipt.duplicate && id !== undefined) return await repeated(receipt)
-        // The new state needs only the command's own events, because the condition has ruled out others.
+        // Only the command's own events are needed for the new state, because the append's condition ruled out any
+        // others.
         const own = { after: offset, asOf: receipt.lastPosition, partial: true }
         const { state } = await this.#fold(fold, input, loaded.state, own)
         return result(state, isEntity ? receipt.lastVersion : receipt.lastPosition, {
@@ -172,7 +182,7 @@ export class Commands {
         const conflict = isEntity ? 'ERR_WRONG_EXPECTED_VERSION' : 'ERR_CONDITION_FAILED'
         if (error.code !== conflict || attempt >= attempts) throw error
       }
-      // Rivals in other processes share no lock, so each waits for a random multiple of the time that an attempt takes.
+      // Competing clients share no lock, so each waits for a random multiple of the time that an attempt takes.
       await sleep(
         Math.random() * Math.min((Date.now() - startedAt + 1) * 2 ** attempt, 2 * TURN_MS),
         reading.signal,
@@ -192,8 +202,8 @@ export class Commands {
       ...rest,
       unless: encodeConditions(unless),
     }
-    // Written once, so that every attempt sends the same, whatever the caller changes meanwhile.
-    const body = new Json(jsonOf(given, 'options'))
+    // Serialise once, so that every attempt sends the same body even if the caller changes its objects meanwhile.
+    const body = new RawJson(jsonOf(given, 'options'))
     const request = {
       ...more,
       path,
@@ -204,17 +214,17 @@ export class Commands {
     return receiptOf(JSON.parse(await this.#transport.call(request)))
   }
 
-  /** Applies the events that the server selects for a fold. */
+  /** Fetches the events that the server selects for a fold, and applies them to `initial`. */
   async #fold(
     fold: Fold<unknown>,
     input: Input,
     initial: unknown,
-    { signal, view, ...reading }: Reading,
-  ): Promise<End & { readonly state: unknown }> {
+    { signal, view, ...reading }: FoldRequest,
+  ): Promise<FoldEnd & { readonly state: unknown }> {
     const body = { ...input, facts: fold.facts, name: fold.name, ...reading }
     let state = initial
-    let end: End = {}
-    const onEnd = (last: End): void => {
+    let end: FoldEnd = {}
+    const onEnd = (last: FoldEnd): void => {
       end = last.unless
         ? { ...last, unless: { ...last.unless, match: filtersFrom(last.unless.match as Filter[]) } }
         : last

@@ -1,10 +1,11 @@
-// Pull consumers over HTTP.
+// The client's `consumers`: pull consumers over HTTP.
 import { optionalSignal, readFields } from '../base/validate/options.js'
 import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
 import { eventOf, filtersFrom, memberAfter } from './decode.js'
-import { encodeMatch, Json, jsonOf, randomUuid } from './encode.js'
+import { encodeMatch, jsonOf, RawJson, randomUuid } from './encode.js'
 import type { Request, Transport } from './transport.js'
 
+/** The methods of `store.consumers` that a client has. */
 export type PullConsumers<Events extends EventType> = Pick<
   Consumers<Events>,
   'create' | 'receive' | 'settle' | 'get'
@@ -14,10 +15,10 @@ const pathOf = (name: string, action = ''): string =>
   `/consumers/${encodeURIComponent(name)}${action}`
 
 export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
-  // Made on first use, because some runtimes have no random numbers while a module is loaded.
+  // Created on first use, because some runtimes provide no random numbers while a module is loading.
   let ownWorker: string | undefined
   const send = (path: string, given: unknown, more?: Partial<Request>) => {
-    const body = new Json(jsonOf(given, 'options'))
+    const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
   }
   return {
@@ -39,7 +40,7 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
       ownWorker ??= randomUuid()
       const waiting = { signal: optionalSignal(signal), waitMs: Number(given.waitMs) || 0 }
       const text = await send(pathOf(name, '/receive'), { worker: ownWorker, ...given }, waiting)
-      // Each event is taken as it is written, so that its numbers keep their digits.
+      // Each event is cut from the response's text, so that its numbers keep all their digits.
       let end = 0
       return (JSON.parse(text) as Lease[]).map((lease) => {
         const [start, after] = memberAfter(text, '{"event":', end)

@@ -1,4 +1,4 @@
-// Makes events, receipts and filters of a server's JSON.
+// Converts a server's JSON to events, receipts and filters.
 import type {
   Bytes,
   Checkpoint,
@@ -28,13 +28,19 @@ function fromBase64(base64: string): Bytes {
   return bytes
 }
 
-/** An envelope begins with its version, the length of its subject, and the subject. Its base64 may be anything that a caller sent. */
+/**
+ * Reads the subject of an encrypted envelope, which begins with its version, the subject's length and the subject. It
+ * must tolerate invalid base64, because a caller can append anything with that content type.
+ */
 function subjectOf(envelope: unknown): string {
   const header = fromBase64(/^([A-Za-z\d+/]{4}){0,86}/.exec(`${envelope}`)?.[0] ?? '')
   return new TextDecoder().decode(header.subarray(2, 2 + (header[1] ?? 0)))
 }
 
-/** Finds the JSON value after a member's name, which another member follows. Its text has all digits of its numbers. */
+/**
+ * Finds the JSON value that follows a member's name, and returns its range in `line`. Another member must follow it.
+ * Unlike a parsed value, the text keeps all the digits of its numbers.
+ */
 export function memberAfter(line: string, name: string, from = 0): [start: number, end: number] {
   const start = line.indexOf(name, from) + name.length
   let [at, depth, isInString] = [start, 0, false]
@@ -48,7 +54,10 @@ export function memberAfter(line: string, name: string, from = 0): [start: numbe
   return [start, at]
 }
 
-/** Its common fields are plain properties, so that it can be logged, spread and cloned. */
+/**
+ * An event that was read over HTTP. Its common fields are plain properties, so that it can be logged, spread and
+ * cloned.
+ */
 class ClientEvent implements EventView<string, unknown, unknown> {
   declare readonly position: number
   declare readonly version: number
@@ -174,7 +183,10 @@ class ClientEvent implements EventView<string, unknown, unknown> {
   }
 }
 
-/** With `decrypt: false`, an encrypted event appears erased. Otherwise reading its payload throws. */
+/**
+ * Parses one event. Reading the payload of an encrypted event throws, but with `decrypt` false the event appears
+ * erased.
+ */
 export const eventOf = (line: string, decrypt = true): RecordedEvent =>
   new ClientEvent(line, decrypt)
 
@@ -185,6 +197,7 @@ export function receiptOf(json: Receipt): Receipt {
   return { ...json, versions }
 }
 
+/** Converts filters from their JSON form, in which clocks are hexadecimal. */
 export const filtersFrom = (filters: readonly Filter[]): Filter[] =>
   filters.map((filter) => {
     const bounds = Object.entries(filter.clock ?? {}).map(([key, hex]) => [key, fromHex(hex)])

@@ -1,4 +1,5 @@
-// Turns arguments into JSON. The server validates them, so this refuses only what would silently change on the way.
+// Converts arguments to JSON. The server validates them, so this file rejects only values that JSON would silently
+// change.
 import { invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
 import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
@@ -20,11 +21,11 @@ const EVENT_KEYS = [
 ] as const
 const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i
 const MAX_DEPTH = 1000
-/** ISO 8601 ends with the year 9999, long after the last clock. */
+/** Later dates are clamped to this one. ISO 8601 ends with the year 9999, which is long after the largest clock. */
 const LAST_MS = Date.UTC(9999, 0)
 
-/** JSON that is written already. */
-export class Json {
+/** Text that is already JSON, and that `jsonOf()` inserts unchanged. */
+export class RawJson {
   readonly rawJSON: string
 
   constructor(text: string) {
@@ -41,7 +42,7 @@ const isBytes = (value: unknown): value is Uint8Array =>
 const hexOf = (bytes: Uint8Array): string =>
   Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 
-/** `crypto.randomUUID()` is missing on pages without HTTPS. */
+/** Replaces `crypto.randomUUID()`, which pages without HTTPS lack. */
 export const randomUuid = (): string =>
   hexOf(crypto.getRandomValues(new Uint8Array(16))).replace(
     /(.{8})(.{4})(.{4})(.{4})/,
@@ -60,7 +61,10 @@ function base64Of(bytes: Uint8Array): { base64: string } {
   return { base64: btoa(text) }
 }
 
-/** Like `JSON.stringify()`, but refuses what that would drop or replace. A filter takes bigints, and neither dates nor undefined. */
+/**
+ * Like `JSON.stringify()`, but rejects values that it would drop or replace. A filter may contain bigints, but neither
+ * dates nor undefined.
+ */
 export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0): string {
   const isDate = given instanceof Date
   const converts =
@@ -69,7 +73,7 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
   const inner = (one: unknown, key: string): string => jsonOf(one, path + key, isFilter, depth + 1)
   if (depth > MAX_DEPTH)
     throw invalidArgument(path.slice(0, 100), 'contains itself, or is nested too deeply')
-  if (value instanceof Json || Object(JSON).isRawJSON?.(value)) return (value as Json).rawJSON
+  if (value instanceof RawJson || Object(JSON).isRawJSON?.(value)) return (value as RawJson).rawJSON
   if (typeof value === 'bigint' && isFilter) return `${value}`
   if (
     ['string', 'boolean'].includes(typeof value) ||
@@ -87,7 +91,7 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
   return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
 }
 
-/** Writes a date as a time. Other values stay as they are. */
+/** Converts a `Date` to ISO 8601, and returns any other value unchanged. */
 export function timeOf(value: unknown, argument: string): unknown {
   if (!(value instanceof Date)) return value
   if (Number.isNaN(+value)) throw invalidArgument(argument, 'is an invalid Date')
@@ -100,7 +104,7 @@ function clockOf(value: unknown, argument: string): unknown {
   throw invalidArgument(argument, `must be a Date or a Uint8Array, not ${describe(value)}`)
 }
 
-/** Returns the filters of a filter, a query, or a list of them. */
+/** Converts a filter, a query or a list of these to a list of filters. */
 export function filtersOf(match: unknown, argument: string): readonly Filter[] {
   return listOf(match).flatMap((one) => {
     if (!isRecord(one)) throw invalidArgument(argument, `must be a filter, not ${describe(one)}`)
@@ -111,7 +115,7 @@ export function filtersOf(match: unknown, argument: string): readonly Filter[] {
   })
 }
 
-export function encodeMatch(match: unknown, argument: string): Json {
+export function encodeMatch(match: unknown, argument: string): RawJson {
   const filters = filtersOf(match, argument).map((filter) => {
     if (!isRecord(filter.clock)) return filter
     const bounds = Object.entries(filter.clock).map(([key, one]) => [
@@ -120,7 +124,7 @@ export function encodeMatch(match: unknown, argument: string): Json {
     ])
     return { ...filter, clock: Object.fromEntries(bounds) }
   })
-  return new Json(`[${filters.map((filter) => jsonOf(filter, argument, true))}]`)
+  return new RawJson(`[${filters.map((filter) => jsonOf(filter, argument, true))}]`)
 }
 
 export function encodeConditions(unless: unknown): unknown {
@@ -132,14 +136,14 @@ export function encodeConditions(unless: unknown): unknown {
       })
 }
 
-export function encodeEvent(event: unknown, index: number): Json {
+export function encodeEvent(event: unknown, index: number): RawJson {
   const argument = `events[${index}]`
   if (!isRecord(event)) throw invalidArgument(argument, `must be an object, not ${describe(event)}`)
   refuseUnknownKeys(event, argument, EVENT_KEYS)
   const { entity, fact, scope, clock, id, tags, contentType, payload, metadata, expect, encrypt } =
     event as Fields<(typeof EVENT_KEYS)[number]>
   if (encrypt !== undefined) throw keyMissing(`${argument}.encrypt`)
-  // Over HTTP, `{ base64 }` means bytes, and a date's string means text, unless the event says that they are JSON.
+  // The server reads `{ base64 }` as bytes and a date's string as text, unless the event marks them as JSON.
   const isJson = (value: unknown): boolean => value === Object(value) && !isBytes(value)
   const line = {
     ...{ entity, fact, scope, tags, expect, contentType, payload, metadata },
@@ -149,8 +153,9 @@ export function encodeEvent(event: unknown, index: number): Json {
     ...(isJson(metadata) && { metadataIs: 'json' }),
     ...(clock !== undefined && { clock: clockOf(clock, `${argument}.clock`) }),
     ...(id !== undefined && { id: checkUuid(id, `${argument}.id`) }),
-    // These mark an exported event, whose clock and id the server takes literally, even if they are all digits or zeros.
+    // These fields mark an exported event, whose clock and id the server takes literally, even if they are all digits
+    // or zeros.
     ...((isBytes(clock) || id !== undefined) && { position: 0, link: '' }),
   }
-  return new Json(jsonOf(line, argument))
+  return new RawJson(jsonOf(line, argument))
 }

@@ -1,4 +1,4 @@
-// The errors that the client makes by itself, and those that it reads from a server's answers.
+// The errors that the client raises itself, and those that it reads from a server's responses.
 import { CodedError } from '../base/coded-error.js'
 
 /** Problem details (RFC 9457), with the fields of a `TetralogError`. */
@@ -17,8 +17,8 @@ export function errorOf(problem: Problem, cause?: unknown): CodedError {
   return new CodedError({ code, message: detail, written, retryable }, fields, options)
 }
 
-/** Some codes exist only in HTTP. These get the code that a `Store` has for the same mistake. */
-export function asOfStore(problem: Problem, url: string): Problem {
+/** Translates ERR_NOT_FOUND, which exists only in HTTP, to the code that a `Store` uses for the same mistake. */
+export function withStoreErrorCode(problem: Problem, url: string): Problem {
   if (problem.code !== 'ERR_NOT_FOUND') return problem
   if (problem.argument) return { ...problem, code: 'ERR_INVALID_ARGUMENT' }
   const detail = `The server at ${url} lacks a route that the client needs: upgrade it, or check the address. ${problem.detail}`

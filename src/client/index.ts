@@ -1,4 +1,8 @@
-// The entry 'tetralog/client': a store on a server, for every runtime that has fetch(). It loads no addon and nothing of Node.js.
+// The entry 'tetralog/client': access to a server from any runtime that has `fetch()`, such as a browser.
+//
+// It has to behave like a `Store` without the addon or Node.js, in a bundle of at most 12,000 bytes gzipped. So it
+// leaves validation and most rules to the server. Messages count towards that size, but comments do not.
+// docs/internals/client.md explains the design.
 /// <reference lib="esnext.disposable" preserve="true" />
 import { invalidArgument } from '../base/coded-error.js'
 import { integer, readFields } from '../base/validate/options.js'
@@ -48,10 +52,28 @@ export type {
 export type { Client, ClientOptions }
 
 /**
- * Returns a client of a server. It sends nothing before its first call, and needs no closing.
+ * Creates a client for a Tetralog server. It needs only `fetch()`, so it also works in browsers and serverless
+ * functions. Wherever the addon can be loaded, prefer `Store.connect()`, which is faster and has all methods.
  *
- * @param url The server's address, or those of some cluster nodes. In a page, it may be relative.
- * @param options The access token, and the timeout.
+ * The client sends nothing before its first call, and does not need to be closed. A serverless function can therefore
+ * create it once, outside its handler.
+ *
+ * @typeParam Events The union of the store's event types.
+ * @param url The server's address, or the addresses of several cluster nodes. In a web page, it may be relative. It
+ *   must not contain a user name, a password or a query string. Redirects are not followed.
+ * @param options The access token and the timeout.
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if an address or an option is invalid.
+ *
+ * @example
+ * ```ts
+ * import { connect } from 'tetralog/client'
+ *
+ * const { url } = await store.serve({ port: 0 }) // stands in for `npx tetralog serve`
+ *
+ * const client = connect(url)
+ * await client.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 } })
+ * console.log((await client.latest('order:1'))?.fact) // placed
+ * ```
  */
 export function connect<Events extends EventType = AnyEvents>(
   url: OneOrMore<string | URL>,
@@ -87,7 +109,7 @@ export function connect<Events extends EventType = AnyEvents>(
     async latest(given: unknown) {
       const entities = listOf(given).map(checkName)
       const found = new Map<string, RecordedEvent>()
-      // After a cut, it asks only for the rest.
+      // After a broken connection, ask only for the entities that are still missing.
       const body = () => ({ entities: entities.filter((entity) => !found.has(entity)) })
       for await (const events of batchesOf(transport, { path: '/queries/latest', body }))
         for (const event of events) found.set(event.entity, event)
@@ -108,7 +130,7 @@ function addressOf(given: string | URL): string {
     const isPlain = /^https?:$/.test(url.protocol) && !(url.username || url.password || url.search)
     if (isPlain && given != null) return url.origin + url.pathname.replace(/\/$/, '')
   } catch {
-    // The same error as for other mistakes follows. It does not quote the address, which may have a password.
+    // Fall through to the error below. It does not quote the address, which may contain a password.
   }
   throw invalidArgument(
     'url',

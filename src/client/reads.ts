@@ -1,17 +1,18 @@
-// Readings and queries. A read that is cut resumes after its last event, and still ends at the head that it began with.
+// The client's readings and queries. After a broken connection, a read resumes after its last event, and still ends at
+// the head that it started with.
 import { invalidArgument } from '../base/coded-error.js'
 import { optionalSignal, readFields, syncResult } from '../base/validate/options.js'
 import type {
   AppendCondition,
-  Apply,
   ClockInput,
   Filter,
   QueryOptions,
   Reading,
   RecordedEvent,
+  Reducer,
 } from '../types/index.js'
 import { eventOf } from './decode.js'
-import { encodeMatch, type Json, timeOf } from './encode.js'
+import { encodeMatch, type RawJson, timeOf } from './encode.js'
 import type { Request, Transport } from './transport.js'
 
 export const READ_KEYS = ['from', 'after', 'asOf', 'limit', 'backwards', 'signal'] as const
@@ -19,7 +20,7 @@ const BATCH_EVENTS = 512
 
 const isEnd = (line: string): boolean => line.startsWith('{"end":')
 
-/** Yields the events of an answer in batches, and passes on what its last line says. */
+/** Yields the events of a response in batches, and passes the content of its last line to `onEnd`. */
 export async function* batchesOf<End>(
   transport: Transport,
   request: Omit<Request, 'isLast'>,
@@ -44,12 +45,12 @@ export function windowOf(options: unknown, keys: readonly string[]): QueryOption
 
 export class ClientReading implements Reading<RecordedEvent> {
   readonly #transport: Transport
-  readonly #source: { readonly entity: string } | { readonly match: Json }
+  readonly #source: { readonly entity: string } | { readonly match: RawJson }
   readonly #window: QueryOptions
 
   constructor(
     transport: Transport,
-    source: { readonly entity: string } | { readonly match: Json },
+    source: { readonly entity: string } | { readonly match: RawJson },
     window: QueryOptions,
   ) {
     this.#transport = transport
@@ -76,7 +77,7 @@ export class ClientReading implements Reading<RecordedEvent> {
     return all
   }
 
-  async reduce<S>(apply: Apply<S, RecordedEvent>, initial: S): Promise<S> {
+  async reduce<S>(apply: Reducer<S, RecordedEvent>, initial: S): Promise<S> {
     let state = initial
     for await (const events of this.batches()) {
       for (const event of events) {
@@ -97,7 +98,7 @@ export class ClientReading implements Reading<RecordedEvent> {
     return (await this.ask<{ count: number }>('/queries/count')).count
   }
 
-  protected async ask<Answer>(path: string): Promise<Answer> {
+  protected async ask<Result>(path: string): Promise<Result> {
     const { signal } = this.#window
     return JSON.parse(await this.#transport.call({ path, signal, body: () => this.#body() }))
   }
@@ -139,7 +140,7 @@ export class ClientQuery extends ClientReading {
     this.#window = window
   }
 
-  /** Whether it says more than its filters, which then cannot stand for it. */
+  /** Whether the query has a start, limit, order or signal. If so, it cannot be used in place of its filters. */
   get hasWindow(): boolean {
     const { backwards, orderBy, ...rest } = this.#window
     return backwards === true || orderBy === 'clock' || Object.keys(rest).length > 0
@@ -172,7 +173,7 @@ export class ClientQuery extends ClientReading {
   tagged(...allOf: string[]): ClientQuery {
     return this.#withFilters((filter) => {
       const before = filter.tags?.all
-      // An empty list matches nothing, also together with another list.
+      // An empty list matches nothing, even when it is combined with another list.
       const all = before?.length === 0 || allOf.length === 0 ? [] : [...(before ?? []), ...allOf]
       return { ...filter, tags: { ...filter.tags, all } }
     })
@@ -209,7 +210,7 @@ export class ClientQuery extends ClientReading {
   async boundary(): Promise<{ events: RecordedEvent[]; head: number; unless: AppendCondition }> {
     const { signal: _, orderBy: __, backwards, ...window } = this.#window
     const [key] = backwards ? ['backwards'] : Object.keys(window)
-    if (key !== undefined) throw invalidArgument(key, 'cannot be given to boundary(): leave it out')
+    if (key !== undefined) throw invalidArgument(key, 'cannot be used with boundary()')
     const events: RecordedEvent[] = []
     let head = -1
     for await (const batch of this.read(undefined, (end) => ({ head } = end))) events.push(...batch)
@@ -230,12 +231,12 @@ export class ClientQuery extends ClientReading {
     return new ClientQuery(this.#transport, this.filters.map(change), this.#window)
   }
 
-  /** Sets a coordinate, or a member of one, in every filter. */
+  /** Sets a field in every filter. With `within`, the field belongs to the filter's `clock` or `tags`. */
   #set(key: string, value: unknown, within?: 'clock' | 'tags'): ClientQuery {
     return this.#withFilters((filter) => {
       const before: object = within ? { ...filter[within] } : filter
       if (key in before)
-        throw invalidArgument(within ?? key, 'is given already: each coordinate can be given once')
+        throw invalidArgument(within ?? key, 'is already set, and can be set only once')
       const after = { ...before, [key]: value }
       return within ? { ...filter, [within]: after } : after
     })

@@ -1,9 +1,10 @@
-// A subscription over HTTP. It reconnects after the last event that it has received, so it has neither gaps nor duplicates.
+// A subscription over HTTP. After a broken connection it resumes from the last event that it received, so it has
+// neither gaps nor duplicates.
 import { invalidArgument } from '../base/coded-error.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import type { Checkpoint, RecordedEvent, SubscribeOptions, Subscription } from '../types/index.js'
 import { eventOf } from './decode.js'
-import type { Json } from './encode.js'
+import type { RawJson } from './encode.js'
 import { errorOf } from './errors.js'
 import type { Transport } from './transport.js'
 
@@ -12,7 +13,7 @@ const BATCH_EVENTS = 512
 type Change = 'caughtUp' | 'fellBehind'
 type Listener = (position: number) => void
 
-/** The server's message after a batch. Before an event it has only `missed`. */
+/** The message that the server sends after each batch. It may also send one with only `missed`, before an event. */
 interface Progress {
   /** The number of events that were missed since the last such message. */
   readonly missed: number
@@ -42,22 +43,23 @@ export class ClientSubscription implements Subscription {
     fellBehind: new Set(),
   }
   #settle!: { resolve(): void; reject(error: unknown): void }
-  /** The position that was handed out. It is a number until the server has told its checkpoint. */
+  /** How far the caller has read. It is a position until the server has sent a checkpoint. */
   #at: number | Checkpoint
   #batch: Batch | undefined
-  #given = 0
+  /** How many events of the current batch the caller has taken. */
+  #taken = 0
   #filling: Promise<boolean> | undefined
   #isConnected = false
   #wasLive = false
   #isClosed = false
 
-  constructor(transport: Transport, match: Json, { signal, ...start }: SubscribeOptions) {
+  constructor(transport: Transport, match: RawJson, { signal, ...start }: SubscribeOptions) {
     this.#signal = signal
     this.#at = start.after ?? (typeof start.from === 'number' ? start.from - 1 : -1)
     this.caughtUp = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
-    // An error that the loop throws must not count as an unhandled rejection too.
+    // The caller's loop throws the same error, so this must not also be an unhandled rejection.
     this.caughtUp.catch(() => {})
     onAbort(signal, this.#abort)
     if (signal?.aborted) this.#abort()
@@ -82,7 +84,7 @@ export class ClientSubscription implements Subscription {
       this.#isConnected &&
       !this.#isClosed &&
       this.#batch?.live === true &&
-      this.#given === this.#batch.events.length
+      this.#taken === this.#batch.events.length
     )
   }
 
@@ -108,7 +110,7 @@ export class ClientSubscription implements Subscription {
     return this
   }
 
-  /** `fetch` offers no way to let a process end during a request, so this and `unref()` do nothing. */
+  /** This and `unref()` do nothing, because `fetch()` cannot let a process exit during a request. */
   ref(): this {
     return this
   }
@@ -149,16 +151,16 @@ export class ClientSubscription implements Subscription {
     return iterator
   }
 
-  /** Hands out up to `count` events. Returns none for a batch without matches, and undefined at the end. */
+  /** Takes up to `count` events. Returns an empty list for a batch without matches, and undefined after closing. */
   async #take(count: number): Promise<readonly RecordedEvent[] | undefined> {
-    if (this.#ending.signal.aborted || this.#given === (this.#batch?.events.length ?? 0)) {
+    if (this.#ending.signal.aborted || this.#taken === (this.#batch?.events.length ?? 0)) {
       this.#filling ??= this.#fill().finally(() => (this.#filling = undefined))
       if (!(await this.#filling)) return undefined
     }
     const { events, checkpoint } = this.#batch as Batch
-    const taken = events.slice(this.#given, this.#given + count)
-    this.#given += taken.length
-    this.#at = this.#given < events.length ? (taken.at(-1) as RecordedEvent).checkpoint : checkpoint
+    const taken = events.slice(this.#taken, this.#taken + count)
+    this.#taken += taken.length
+    this.#at = this.#taken < events.length ? (taken.at(-1) as RecordedEvent).checkpoint : checkpoint
     return taken
   }
 
@@ -168,7 +170,7 @@ export class ClientSubscription implements Subscription {
       if (this.#batch?.live) this.#noteLive(true)
       this.#batch = (await this.#batches.next()).value as Batch
       this.#ending.signal.throwIfAborted()
-      this.#given = 0
+      this.#taken = 0
       this.missed += this.#batch.missed
       if (!this.#batch.live) this.#noteLive(false)
       return true
@@ -187,7 +189,9 @@ export class ClientSubscription implements Subscription {
       listener(this.position)
   }
 
-  /** Asks for the head at once, because `'now'` means the time of the call, and the loop may begin later. */
+  /**
+   * Asks for the head immediately, because `'now'` means the time of the call, and the caller may start reading later.
+   */
   #findHead(transport: Transport): Promise<SubscribeOptions> {
     const request = { path: '/queries', body: () => ({ limit: 0 }), signal: this.#ending.signal }
     const found = transport.call(request).then((line) => {
@@ -202,12 +206,13 @@ export class ClientSubscription implements Subscription {
 
   async *#receive(
     transport: Transport,
-    match: Json,
+    match: RawJson,
     given: SubscribeOptions | Promise<SubscribeOptions>,
   ): AsyncGenerator<Batch, void> {
     let start = await given
     let events: RecordedEvent[] = []
-    // Missed events that were announced count with the next event. If the stream is cut before it, they are announced again.
+    // An announcement of missed events counts only once a checkpoint follows. If the connection breaks before that, the
+    // server announces them again.
     let missed = 0
     let announced = 0
     const batchUpTo = (checkpoint: Checkpoint, live: boolean): Batch => {
@@ -230,7 +235,7 @@ export class ClientSubscription implements Subscription {
     })
     for await (const part of lines) {
       this.#isConnected = true
-      // A `problem` message is ignored: the stream ends after it, and the next request gets the same error.
+      // A `problem` message can be ignored. The stream ends after it, and the next request fails with the same error.
       for (const data of part.flatMap((line) =>
         /^data: \{"(position|missed)"/.test(line) ? line.slice(6) : [],
       )) {
@@ -240,7 +245,8 @@ export class ClientSubscription implements Subscription {
           : JSON.parse(data)
         announced += progress.missed
         if (progress.checkpoint === undefined) continue
-        // On a bad connection, the end of a batch may never arrive. So a full batch is handed out where a new append begins.
+        // On a bad connection, the end of a batch may never arrive. So a full batch is yielded at the start of the next
+        // append.
         const last = events.at(-1)
         if (
           event &&

@@ -1,44 +1,45 @@
-// Sends requests, and repeats them after an outage. Every request of the client is safe to repeat.
+// Sends the client's requests, and retries them during an outage. Every request is safe to repeat. This file also
+// handles the access token, the timeouts, and failover between addresses.
 import { CodedError, invalidArgument } from '../base/coded-error.js'
 import { messageOf } from '../base/describe.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { jsonOf } from './encode.js'
-import { asOfStore, errorOf, type Problem } from './errors.js'
+import { errorOf, type Problem, withStoreErrorCode } from './errors.js'
 
 const FIRST_DELAY_MS = 50
 const LONGEST_DELAY_MS = 2000
 /** An idle subscription gets a heartbeat at this interval. */
 const HEARTBEAT_MS = 15_000
-/** How long a call waits for the token that another call has asked for. In workerd, that one may never continue. */
+/** How long a call waits for a token that another call has requested. In workerd, that other call may never resume. */
 const SHARING_MS = 2000
 const SESSION = 'tetralog-session'
 const CONFLICT = /^ERR_(?:WRONG_EXPECTED_VERSION|CONDITION_FAILED)$/
 
 export type Token = string | (() => string | PromiseLike<string>) | undefined
 
-/** The claims of the token with which a call has read or written something. */
-export interface View {
+/** The claims of the token with which a call has already read or written. A renewed token must have the same claims. */
+export interface CallClaims {
   claims?: string
 }
 
 export interface Request {
   readonly method?: 'GET' | 'PUT'
   readonly path: string
-  /** Returns the body of the next attempt, so that a read can resume where it was cut. */
+  /** Returns the body for the next attempt, so that a read can resume where its connection broke. */
   body?(): object
   readonly headers?: Readonly<Record<string, string>>
   readonly signal?: AbortSignal | undefined
-  /** Set for an append, whose errors say whether it may be stored. */
+  /** Set for an append, whose errors must report whether it may have been stored. */
   readonly isWrite?: true
-  /** Set for a subscription. Once it was answered, it never gives up. */
+  /** Set for a subscription, which retries for ever once it has had a response. */
   readonly isEndless?: true
-  /** Shared by the requests of one command, which must all see the store through the same token limits. */
-  readonly view?: View | undefined
+  /** Shared by the requests of one command, which must all use tokens with the same limits. */
+  readonly view?: CallClaims | undefined
   /** How long the server may wait for events, in addition to the timeout. */
   readonly waitMs?: number
   onResponse?(headers: Headers): void
   onFailure?(): void
-  /** Whether a line completes the answer. */
+  /** Whether a line is the last of the response. */
   isLast(line: string): boolean
 }
 
@@ -49,7 +50,7 @@ interface Failure {
   readonly cause?: unknown
 }
 
-/** Resolves after some milliseconds, or earlier with `early`. It leaves no timer behind. */
+/** Resolves after `ms`, or as soon as `early` settles. It always clears its timer. */
 export async function sleep(
   ms: number,
   signal?: AbortSignal,
@@ -77,15 +78,23 @@ function claimsOf(bearer = ''): string {
 }
 
 export class Transport {
-  /** Subscriptions from `'now'` that have yet to learn the head. A later append waits for them, so that they get its events. */
+  /**
+   * Subscriptions from `'now'` that are still asking for the head. Appends wait for them, so that they get the new
+   * events.
+   */
   readonly starting = new Set<Promise<unknown>>()
   readonly #urls: readonly string[]
   readonly #token: Token
   readonly #timeoutMs: number
+  /** The index of the address that is in use. */
   #current = 0
   #bearer: string | undefined
+  /** The request for a token that is in progress. */
   #asking: Promise<unknown> | undefined
-  /** What the cluster's nodes have shown so far. With it, none of them answers from an older copy. */
+  /**
+   * The newest cluster state that this client has seen. It is sent with each request, so that no node responds from an
+   * older copy.
+   */
   #session: readonly number[] = []
 
   constructor(urls: readonly string[], token: Token, timeoutMs: number) {
@@ -94,14 +103,14 @@ export class Transport {
     this.#timeoutMs = timeoutMs
   }
 
-  /** Makes a request whose answer is one JSON value, and returns its text. */
+  /** Sends a request whose response is one JSON value, and returns its text. */
   async call(request: Omit<Request, 'isLast'>): Promise<string> {
     const lines: string[] = []
     for await (const part of this.lines({ ...request, isLast: () => true })) lines.push(...part)
     return lines[0] as string
   }
 
-  /** Yields the lines of the answer as they arrive, from as many attempts as it takes. */
+  /** Sends a request, and yields the lines of its response as they arrive, retrying as often as necessary. */
   async *lines(request: Request): AsyncGenerator<string[], void> {
     const { signal, isWrite, view = {}, waitMs = 0 } = request
     let failures = 0
@@ -119,7 +128,7 @@ export class Transport {
         const wasWritten: boolean | 'unknown' = written
         const attempt = this.#attempt(this.#urls[index] as string, request, (bearer) => {
           claims = claimsOf(bearer)
-          // Other limits mean other events, and other idempotency keys.
+          // A token with other limits would see other events, and have other idempotency keys.
           if ((view.claims ?? claims) !== claims) {
             const detail = 'The token was renewed with other claims during the call.'
             throw errorOf({ code: 'ERR_FORBIDDEN', detail, written, needed: 'read' })
@@ -141,12 +150,12 @@ export class Transport {
         if (step.value === undefined) return
         const { problem, isTransient, cause } = step.value
         request.onFailure?.()
-        // A conflict is checked after the ids, so it proves that no attempt was stored.
+        // The server checks ids before conditions, so a conflict proves that no earlier attempt was stored.
         if (CONFLICT.test(problem.code)) written = false
         else if (isWrite)
           written = problem.written === true || wasWritten || (problem.written ?? 'unknown')
         if (written) view.claims = claims
-        // A server ends a stream when its token expires.
+        // The server ends a subscription when its token expires, so get a new one before reconnecting.
         if (problem.status === 401 || isEndless) this.#bearer = undefined
         if (isTransient) this.#current = (index + 1) % this.#urls.length
         const mayRenew =
@@ -167,6 +176,9 @@ export class Transport {
     }
   }
 
+  /**
+   * Makes one attempt, and yields its lines. Returns undefined if the response was complete, and otherwise the failure.
+   */
   async *#attempt(
     url: string,
     request: Request,
@@ -177,7 +189,7 @@ export class Transport {
     const connection = new AbortController()
     const cut = (): void => connection.abort()
     const watched = <T>(step: Promise<T>): Promise<T> => {
-      // With several addresses, the others need a part of the time.
+      // With several addresses, each gets an equal share of the timeout.
       const timer = setTimeout(cut, this.#timeoutMs / this.#urls.length + waitMs)
       return Promise.resolve(unlessAborted(step, connection.signal)).finally(() =>
         clearTimeout(timer),
@@ -208,21 +220,21 @@ export class Transport {
       )
       const { status } = response
       const type = response.headers.get('content-type') ?? ''
-      // Answers to concurrent requests arrive in any order, so each count keeps its maximum.
+      // Responses to concurrent requests arrive in any order, so keep the maximum of each count.
       const counts = response.headers.get(SESSION)?.split('.')
       if (counts)
         this.#session = counts.map((count, nth) => Math.max(+count, this.#session[nth] ?? 0))
       if (type.includes('problem+json')) {
-        const problem = asOfStore((await watched(response.json())) as Problem, url)
+        const problem = withStoreErrorCode((await watched(response.json())) as Problem, url)
         isComplete = true
         const isTransient =
           status === 503 && (request.isEndless || problem.retryable || this.#urls.length > 1)
         return { problem, isTransient: isTransient || status === 408 }
       }
       if (status >= 500 || status === 408 || status === 429)
-        throw new Error(`a proxy has answered with status ${status}`)
+        throw new Error(`a proxy returned status ${status}`)
       if (!response.ok || !/json|event-stream/.test(type) || !response.body) {
-        const detail = `The answer from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
+        const detail = `The response from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
         return {
           problem: { code: 'ERR_FORMAT', detail, path: url, written: false },
           isTransient: false,
@@ -232,12 +244,12 @@ export class Transport {
       const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
       for (let rest = ''; !isComplete; ) {
         const { done, value } = await watched(reader.read())
-        if (done) throw new Error('its answer was cut off')
+        if (done) throw new Error('its response was cut off')
         const lines = decoder.decode(value, { stream: true }).split('\n')
         lines[0] = rest + lines[0]
         rest = lines.pop() as string
         if (lines.length === 0) continue
-        // Reading to the end lets the runtime use the connection again.
+        // Reading the body to its end lets the runtime reuse the connection.
         isComplete = request.isLast(lines.at(-1) as string)
         if (isComplete) await watched(reader.read()).catch(() => {})
         yield lines
@@ -246,7 +258,7 @@ export class Transport {
     } catch (cause) {
       if (cause instanceof CodedError || signal?.aborted) throw cause
       const { code = messageOf(cause) } = Object(Object(cause).cause)
-      const reason = connection.signal.aborted ? 'there was no answer in time' : code
+      const reason = connection.signal.aborted ? 'it timed out' : code
       const problem = isSent
         ? {
             code: 'ERR_UNREACHABLE',
@@ -255,7 +267,7 @@ export class Transport {
           }
         : {
             code: 'ERR_FORBIDDEN',
-            detail: `The token function has failed: ${reason}.`,
+            detail: `The token function failed: ${reason}.`,
             needed: 'read',
           }
       const isUnsent = !isSent || code === 'ECONNREFUSED'
@@ -281,11 +293,11 @@ export class Transport {
   }
 
   #accept(bearer: unknown): string {
-    // An error of fetch() would quote it.
+    // Check the token here, because the error from `fetch()` would quote it.
     if (typeof bearer !== 'string' || !/^\s*[!-~]+\s*$/.test(bearer))
       throw invalidArgument(
         'options.token',
-        'must be, or return, a text of visible ASCII characters: check what it gives',
+        'must be, or return, a string of visible ASCII characters',
       )
     this.#bearer = bearer.trim()
     return this.#bearer

@@ -2,122 +2,191 @@
 import type {
   AnyEvents,
   AppendOptions,
+  ClearFieldCheck,
+  ErasureCheck,
   EventType,
   Execute,
   Filter,
-  FoldAbout,
-  FoldOn,
-  IgnoredErasure,
-  KnownFields,
+  FoldWithFacts,
   Loaded,
   LoadedOver,
   LoadOptions,
+  MatchingEvents,
   NewEvent,
   OneOrMore,
-  Own,
-  Picked,
   Query,
   QueryOptions,
   Reading,
   ReadOptions,
   Receipt,
   RecordedEvent,
+  StoreEvents,
+  StoreFold,
   SubscribeOptions,
   Subscription,
 } from '../types/index.js'
 import type { PullConsumers } from './consumers.js'
 
+/** The options of {@link connect}. */
 export interface ClientOptions {
-  /** The access token. A function is called when one is first needed, after a refusal, and whenever a subscription reconnects. */
+  /**
+   * The access token, or a function that returns one. The function is called when a token is first needed, after the
+   * server has rejected one, and whenever a subscription reconnects.
+   *
+   * If a new token arrives during a call and differs in more than its times and `jti`, that call rejects with
+   * ERR_FORBIDDEN.
+   */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
-  /** How long a call is retried while the server is silent or unavailable. Default: 30000. */
+  /**
+   * How long a call is retried while the server is unreachable, silent or overloaded, in milliseconds. With several
+   * addresses, one attempt may take an equal share of this time, and a large append must be uploaded within that share.
+   * Default: 30000.
+   */
   readonly timeoutMs?: number | undefined
 }
 
-/** A store on a server. Its methods take the arguments of those of `Store`, and have the same results and error codes. */
+/**
+ * A store on a server, as {@link connect} returns it. Its methods have the same arguments, results and error codes as
+ * those of `Store`, with these differences:
+ *
+ * - Each call is a separate HTTP request, so concurrent calls may be stored in any order.
+ * - The server validates most arguments. An invalid argument of a read therefore rejects when you consume the read.
+ * - There are no snapshots, no upcasting and no encryption. Reading an encrypted payload throws ERR_KEY.
+ * - A call rejects with ERR_UNREACHABLE if the server cannot be reached within `timeoutMs`.
+ *
+ * @typeParam Events The union of the store's event types.
+ */
 export interface Client<Events extends EventType = AnyEvents> {
-  /** Atomically appends one event or a batch. It is stored once, however often the client has to send it. */
-  append<E extends EventType = Own<Events>, Name extends string = string>(
-    events: OneOrMore<NewEvent<E> & KnownFields<Own<Events>, Name>>,
+  /**
+   * Appends one event, or a batch of events atomically. They are stored once, however often the client has to send
+   * them.
+   *
+   * @param events The events. They cannot have `encrypt`.
+   * @param options The expected version, conditions, durability and abort signal.
+   * @returns The receipt, with the positions and versions of the events.
+   * @throws {TetralogError} The errors of `Store.append()`, and ERR_UNREACHABLE. If `written` is `'unknown'`, the
+   *   events may have been stored. You can then repeat the call safely only if they have an `id`.
+   */
+  append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+    events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
     options?: AppendOptions,
   ): Promise<Receipt>
 
-  /** Reads one entity's stream, in version order. */
-  stream<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  /**
+   * Reads the events of one entity, in version order. After a broken connection, the read resumes where it was.
+   *
+   * @param entity The name of the stream.
+   * @param options The range of versions, the limit and the direction.
+   */
+  stream<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entity: string,
     options?: ReadOptions,
   ): Reading<RecordedEvent<E>>
 
-  // `_` is never passed. It keeps calls with type arguments out of the overloads that have it.
-  /** Reads the events that match a filter, or one filter of a list. */
-  query<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+  // The type parameter `_` is never passed. It makes calls with one type argument skip the overloads that have it.
+  /**
+   * Reads the events that match a filter, or any filter of a list. The filter narrows the type of the events.
+   *
+   * @param filter One filter or several.
+   * @param options The range of positions, the limit and the order.
+   */
+  query<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
     options?: QueryOptions,
-  ): Query<Picked<Own<Events>, F>>
-  /** Reads the events that match a filter, or one filter of a list. Without a filter all events match. */
-  query<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  ): Query<MatchingEvents<StoreEvents<Events>, F>>
+  /** Reads the events that match, with the event type that you pass. Without a filter, all events match. */
+  query<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: QueryOptions,
   ): Query<E>
 
-  /** Returns the newest event of each entity, in the given order, with `undefined` for those that have none. */
-  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  /**
+   * Returns the newest event of each entity, in the order of the list, with `undefined` for an entity without events.
+   * If the response was interrupted and resumed, the events may come from different moments.
+   */
+  latest<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entities: readonly string[],
   ): Promise<(RecordedEvent<E> | undefined)[]>
   /** Returns the newest event of an entity, or `undefined` if it has none. */
-  latest<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  latest<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entity: string,
   ): Promise<RecordedEvent<E> | undefined>
 
-  /** Yields the stored events that match a query, and then new ones. It reconnects without a gap or a duplicate. */
-  subscribe<E extends EventType = Own<Events>>(
+  /**
+   * Yields the stored events that match a query, and then new ones as they are appended.
+   *
+   * Once it has connected, a subscription never gives up during an outage, and resumes without gaps or duplicates. Its
+   * `checkpoint` is available after the first batch, and its `unref()` does nothing.
+   *
+   * @param query A query without a start, limit, order or signal.
+   * @param options Where to start, and an abort signal.
+   */
+  subscribe<E extends EventType = StoreEvents<Events>>(
     query: Query<E>,
     options?: SubscribeOptions,
   ): Subscription<E>
-  /** The same for a filter, or a list of filters. */
-  subscribe<const F extends OneOrMore<Filter<Own<Events>>>, _>(
+  /**
+   * Subscribes to the events that match a filter, or any filter of a list. The filter narrows the type of the events.
+   */
+  subscribe<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
     options?: SubscribeOptions,
-  ): Subscription<Picked<Own<Events>, F>>
-  /** The same with a type argument. Without a filter all events match. */
-  subscribe<E extends EventType & Record<IgnoredErasure<Events, E>, unknown> = Own<Events>>(
+  ): Subscription<MatchingEvents<StoreEvents<Events>, F>>
+  /** Subscribes with the event type that you pass. Without a filter, all events match. */
+  subscribe<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
     options?: SubscribeOptions,
   ): Subscription<E>
 
   /**
-   * Folds all events of an entity, without snapshots.
+   * Computes an entity's state by applying its events to a fold. The client has no snapshots, so each call reads all
+   * the events that the fold needs.
    *
-   * @throws {TetralogError} ERR_HISTORY_HIDDEN if events have expired, unless `partial` is set; ERR_KEY if one is encrypted, unless
-   * the fold has `decrypt: false`.
+   * @param fold The initial state, and the function that applies an event.
+   * @param entity The name of the stream.
+   * @param options `asOf` loads an earlier state, and `partial` accepts a history with expired events.
+   * @throws {TetralogError} ERR_HISTORY_HIDDEN if events that the fold needs have expired, unless `partial` is set.
+   *   ERR_KEY if an event is encrypted, unless the fold has `decrypt: false`.
    */
-  load<S, const F extends Own<Events>['fact'], _>(
-    fold: FoldAbout<S, Own<Events>, F>,
+  load<S, const F extends StoreEvents<Events>['fact'], _>(
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
-  /** Folds all events that match, in the same way. */
-  load<S, const F extends Own<Events>['fact'], _>(
-    fold: FoldAbout<S, Own<Events>, F>,
-    over: Query<Own<Events>> | readonly Filter<Own<Events>>[],
+  /**
+   * Computes a state from all events that match a query or a list of filters. It fails in the same cases as for an
+   * entity.
+   */
+  load<S, const F extends StoreEvents<Events>['fact'], _>(
+    fold: FoldWithFacts<S, StoreEvents<Events>, F>,
+    over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
-  /** Folds all events of an entity, without snapshots. */
-  load<S, E extends EventType = Own<Events>>(
-    fold: FoldOn<Events, S, E>,
+  /** Computes an entity's state with a fold that has its own event type. */
+  load<S, E extends EventType = StoreEvents<Events>>(
+    fold: StoreFold<Events, S, E>,
     entity: string,
     options?: LoadOptions,
   ): Promise<Loaded<S>>
-  /** Folds all events that match, in the same way. */
-  load<S, E extends EventType = Own<Events>>(
-    fold: FoldOn<Events, S, E>,
+  /** Computes a state over a query or a list of filters, with a fold that has its own event type. */
+  load<S, E extends EventType = StoreEvents<Events>>(
+    fold: StoreFold<Events, S, E>,
     over: Query<E> | readonly Filter<NoInfer<E>>[],
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
 
-  /** Loads a state, decides, and appends if nothing has changed meanwhile. With an `id`, a `Store` recognises the command too. */
+  /**
+   * Runs a command: loads a state as `load()` does, calls your decision, and appends its events if nothing has changed
+   * meanwhile. After a conflict, it waits for a random time and decides again, up to `attempts` times in all.
+   *
+   * If you pass an `id`, a repeated command is recognised even if another client or a `Store` executed it, provided
+   * that their tokens have the same limits.
+   */
   readonly execute: Execute<Events>
 
-  /** Pull consumers. */
+  /**
+   * Creates pull consumers, receives and settles their events, and reads their status. A consumer's name becomes part
+   * of a URL, so it cannot be `.` or `..`.
+   */
   readonly consumers: PullConsumers<Events>
 }

@@ -1,8 +1,8 @@
-// Hands events to one of Emmett's processors, and decides whether a failed one can be handed to it again.
+// Passes events to one of Emmett's processors, and decides whether a failed event can safely be passed to it again.
 //
-// Emmett's own consumers end at the first error, so its processors are not made for retries. They note a checkpoint in memory
-// before its transaction commits, and silently skip that event from then on. From 0.42.1 on they also turn an error into STOP,
-// after which they have to be started again.
+// Emmett's own consumers stop at the first error, so its processors are not designed for retries. They record a
+// checkpoint in memory before its transaction commits, and from then on silently skip that event. Since 0.42.1, they
+// also turn a thrown error into a STOP result, after which they must be started again.
 import process from 'node:process'
 import type { AnyStored } from './events.js'
 import type { Processor } from './types.js'
@@ -11,28 +11,40 @@ type Result =
   | { readonly type?: string; readonly reason?: string; readonly error?: unknown }
   | undefined
 
-/** Either the event is handled, or the processor must not get it again now. */
+/**
+ * The result of a delivery. `isLast` means that the processor asked to stop after the event. If the event is not
+ * handled, it must not be retried with this processor.
+ */
 export type Outcome =
   | { readonly isHandled: true; readonly isLast: boolean }
   | { readonly isHandled: false; readonly error?: unknown }
 
-/** The reason of a STOP that Emmett makes of a thrown error. */
+/** The `reason` of the STOP result into which Emmett converts a thrown error. */
 const THROWN = 'Error during message processing'
-/** How often Emmett reads a message's members if it only compares its checkpoint. Saving a checkpoint takes another read. */
+/**
+ * How often Emmett reads a message's metadata if it only compares checkpoints and skips it. Saving a checkpoint takes
+ * one more read.
+ */
 const READS_OF_A_SKIP = 2
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const
 
-/** An event whose attempt has failed so late that the processor may have noted its checkpoint. */
+/** A failed attempt after which the processor may have recorded the event's checkpoint in memory. */
 interface Failure {
   readonly position: number
   readonly error: unknown
+  /** Whether the processor is known to have recorded it. */
   readonly isNoted: boolean
 }
 
-/** A processor keeps its memory when it is passed to `process()` again. */
+/**
+ * Kept by processor rather than by driver, because a processor keeps its state when it is passed to `process()` again.
+ */
 const failures = new WeakMap<Processor, Failure>()
 
-/** Returns the position of the event after the checkpoint that `start()` has reported. */
+/**
+ * Takes the result of a processor's `start()`, and returns the position of the event after its checkpoint, if it has
+ * one.
+ */
 export function nextAfter(started: unknown): number | undefined {
   const checkpoint = (started as { lastCheckpoint?: unknown } | undefined)?.lastCheckpoint
   return checkpoint === undefined || checkpoint === null ? undefined : Number(checkpoint)
@@ -48,7 +60,7 @@ export class Driver {
     this.#processor = processor
   }
 
-  /** Starts the processor once, and returns where it wants to begin. */
+  /** Starts the processor on the first call, and returns the start position that it reported. */
   start(): Promise<unknown> {
     this.#starting ??= Promise.resolve(this.#processor.init?.({}))
       .then(() => this.#activate())
@@ -63,7 +75,7 @@ export class Driver {
     if (this.#starting !== undefined) await this.#processor.close?.({})
   }
 
-  /** Rejects if the event has failed and can be retried. */
+  /** Passes one event to the processor. Rejects if the event failed and can be retried. */
   async deliver(message: AnyStored, position: number): Promise<Outcome> {
     const processor = this.#processor
     await this.start()
@@ -82,7 +94,7 @@ export class Driver {
     }
     if (result?.type === 'STOP' && result.reason === THROWN)
       return this.#restartAfter({ position, error: result.error, isNoted: true })
-    // Emmett 0.42.0 does not tell its checkpoint while it runs, so only the retry shows what it has noted.
+    // Emmett 0.42.0 does not expose its checkpoint while it runs, so only a skipped retry shows that it recorded one.
     if (failure !== undefined && looksSkipped(reads)) return uncommitted(failure)
     if (result?.type === 'STOP' && result.error !== undefined)
       return { isHandled: false, error: result.error }
@@ -91,8 +103,9 @@ export class Driver {
     return { isHandled: true, isLast: result?.type === 'STOP' }
   }
 
+  /** Restarts a processor that stopped on an error. Rethrows that error if the event can be retried. */
   async #restartAfter(failure: Failure): Promise<Outcome> {
-    // Only a processor without a checkpoint has anything to do at its start, so an error means the same as no checkpoint.
+    // Only a processor without a checkpoint does any work when it starts, so an error here implies that it has none.
     const next = nextAfter(await this.#activate().catch(() => undefined))
     if (next !== undefined && next > failure.position) {
       failures.set(this.#processor, failure)
@@ -106,7 +119,10 @@ export class Driver {
     }
   }
 
-  /** Each start adds a listener for the signals before it waits for anything, and Emmett removes only the last one. */
+  /**
+   * Starts the processor, and removes the signal listener of its previous start. Emmett adds one synchronously at each
+   * start, but removes only the last.
+   */
   async #activate(): Promise<unknown> {
     this.#removeSignalListener?.()
     let listener: NodeJS.SignalsListener | undefined
@@ -127,7 +143,7 @@ export class Driver {
 
 const uncommitted = ({ error }: Failure): Outcome => ({
   isHandled: false,
-  error: `${error}. It is not retried, because the processor has noted a checkpoint that may not be committed: pass a new processor to process()`,
+  error: `${error}. It is not retried, because the processor recorded a checkpoint that may not have been committed: pass a new processor to process()`,
 })
 
 interface Reads {
@@ -138,7 +154,7 @@ interface Reads {
 const looksSkipped = ({ content, metadata }: Reads): boolean =>
   content === 0 && metadata <= READS_OF_A_SKIP
 
-/** Returns an equal message that counts the reads of its members. */
+/** Returns a copy of a message that counts how often its fields are read, which reveals whether Emmett skipped it. */
 function watching(message: AnyStored): { watched: object; reads: Reads } {
   const reads = { content: 0, metadata: 0 }
   const members: Record<string, unknown> = { ...message }

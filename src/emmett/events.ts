@@ -20,7 +20,10 @@ const POSITION_DIGITS = 19
 const membersOf = (metadata: unknown): object | undefined =>
   isRecord(metadata) ? metadata : undefined
 
-/** Emmett's programs expect a bigint or a Date to be stored as text. The store itself would reject them. */
+/**
+ * Converts a value to plain JSON. Emmett's programs expect a bigint or a `Date` to be stored as text, whereas the store
+ * would reject it.
+ */
 function asJson(value: unknown, argument: string): unknown {
   try {
     const text = stringifyJson(value, (_, member) =>
@@ -37,7 +40,7 @@ function messageIdIn(metadata: unknown): string | undefined {
   return typeof messageId === 'string' && messageId !== '' ? messageId : undefined
 }
 
-/** Returns the id under which the store and its lineage find an event that brings a `messageId`. */
+/** Returns the store's id for an event that has a `messageId`, so that lookups and lineage find it by that id. */
 export function idOf({ metadata }: NewEvent): string | undefined {
   const messageId = messageIdIn(metadata)
   if (messageId === undefined) return undefined

@@ -1,4 +1,6 @@
-// The entry 'tetralog/emmett': an event store for the framework Emmett.
+// The entry 'tetralog/emmett': adapts a `Store` to the event store interface of the Emmett framework, so that a service
+// can keep its command handlers and processors. `streams.ts` appends and reads, and `processors.ts` runs processors as
+// consumers.
 
 import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
@@ -11,11 +13,29 @@ import type { EmmettStore, EmmettStoreOptions } from './types.js'
 export type * from './types.js'
 
 /**
- * Returns an event store for Emmett 0.42 or 0.43 that keeps its events in a `Store`, which may be embedded, shared, connected or a node.
+ * Creates an event store for Emmett 0.42 that keeps its events in a `Store`. You can pass it wherever Emmett expects an
+ * event store. For Emmett 0.43, set `positions: 'string'`.
  *
- * @throws {TetralogError} ERR_INVALID_ARGUMENT, also for inline projections.
+ * A stream becomes an entity, an event's `type` becomes its fact, and its `data` becomes its payload. Bigints and dates
+ * are stored as text. Inline projections are not supported.
+ *
+ * @param store The store, which may be embedded, shared, connected or a cluster node.
+ * @param options The type of positions, the class of conflict errors, and hooks.
+ * @throws {TetralogError} ERR_INVALID_ARGUMENT if an argument is invalid, or if the options have inline projections.
+ *
+ * @example
+ * ```ts
+ * import { emmettStore } from 'tetralog/emmett'
+ *
+ * const carts = emmettStore(store)
+ * await carts.appendToStream('cart-1', [{ type: 'Opened', data: { owner: 'ada' } }])
+ *
+ * const { events, currentStreamVersion } = await carts.readStream('cart-1')
+ * console.log(events[0]?.type, currentStreamVersion) // Opened 1n
+ * ```
  */
 export function emmettStore(store: Store, options?: EmmettStoreOptions): EmmettStore
+/** Creates an event store for Emmett 0.43, whose global positions and checkpoints are strings. */
 export function emmettStore(
   store: Store,
   options: EmmettStoreOptions<string> & { readonly positions: 'string' },

@@ -10,7 +10,10 @@ import { Driver, nextAfter } from './driver.js'
 import { type Positions, toStored } from './events.js'
 import type { Processor } from './types.js'
 
-/** Emmett's checkpoint of an event is the position of the next one. */
+/**
+ * Converts the result of a processor's `start()` to the option `from`. Emmett counts positions from 1, so its
+ * checkpoint for an event equals the store's position of the next event.
+ */
 function fromOf(started: unknown): ConsumerOptions['from'] {
   if (started === 'END') return 'now'
   const next = nextAfter(started) ?? 0
@@ -33,10 +36,10 @@ export async function runProcessor(
     )
   const { id } = processor
   const driver = new Driver(processor)
-  // Emmett 0.43 has added this method, and compares checkpoints as text.
+  // Only the processors of Emmett 0.43 have this method, and they compare checkpoints as text.
   const positions = 'whenProcessed' in processor ? 'string' : given
   const report = (error: unknown): void =>
-    warn('TETRALOG_HANDLER_FAILED', `The processor '${id}' has stopped with an error: ${error}`)
+    warn('TETRALOG_HANDLER_FAILED', `The processor '${id}' stopped with an error: ${error}`)
 
   const handle = async (event: RecordedEvent, { signal }: Delivery): Promise<void> => {
     const outcome = await driver.deliver(toStored(event, positions), event.position)
@@ -45,12 +48,12 @@ export async function runProcessor(
       return
     }
     if (outcome.error !== undefined) report(outcome.error)
-    // An event whose handler outlasts the closing is delivered again.
+    // Close the consumer while this handler is still running, so that the event stays unfinished and is redelivered.
     void consumer.close({ timeoutMs: 0 })
     await aborted(signal)
   }
 
-  // A standby starts its processor only when it takes over, because starting may truncate a read model.
+  // A standby starts its processor only when it takes over, because starting may truncate the processor's read model.
   const isNew = (await store.consumers.get(id)) === undefined
   const consume = async (): Promise<Consumer> =>
     store.consume(id, {}, handle, {

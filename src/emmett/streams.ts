@@ -1,4 +1,4 @@
-// Appends to streams and reads them, with Emmett's versions: those of the store plus one.
+// Appends to streams and reads them for Emmett. Its versions count from 1, so they are the store's versions plus one.
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Store, type TetralogError, uuidV7 } from '../../index.js'
@@ -36,7 +36,10 @@ const WORDS = new Map<unknown, ExpectedVersion>([
 function countOf(value: unknown, option: string): number {
   if ((typeof value === 'bigint' || Number.isInteger(value)) && Number(value) >= 0)
     return Math.min(Number(value), Number.MAX_SAFE_INTEGER)
-  throw invalidArgument(`options.${option}`, `must be a bigint from 0n on, not ${describe(value)}`)
+  throw invalidArgument(
+    `options.${option}`,
+    `must be a bigint of at least 0n, not ${describe(value)}`,
+  )
 }
 
 const expectedVersionOf = (given: Expectation | undefined): ExpectedVersion =>
@@ -81,7 +84,10 @@ export class Streams {
     }
   }
 
-  /** Ids cost a lookup, so they are left to the store unless events bring theirs, or the hook needs them in advance. */
+  /**
+   * Returns the ids to append with. Explicit ids cost a lookup, so the store assigns them unless an event has a
+   * `messageId` or the hook needs them.
+   */
   #idsOf(batch: readonly NewEvent[]): string[] | undefined {
     const given = batch.map(idOf)
     if (!this.#options.hooks?.onAfterCommit && given.every((id) => id === undefined))
@@ -91,8 +97,8 @@ export class Streams {
   }
 
   /**
-   * Emmett's stores take a `messageId` twice, as when metadata is copied from an earlier event. The store would drop such an event
-   * as a retry, so its entry in `ids` is replaced.
+   * Appends with `ids`, and replaces any of them that is already taken. Emmett's stores accept the same `messageId`
+   * twice, as when metadata is copied from an earlier event, whereas this store would drop the event as a retry.
    */
   async #appendWithIds(
     batch: readonly NewEvent[],
@@ -108,7 +114,7 @@ export class Streams {
       try {
         const receipt = await this.#store.append(events, { expect })
         if (!receipt.duplicate || !bringsIds) return receipt
-        // After a lost connection the store repeats an append by itself, and reports that as a duplicate too.
+        // After a lost connection, the store repeats an append itself, and also reports that as a duplicate.
         if (receipt.position > head && (await this.#hasContentOf(events, receipt))) return receipt
       } catch (error) {
         if (!hasCode(error, 'ERR_ID_CONFLICT')) throw error
@@ -167,12 +173,14 @@ export class Streams {
     } catch (error) {
       warn(
         'TETRALOG_HANDLER_FAILED',
-        `The events are stored, but the hook onAfterCommit has failed: ${error}`,
+        `The events are stored, but the hook onAfterCommit failed: ${error}`,
       )
     }
   }
 
-  /** Reads for a state, so it rejects where `load()` does, unless the missing events are before `from`. */
+  /**
+   * Reads events to compute a state. Like `load()`, it rejects if events have expired, unless they are before `from`.
+   */
   async aggregate(
     stream: string,
     options: StreamRead<AnyEvent> | undefined,
@@ -180,7 +188,7 @@ export class Streams {
   ): Promise<StreamState> {
     const { from, to, maxCount, expectedStreamVersion, schema } = options ?? {}
     if (from !== undefined || to !== undefined || maxCount !== undefined) {
-      // `load()` cannot read a range, so it is only asked why events are missing.
+      // `load()` cannot read a range, so here it serves only to find out whether a gap is due to expiry.
       return this.read(stream, options, onEvent, (first) =>
         this.#load(stream, () => {}).catch((error: TetralogError<'ERR_HISTORY_HIDDEN'>) => {
           if (!hasCode(error, 'ERR_HISTORY_HIDDEN') || error.version >= first) throw error
@@ -194,7 +202,7 @@ export class Streams {
     return { currentStreamVersion: BigInt(version + 1), streamExists: version >= 0 }
   }
 
-  /** Returns the version of the last event. */
+  /** Passes all events of a stream to `onEvent`, and returns the version of the last one. */
   async #load(stream: string, onEvent: (event: RecordedEvent) => void): Promise<number> {
     const fold = {
       initial: () => null,
@@ -210,7 +218,10 @@ export class Streams {
     return version
   }
 
-  /** `onGap` gets the first version of the range that is missing, or may be because the stream has no event. */
+  /**
+   * Reads a range of a stream. If the range has a gap, or the stream has no events, `onGap` is called with the first
+   * version that may be missing.
+   */
   async read(
     stream: string,
     options: StreamRead<AnyEvent> | undefined,
@@ -245,13 +256,14 @@ export class Streams {
     return { currentStreamVersion: BigInt(seen + 1), streamExists: version >= 0 }
   }
 
+  /** Throws a conflict error unless the stream's version is as expected. */
   #check(stream: string, version: number, expected: Expectation | undefined): void {
     const wanted = expectedVersionOf(expected)
     if (wanted === 'any' || wanted === version || (wanted === 'exists' && version >= 0)) return
     throw this.#conflict(stream, version, expected as Expectation)
   }
 
-  /** Emmett recognizes a conflict by its `errorCode`. */
+  /** Creates the error for a version conflict, which Emmett recognises by its `errorCode`. */
   #conflict(stream: string, version: number, expected: Expectation): Error {
     const [{ conflict }, current] = [this.#options, BigInt(version + 1)]
     if (conflict !== undefined) return new conflict(current, expected)

@@ -1,4 +1,4 @@
-// Bytes without Buffer.
+// Helpers for bytes. They avoid `Buffer`, so that this entry runs outside Node.js.
 import { refuse } from './refusal.js'
 
 export const HASH_BYTES = 32
@@ -8,7 +8,10 @@ export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text)
 export const isSame = (one: Uint8Array, other: Uint8Array): boolean =>
   one.length === other.length && one.every((byte, nth) => byte === other[nth])
 
-/** Decodes the one canonical form, so that no changed character goes unnoticed. `what` begins the error's message. */
+/**
+ * Decodes base64, but only in its canonical form, so that no changed character goes unnoticed. `what` is the subject of
+ * the error message.
+ */
 export function fromBase64(text: string, what: string): Uint8Array {
   let binary: string | undefined
   try {

@@ -8,24 +8,29 @@ const DIGEST_CONTEXT = 'tetralog 2026-11-21 event digest, algorithm 1'
 const BLOCK_BYTES = 64
 const NO_METADATA = 0
 
-/** An event as it is stored. Every field is covered by the signed head. */
+/** The event that a proof contains, as it is stored. The signed head covers every field. */
 export interface ProvedEvent {
-  /** The stream id. */
+  /** The name of the event's stream. */
   readonly entity: string
   /** The event type. */
   readonly fact: string
+  /** The path that groups the event with others, such as a tenant. */
   readonly scope: string
+  /** The event's number in its stream, starting at 0. */
   readonly version: number
-  /** A UUID in lower case. */
+  /** The event's id, as a UUID in lower case. */
   readonly id: string
+  /** The event's tags. */
   readonly tags: readonly string[]
+  /** The bytes of the event's clock, which says when it happened. */
   readonly clock: Uint8Array
-  /** The time when the store wrote it, in microseconds since 1970. */
+  /** When the store recorded the event, in microseconds since 1970. */
   readonly recordedAtUs: number
+  /** The media type of the payload, such as `application/json`. */
   readonly contentType: string
-  /** The stored bytes. Those of an encrypted event are its ciphertext. */
+  /** The payload as it is stored. For an encrypted event, this is the ciphertext. */
   readonly payload: Uint8Array
-  /** The stored bytes; empty if it has none. */
+  /** The metadata as it is stored. It is empty if the event has none. */
   readonly metadata: Uint8Array
 }
 
@@ -53,7 +58,10 @@ class Reader {
   }
 }
 
-/** Returns the link that the `extra` of a proof represents. A hidden or redacted event has nothing else there. */
+/**
+ * Decodes the `extra` line of a proof, and returns the event and its link. For a hidden or redacted event, that line
+ * holds only the link.
+ */
 export function readExtra(extra: Uint8Array): { link: Uint8Array; event?: ProvedEvent } {
   if (extra.length === HASH_BYTES) return { link: extra }
   const reader = new Reader(extra)

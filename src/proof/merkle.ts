@@ -1,4 +1,5 @@
-// Verifies the proofs of RFC 6962, section 2.1. A path lists its hashes from the leaves up, so each step takes the last one.
+// Verifies the Merkle proofs of RFC 6962, section 2.1. A proof lists its hashes from the leaves up, and these functions
+// descend from the root, so each step takes the last remaining hash.
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concatBytes } from '@noble/hashes/utils.js'
 import { leftSize } from '../base/signed-formats.js'
@@ -26,7 +27,8 @@ export function checkInclusion(
   leaf: Uint8Array,
   proof: readonly Uint8Array[],
 ): void {
-  if (index >= tree.size) refuse(`The head covers ${tree.size} events, and not position ${index}.`)
+  if (index >= tree.size)
+    refuse(`The head covers ${tree.size} events, which do not include position ${index}.`)
   const path = [...proof]
   const rootOf = (at: number, size: number): Uint8Array => {
     if (size === 1) return sha256(concatBytes(Uint8Array.of(0), leaf))
@@ -45,16 +47,17 @@ export function checkConsistency(older: Tree, newer: Tree, proof: readonly Uint8
     refuse(`The older head covers ${older.size} events, and the newer one only ${newer.size}.`)
   }
   const path = [...proof]
-  /** Returns the roots of a subtree as it was, with `was` leaves, and as it is. */
-  const rootsOf = (was: number, size: number): [Uint8Array, Uint8Array] => {
-    if (was === size) {
-      // The proof leaves out the older root, which the verifier has.
-      const root = was === older.size ? older.root : take(path)
+  /** Returns two roots of a subtree: the old one, when it had `oldSize` leaves, and the new one. */
+  const rootsOf = (oldSize: number, size: number): [Uint8Array, Uint8Array] => {
+    if (oldSize === size) {
+      // The proof omits the older root, because the verifier already has it.
+      const root = oldSize === older.size ? older.root : take(path)
       return [root, root]
     }
     const [left, sibling] = [leftSize(size), take(path)]
-    const [before, after] = was <= left ? rootsOf(was, left) : rootsOf(was - left, size - left)
-    return was <= left
+    const [before, after] =
+      oldSize <= left ? rootsOf(oldSize, left) : rootsOf(oldSize - left, size - left)
+    return oldSize <= left
       ? [before, nodeHash(after, sibling)]
       : [nodeHash(sibling, before), nodeHash(sibling, after)]
   }

@@ -16,12 +16,12 @@ const MAX_SIGNATURES = 100
 
 interface Verifier {
   readonly name: string
-  /** In hex. */
+  /** The key id, in hexadecimal. */
   readonly id: string
   readonly key: Uint8Array
 }
 
-/** Its errors do not quote the text, which may be a signer by mistake. */
+/** Parses a public key. Its errors do not quote the text, which may be a private key that was passed by mistake. */
 function verifierOf(text: unknown): Verifier {
   const parts =
     typeof text === 'string' ? /^([^+]+)\+([\da-f]{8})\+(\S+)$/.exec(plainLine(text)) : null
@@ -32,20 +32,24 @@ function verifierOf(text: unknown): Verifier {
     )
   }
   const key = fromBase64(encoded, "A verifier's key")
-  if (key.length !== 1 + KEY_BYTES || key[0] !== ED25519) refuse('A verifier is no Ed25519 key.')
+  if (key.length !== 1 + KEY_BYTES || key[0] !== ED25519)
+    refuse('A verifier is not an Ed25519 key.')
   const expected = sha256(concatBytes(utf8(`${name}\n`), key)).subarray(0, ID_BYTES)
   if (bytesToHex(expected) !== id) refuse("A verifier's id does not match its name and key.")
   return { name, id, key: key.subarray(1) }
 }
 
-/** What the code pages of Windows make of the dash before a signature, as in the output of a command in PowerShell. */
+/**
+ * The forms that the dash before a signature takes in Windows code pages, as when PowerShell captures a command's
+ * output.
+ */
 const GARBLED_DASH = /^(?:ΓÇö|ÔÇö|â€”|\ufffd) /gm
 
-/** Returns a head or a proof as it was before it was saved. */
+/** Undoes the changes that saving a head or a proof as text may have made, such as different line endings. */
 export const restored = (text: unknown): string =>
   typeof text === 'string' ? plainText(text).trimStart().replace(GARBLED_DASH, '— ') : ''
 
-/** Returns the text of a note, and the names of the verifiers that have signed it. Other signatures are ignored. */
+/** Returns the text of a note, and the names of the verifiers that signed it. Other signatures are ignored. */
 export function openNote(
   given: string,
   verifiers: string | readonly string[],
@@ -66,10 +70,10 @@ export function openNote(
     const [id, signature] = [bytesToHex(bytes.subarray(0, ID_BYTES)), bytes.subarray(ID_BYTES)]
     const verifier = known.find((one) => one.name === name && one.id === id)
     if (verifier === undefined) return []
-    const holds =
+    const isValid =
       signature.length === SIGNATURE_BYTES &&
       verify(signature, utf8(text), verifier.key, { zip215: false })
-    return holds ? [name] : refuse(`The signature of ${name} does not match the head.`)
+    return isValid ? [name] : refuse(`The signature of ${name} does not match the head.`)
   })
   return { text, names }
 }

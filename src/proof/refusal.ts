@@ -1,6 +1,6 @@
 import { ERROR_BRAND } from '../base/signed-formats.js'
 
-/** Has the fields of every `TetralogError`, and counts as an instance of that class. */
+/** Has the fields of a `TetralogError` and passes `instanceof` for it, without importing that class into this entry. */
 class ProofError extends Error {
   readonly code = 'ERR_PROOF'
   readonly written = false

@@ -1,4 +1,5 @@
-// The table in which a database keeps the checkpoints of its projections. The statements are plain enough for any SQL database.
+// The table in which a database keeps the checkpoints of its projections. The statements use only basic SQL, so that
+// they work in any database.
 import { invalidArgument } from '../base/errors.js'
 import type { ProjectionTarget, Steps, TargetState } from '../base/projection-target.js'
 import { type Driver, isOutage } from './drivers.js'
@@ -14,11 +15,16 @@ const CREATE = `CREATE TABLE IF NOT EXISTS ${TABLE} (
 )`
 
 interface Row extends TargetState {
-  /** A random id of the last transaction, by which that finds out whether its conditional update took effect. */
+  /**
+   * A random id that each transaction writes and reads back, to find out whether its conditional update took effect.
+   */
   readonly attempt: string
 }
 
-/** Drivers differ in how they write parameters, so values are part of the statement. These characters need no escaping anywhere. */
+/**
+ * Drivers differ in their syntax for parameters, so values are written into the statement. These characters need no
+ * escaping in any database.
+ */
 const PLAIN = /^[\w.:/-]{0,200}$/
 
 function literal(value: string | number, argument: string): string {
@@ -51,7 +57,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   }
 
   async read(): Promise<TargetState> {
-    // Reading comes first, so that a role which may not create tables can use an existing one.
+    // Try reading first, so that a role without permission to create tables can use an existing one.
     const found = await this.#read().catch((error: unknown) => {
       if (isOutage(error)) throw error
       return this.#createAndRead(CREATE)
@@ -82,13 +88,14 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     steps: Steps,
   ): Steps<boolean> {
     const claim = { attempt: crypto.randomUUID() }
-    // A migration script in `reset` may commit and then fail. The tables must not count as those of any revision then.
+    // A migration script in `reset` may commit and then fail. Revision -1 ensures that the tables are then reset again.
     const reset = next.revision === expected.revision ? {} : { revision: -1 }
-    // This locks the row. A rival waits here, and then finds another checkpoint than it expects.
+    // This locks the row. A competing process waits here, and then finds that the checkpoint is not the one it expects.
     yield this.#update(sql, { ...claim, ...reset }, expected)
     if ((yield* this.#select(sql))?.attempt !== claim.attempt) return false
     yield* steps
-    // If `apply` has swallowed an error, PostgreSQL rejects this. Its COMMIT would roll back and report success.
+    // If `apply` caught a statement's error, PostgreSQL rejects this update. A COMMIT would roll back but report
+    // success.
     yield this.#update(sql, next, claim)
     return true
   }
@@ -119,7 +126,10 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     }
   }
 
-  /** Processes that start together race to create the table and the row. A failure counts only if they are still missing after it. */
+  /**
+   * Creates the table or the row, and reads the row. Processes that start together race to do this, so a failure
+   * matters only if the table or row is still missing afterwards.
+   */
   async #createAndRead(statement: string, needsRow = false): Promise<TargetState | undefined> {
     const driver = this.#driver
     try {

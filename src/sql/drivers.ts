@@ -1,11 +1,12 @@
-// Runs transactions with the drivers that projectInto() takes. None of them is imported: they are recognised by their methods.
+// Runs transactions with each kind of database that `projectInto()` accepts. No driver is imported: each is recognised
+// by its methods.
 import { describe, messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { Mutex } from '../base/loop/mutex.js'
 import type { Steps } from '../base/projection-target.js'
 import { isThenable } from '../base/thenable.js'
 
-/** The parts of a connection of `pg` that are used. */
+/** The parts of a `pg` connection that a projection uses. */
 export interface PostgresClient {
   query(text: string): Promise<{ readonly rows: readonly unknown[] }>
   release(destroy?: boolean): void
@@ -13,14 +14,17 @@ export interface PostgresClient {
   off(event: 'error', listener: () => void): unknown
 }
 
-/** The parts of a `pg.Pool` that are used. */
+/** The parts of a `pg.Pool` that a projection uses. */
 export interface PostgresPool extends Pick<PostgresClient, 'on'> {
   readonly totalCount: number
   readonly ending?: boolean
   connect(): Promise<PostgresClient>
 }
 
-/** The parts of a synchronous SQLite database that are used, as better-sqlite3 and `node:sqlite` have them. */
+/**
+ * The parts of a synchronous SQLite database that a projection uses. better-sqlite3, `node:sqlite` and
+ * node-sqlite3-wasm all have them.
+ */
 export interface SqliteDatabase {
   readonly inTransaction?: boolean
   readonly isTransaction?: boolean
@@ -32,24 +36,36 @@ export interface SqliteDatabase {
   }
 }
 
-/** Connects another driver or a query builder. `Sql` is what `reset` and `apply` get. */
+/**
+ * Lets {@link projectInto} use any other SQL driver, or a query builder.
+ *
+ * @typeParam Sql The connection or transaction object that `reset` and `apply` receive.
+ */
 export interface SqlAdapter<Sql> {
-  /** Runs `work` in a transaction. Commits it if `work` resolves, and otherwise rolls it back and rejects. */
+  /**
+   * Runs `work` in a new transaction. If `work` resolves, this must commit. If it rejects, this must roll back and
+   * reject too.
+   */
   transaction(work: (sql: Sql) => Promise<void>): Promise<unknown>
-  /** Runs a statement without parameters in that transaction. For a `SELECT`, it returns the rows as objects. */
+  /**
+   * Runs a statement without parameters in the transaction `sql`. For a `SELECT`, it must return the rows as an array
+   * of objects.
+   */
   query(sql: Sql, text: string): Promise<unknown>
 }
 
 export interface Driver<Sql> {
   /** Returns the rows of a `SELECT`, or a promise of them. */
   query(sql: Sql, text: string): unknown
-  /** Runs steps on one connection. They get a transaction if they write. */
+  /** Runs steps on one connection. For 'write', they run in a transaction. */
   run<T>(access: 'read' | 'write', steps: (sql: Sql) => Steps<T>): Promise<T>
   isClosed(): boolean
   close(): void
 }
 
-/** Checks the argument at once. The returned function starts using the database. */
+/**
+ * Validates the database argument, and returns a function that creates its driver. The database is not used until then.
+ */
 export function driverFor(database: unknown): () => Driver<unknown> {
   const has = (...methods: string[]): boolean =>
     methods.every((name) => typeof Object(database)[name] === 'function')
@@ -66,17 +82,21 @@ export function driverFor(database: unknown): () => Driver<unknown> {
   )
 }
 
-/** The SQLSTATE codes of a lost connection, a shutdown, a failover, a lack of resources and a lost race for a lock. */
+/** The SQLSTATE codes for a lost connection, a shutdown, a failover, exhausted resources and lock conflicts. */
 const OUTAGE_STATE = /^(?:080\w\w|40\w{3}|53\w{3}|57P0\w|25006|25P03|55P03)$/
-/** The same in the codes of the operating system, SQLite and MySQL. */
+/** The corresponding codes of the operating system, SQLite and MySQL. */
 const OUTAGE_CODE =
   /^(?:ECONN\w+|E(?:HOST|NET)\w+|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
-/** These errors of pg and SQLite have no code. */
+/** The corresponding errors of pg and SQLite that have no code, and the one that `sqliteDriver()` throws. */
 const OUTAGE_MESSAGE =
   /^Connection terminated|^Client has encountered a connection error|^Query read timeout|^timeout (?:expired|exceeded when trying to connect)|^database is locked|^The connection is busy/
-/** PgBouncer gives one code to all its errors. These are mistakes in the address, and the others are outages. */
+/**
+ * PgBouncer uses one code for all its errors. Those that match `refusal` are configuration errors, and the rest are
+ * outages.
+ */
 const POOLER = { code: '08P01', refusal: /authentication|no such|not allowed|SSL required/i }
 
+/** Whether an error means that the database is down or busy, rather than that it has rejected a statement. */
 export function isOutage(error: unknown): boolean {
   // Query builders wrap the errors of their driver.
   return [error, Object(error).cause].some((one) => {
@@ -101,6 +121,10 @@ function refuseUnsentQuery(result: unknown): unknown {
   )
 }
 
+/**
+ * Runs steps, and awaits only those results that are promises. With a synchronous driver, a whole transaction therefore
+ * runs without interruption.
+ */
 async function drive<T>(steps: Steps<T>): Promise<T> {
   let step = steps.next()
   try {
@@ -110,18 +134,18 @@ async function drive<T>(steps: Steps<T>): Promise<T> {
     }
     return step.value
   } finally {
-    // After a rejection, this runs their `finally` blocks.
+    // If an awaited step rejected, this runs the generator's `finally` blocks.
     steps.return(undefined as T)
   }
 }
 
 /**
- * A frozen process would keep its row locks for ever, and its successor would wait for them. `SET LOCAL` lasts for one transaction,
- * so it is safe behind PgBouncer.
+ * Without the timeout, a frozen process would keep its row locks for ever, and block its successor. `SET LOCAL` lasts
+ * for one transaction, so it is safe behind PgBouncer.
  */
 const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'"
 
-/** pg emits an error for each lost connection, which ends the process unless somebody listens. */
+/** pg emits an error for each lost connection, which would end the process if there were no listener. */
 const ignore = (): void => {}
 const guarded = new WeakSet<PostgresPool>()
 
@@ -166,7 +190,7 @@ const turns = new WeakMap<SqliteDatabase, Mutex>()
 function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
   const mutex = turns.get(database) ?? new Mutex()
   turns.set(database, mutex)
-  /** Early versions of `node:sqlite` do not tell. */
+  /** Undefined in early versions of `node:sqlite`, which do not report this. */
   const hasTransaction = (): boolean | undefined => database.inTransaction ?? database.isTransaction
   function* inTransaction<T>(steps: Steps<T>): Steps<T> {
     if (hasTransaction() === true)
@@ -177,10 +201,10 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
       let step = steps.next()
       while (!step.done) {
         const result = yield step.value
-        // Later statements would be committed at once, and again with each retry.
+        // Outside a transaction, later statements would be committed immediately, and again on each retry.
         if (hasTransaction() === false)
           throw new Error(
-            'The transaction has ended early, through a COMMIT or an error that was caught.',
+            'The transaction ended early, through a COMMIT or an error that was caught.',
           )
         step = steps.next(result)
       }
@@ -191,7 +215,7 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
       try {
         if (!isCommitted) database.exec('ROLLBACK')
       } catch {
-        // Some errors make SQLite roll back by itself.
+        // SQLite has already rolled back after some errors.
       }
     }
   }
@@ -209,7 +233,8 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
     run: (access, steps) =>
       mutex.run(() => drive(access === 'write' ? inTransaction(steps(database)) : steps(database))),
     isClosed: () => ['open', 'isOpen'].some((name) => Reflect.get(database, name) === false),
-    // An async `apply` may still be running. After a rollback here, its next statement would be committed at once.
+    // Do not roll back here. An async `apply` may still be running, and its next statement would be committed
+    // immediately.
     close() {},
   }
 }

@@ -1,4 +1,5 @@
-// The entry 'tetralog/testing': given, when, then, on a real store in memory.
+// The entry 'tetralog/testing': given-when-then tests without mocks, a database or real waiting. A scenario only
+// collects its steps. Its last step runs them on a new store in memory, with a manual clock.
 
 import { type AssertPredicate, deepStrictEqual, fail, rejects } from 'node:assert'
 import { isDeepStrictEqual } from 'node:util'
@@ -11,52 +12,87 @@ import type {
   DeclarationOf,
   EventType,
   Filter,
-  FoldOn,
   ManualTime,
   MemoryOptions,
   NewEvent,
   OneOrMore,
-  Own,
   Personal,
   RecordedEvent,
+  StoreEvents,
+  StoreFold,
 } from '../types/index.js'
 import { WatchedConsumers } from './watched-consumers.js'
 
-/** A function of the program under test. */
+/** A function that calls the code under test. It receives the scenario's store and its manual clock, and is awaited. */
 export type Action<Events extends EventType = AnyEvents> = (
   store: Store<Events>,
   time: ManualTime,
 ) => unknown
 
-/** The options of `Store.memory()`. `start` starts consumers, which handle the given events before the test goes on. */
+/** The argument of {@link Scenario.with}: any options of `Store.memory()`, such as `schemas`, and `start`. */
 export interface Setup<Events extends EventType = AnyEvents, P = never> extends MemoryOptions<P> {
+  /**
+   * Starts the consumers under test. They handle the events of `given()` before the first step, and whatever they
+   * append for those does not count as new.
+   */
   readonly start?: Action<Events> | undefined
 }
 
-type Given<Events extends EventType> = OneOrMore<NewEvent<Own<Events>>>
+/** One event to append, or a list of them. */
+type InputEvents<Events extends EventType> = OneOrMore<NewEvent<StoreEvents<Events>>>
 
-/** The fields of an event that a test compares. */
-export type Expected<Events extends EventType = AnyEvents> = Partial<NewEvent<Own<Events>>> &
+/** An event that {@link Scenario.appends} expects. Only the fields that you set are compared. */
+export type Expected<Events extends EventType = AnyEvents> = Partial<
+  NewEvent<StoreEvents<Events>>
+> &
   Partial<Pick<RecordedEvent, 'position' | 'version' | 'recordedAt' | 'subject'>>
 
-/** Each step returns a new scenario. `appends`, `rejects` and `folds` run it in a new store, and reject with an `AssertionError`. */
+/**
+ * A test that is being described, starting with {@link given}. Each step returns a new scenario, so several tests can
+ * share a beginning.
+ *
+ * End a scenario with `appends()`, `rejects()` or `folds()`, and await it. These run it in a new store, and reject with
+ * an `AssertionError` if it fails.
+ */
 export interface Scenario<Events extends EventType = AnyEvents> {
+  /** Sets the function that starts consumers, and the options of the store. Several calls are merged. */
   with(setup: Setup<Events, DeclarationOf<Events>>): Scenario<Events>
-  /** Advances the store's clock by some milliseconds. */
+  /**
+   * Advances the store's clock by `ms` milliseconds. This delivers the timers that fall due, and the events that a
+   * handler postponed with `RetryLater`.
+   */
   after(ms: number): Scenario<Events>
-  /** Calls the program. */
+  /** Calls the code under test with the store and the clock. The events that it appends count as new. */
   when(action: Action<Events>): Scenario<Events>
-  /** Appends events for consumers to react to. They do not count as new. */
-  when(...events: Given<Events>[]): Scenario<Events>
-  /** Delivers all events to the consumers again, which must append nothing more. */
+  /** Appends events for consumers to react to. These events do not count as new. */
+  when(...events: InputEvents<Events>[]): Scenario<Events>
+  /**
+   * Redelivers all events to the consumers, to check that their handlers are idempotent. The scenario fails if they
+   * append anything more, or if no consumer is running.
+   */
   twice(): Scenario<Events>
-  /** Expects exactly these new events, in this order. Only the fields that are given are compared, as the store would store them. */
+  /**
+   * Runs the scenario, and expects exactly these new events, in this order. Without arguments, it expects none.
+   *
+   * Only the fields that you set are compared, in the form in which the store keeps them. A payload is compared as a
+   * whole.
+   */
   appends(...events: OneOrMore<Expected<Events>>[]): Promise<void>
-  /** Expects the last `when` to fail. `error` is as in `assert.rejects()`. */
+  /**
+   * Runs the scenario, and expects its last `when()` to fail.
+   *
+   * @param error What the error must match, as in `assert.rejects()`. Default: any error.
+   */
   rejects(error?: RegExp | object): Promise<void>
-  /** Expects the state of a fold over an entity, or over filters. */
+  /**
+   * Runs the scenario, and expects a fold to end with a certain state.
+   *
+   * @param fold The fold to load.
+   * @param over An entity, or a list of filters.
+   * @param state The expected state, which is compared as in `assert.deepStrictEqual()`.
+   */
   folds<S, E extends EventType>(
-    fold: FoldOn<Events, S, E>,
+    fold: StoreFold<Events, S, E>,
     over: string | readonly Filter[],
     state: S,
   ): Promise<void>
@@ -66,7 +102,7 @@ interface Run {
   readonly store: Store
   readonly time: ManualTime
   readonly consumers: WatchedConsumers
-  /** The positions of the events that `when` was given. */
+  /** The positions of the events that were passed to `when()`, which do not count as new. */
   readonly inputs: Set<number>
 }
 
@@ -81,9 +117,26 @@ interface Plan {
   readonly steps: readonly Step[]
 }
 
-/** Begins a test with the events that have happened. `Events` is the union of the store's event types. */
+/**
+ * Begins a test scenario with the events that have already happened. It works with any test runner.
+ *
+ * Each scenario runs in a new `Store.memory()` with a manual clock. After every step it waits for the consumers, and a
+ * handler that throws anything but `RetryLater` fails the test immediately.
+ *
+ * @typeParam Events The union of the store's event types.
+ * @param events The past events, which are appended before the scenario starts.
+ *
+ * @example
+ * ```ts
+ * import { given } from 'tetralog/testing'
+ *
+ * await given({ entity: 'order:1', fact: 'placed' })
+ *   .when((store) => store.append({ entity: 'order:1', fact: 'cancelled' }, { expect: 0 }))
+ *   .appends({ entity: 'order:1', fact: 'cancelled' })
+ * ```
+ */
 export function given<Events extends EventType = AnyEvents>(
-  ...events: NoInfer<Given<Events>>[]
+  ...events: NoInfer<InputEvents<Events>>[]
 ): Scenario<Events>
 export function given(...events: OneOrMore<NewEvent>[]): Scenario {
   return scenarioOf({ history: events.flat(), setup: {}, steps: [] })
@@ -111,7 +164,7 @@ function scenarioOf(plan: Plan): Scenario {
       const last = plan.steps.findLast(({ isWhen }) => isWhen)
       if (last === undefined) throw invalidArgument('rejects()', 'needs a when() before it')
       if (typeof error === 'string')
-        throw invalidArgument('error', 'is a string: give a regular expression')
+        throw invalidArgument('error', 'is a string: pass a regular expression')
       const failing: Step = { run: (run) => rejects(last.run(run), error as AssertPredicate) }
       await execute({ ...plan, steps: plan.steps.map((step) => (step === last ? failing : step)) })
     },
@@ -120,7 +173,7 @@ function scenarioOf(plan: Plan): Scenario {
         deepStrictEqual((await store.load(fold, over as string)).state, state),
       ),
   }
-  // An async helper may return the start of a scenario.
+  // Awaiting is allowed until the first `when()`, so that an async helper can return the beginning of a scenario.
   if (!plan.steps.some(({ isWhen }) => isWhen)) return scenario
   // biome-ignore lint/suspicious/noThenProperty: a test that awaits an unfinished scenario must not pass
   return Object.assign(scenario, { then: refuseAwait })
@@ -150,7 +203,7 @@ async function replay({ store, consumers }: Run): Promise<void> {
   const repeated = await store.all({ after }).first()
   if (repeated === undefined) return
   fail(
-    `A consumer has appended '${repeated.fact}' to '${repeated.entity}' when it got an event again: use the append() of the handler's second argument.`,
+    `A consumer appended '${repeated.fact}' to '${repeated.entity}' when an event was redelivered: use the append() of the handler's second argument.`,
   )
 }
 
@@ -162,7 +215,7 @@ async function execute(
   const store = await Store.memory({ ...options, time })
   const [consumers, inputs] = [new WatchedConsumers(store, time), new Set<number>()]
   const run = async (): Promise<void> => {
-    // One append each, because some may have ids and others none.
+    // Append them separately, because a batch cannot mix events with and without ids.
     for (const event of history) await store.append(event)
     await start?.(store, time)
     const after = await consumers.drain()
@@ -184,7 +237,10 @@ async function execute(
   }
 }
 
-/** Converts a payload or metadata that differs from the actual one, because it may be given as it was appended. */
+/**
+ * If an expected payload or metadata differs from the actual one, converts it to its stored form. A test may state it
+ * as it was appended, before schemas, upcasting and serialisation.
+ */
 async function withStoredValues(
   expected: Expected,
   actual: RecordedEvent | undefined,
@@ -203,7 +259,7 @@ async function withStoredValues(
   }
 }
 
-/** Returns a field of an event as a store reads it back; nothing if the store refuses the event. */
+/** Appends an event to a scratch store, and returns one field as it is read back. Returns `{}` if the append fails. */
 async function readBack(
   field: 'payload' | 'metadata',
   event: NewEvent,
@@ -214,14 +270,14 @@ async function readBack(
     await store.append(event)
     return { [field]: (await store.event(0))?.[field] }
   } catch {
-    // The value is compared as it is given, so the assertion shows the difference.
+    // The value is then compared unconverted, so that the assertion shows the difference.
     return {}
   } finally {
     await store.close()
   }
 }
 
-/** Writes an expected event in the terms of a stored one. */
+/** Converts an expected event to the field names and forms of a recorded one. */
 function comparable({
   expect: _,
   encrypt,
@@ -243,10 +299,11 @@ function comparable({
   }
 }
 
-/** The store adds the entries of the blind index, which no test can know. */
+/** Returns an event's tags without those of the blind index, which a test cannot predict. */
 const ownTagsOf = ({ tags, subject }: RecordedEvent): string[] =>
   tags.filter((tag) => subject === undefined || !isIndexTag(tag)).sort()
 
+/** Picks the fields of an event that the expected event `like` has, or a few identifying ones if none was expected. */
 function fieldsOf(event: RecordedEvent, like: object | undefined): object {
   const names = (
     like ? Object.keys(like) : ['entity', 'fact', 'payload']

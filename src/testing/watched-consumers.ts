@@ -1,4 +1,5 @@
-// Watches the consumers that a test starts: waits for them, notices their failures, and replays their events.
+// Wraps `consume()` of a scenario's store, so that the scenario can wait for its consumers, notice their failures, and
+// redeliver their events.
 
 import { fail } from 'node:assert'
 import type { Store } from '../../index.js'
@@ -12,13 +13,13 @@ import type {
   RecordedEvent,
 } from '../types/index.js'
 
-/** Handlers that still append after this many rounds never stop. */
+/** If handlers are still appending after this many rounds, they are assumed to be in an endless loop. */
 const MAX_ROUNDS = 200
 
 type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 
 interface Watched {
-  /** The position of the oldest event that its handler got. */
+  /** The position of the first event that its handler received. */
   first: number | undefined
   restart(): Promise<Consumer>
 }
@@ -34,7 +35,10 @@ export class WatchedConsumers {
   #fail!: (error: unknown) => void
 
   #noteDeferral!: () => void
-  /** Resolves when a handler throws `RetryLater`. From then on `upTo()` may wait for the test's clock. */
+  /**
+   * Resolves when a handler throws `RetryLater`. From then on, `upTo()` may not resolve until the test advances its
+   * clock.
+   */
   readonly #deferral = new Promise<void>((resolve) => {
     this.#noteDeferral = resolve
   })
@@ -82,7 +86,7 @@ export class WatchedConsumers {
     return consumer
   }
 
-  /** Waits until all events are handled, also those that handlers append. Returns the head. */
+  /** Waits until all events have been handled, including those that handlers append. Returns the head. */
   async drain(): Promise<number> {
     await Promise.allSettled(this.#starting)
     for (let round = 0, head = Number.NaN; round < MAX_ROUNDS; round++) {
@@ -92,15 +96,15 @@ export class WatchedConsumers {
       head = newest
       // A consumer that closes meanwhile has nothing more to do.
       const done = [...this.#running.keys()].map((consumer) => consumer.upTo(newest))
-      await Promise.race([Promise.allSettled(done), this.#deferral.then(() => this.#calm())])
+      await Promise.race([Promise.allSettled(done), this.#deferral.then(() => this.#untilIdle())])
     }
     return fail(
       'The consumers do not stop appending. Does a filter match the events of its own handler?',
     )
   }
 
-  /** Resolves when no handler runs, and the store is at rest. */
-  async #calm(): Promise<void> {
+  /** Resolves when no handler is running, and the store has no work that is due. */
+  async #untilIdle(): Promise<void> {
     do await this.#time.advance(0)
     while (this.#handling > 0)
   }

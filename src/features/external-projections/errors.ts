@@ -4,7 +4,7 @@ import type { TargetState } from '../../base/projection-target.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 
 export function superseded(name: string, own: number, revision: number): TetralogError {
-  const message = `The tables of '${name}' have revision ${revision}, and this process has revision ${own}. Run the newer code, or give this code a revision above ${revision} to rebuild them.`
+  const message = `The tables of '${name}' have revision ${revision}, and this process has revision ${own}. Run the newer code, or set a revision above ${revision} to rebuild them.`
   return coded('ERR_SUPERSEDED', message, { revision })
 }
 
@@ -19,7 +19,7 @@ export function diverged(name: string, saved: TargetState, store: string): Tetra
 }
 
 export function eventsExpired(name: string): TetralogError {
-  const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to go on without them.`
+  const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to continue without them.`
   return coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 })
 }
 

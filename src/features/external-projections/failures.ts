@@ -8,13 +8,16 @@ import type { TargetFailure } from './tables.js'
 
 const FIRST_DELAY_MS = 100
 const LONGEST_DELAY_MS = 5000
-/** A locked SQLite file or a dropped connection is common, and deserves a warning only if it lasts. */
+/**
+ * A locked SQLite file or a dropped connection is common, so an outage raises a warning only after this many attempts.
+ */
 const ATTEMPTS_BEFORE_WARNING = 5
 const MAX_MESSAGE_LENGTH = 1000
 const WITHHELD = 'The reason is left out, because it may quote personal data. onRetry gets it.'
 
 function reasonOf(error: unknown): string {
-  // Query builders wrap the driver's error, which has the reason. A failed connection to several addresses has only a code.
+  // Query builders wrap the driver's error, which has the reason. A failure to connect to several addresses has only a
+  // code.
   const { cause } = Object(error)
   return (cause === undefined ? [error] : [cause, error])
     .map((one) => messageOf(one) || String(Object(one).code))
@@ -22,9 +25,9 @@ function reasonOf(error: unknown): string {
 }
 
 export class Failures {
-  /** The number of failures in a row. */
+  /** The number of consecutive failures. */
   count = 0
-  /** The last of them, for the status. */
+  /** The most recent failure, for `consumers.get()`. */
   newest: Status['failure']
   readonly #definition: Definition
   #hasWarned = false
@@ -37,15 +40,16 @@ export class Failures {
     return Math.min(FIRST_DELAY_MS * 2 ** (this.count - 1), LONGEST_DELAY_MS)
   }
 
+  /** Records a failure, and passes it to `onRetry`. Without that listener, it warns once per series of failures. */
   add({ error, event, from, isOutage, mayQuotePlaintext }: TargetFailure): void {
     const { name, onRetry } = this.#definition
     const attempt = ++this.count
     const what =
       from === undefined
-        ? 'The database has failed'
+        ? 'The database failed'
         : event === undefined
-          ? `The database has refused the transaction of the events from position ${from}`
-          : `apply() has failed at the event at position ${event.position}`
+          ? `The database rejected the transaction for the events from position ${from}`
+          : `apply() threw for the event at position ${event.position}`
     const reason = reasonOf(error).slice(0, MAX_MESSAGE_LENGTH)
     const isEncrypted = event !== undefined && hasPlaintext(event)
     const isSecret = isEncrypted || (mayQuotePlaintext && event === undefined && !isOutage)

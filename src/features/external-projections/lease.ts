@@ -1,5 +1,7 @@
-// Borrows a consumer's lease and status for a projection whose checkpoint is in another database. The lease only avoids wasted work,
-// and the consumer's record only informs operators, so losing either does no harm.
+// Lets a projection into another database use the ownership and the status of a consumer, without running one.
+//
+// Correctness depends on neither. The lease only keeps several processes from doing the same work, and the consumer's
+// record only informs operators, so losing either does no harm.
 import { within } from '../../base/loop/time.js'
 import { stringifyJson } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
@@ -12,7 +14,7 @@ import { newOwner } from '../consumers/run/start.js'
 import { ERASED } from '../consumers/state/erasure.js'
 import { type ConsumerRecord, encodeConsumer, readRecord } from '../consumers/state/records.js'
 
-/** How long a release waits for its last status to be saved. */
+/** How long `release()` waits for the last status to be saved. */
 const SAVING_MS = 3000
 
 export interface Status {
@@ -23,7 +25,7 @@ export interface Status {
 export interface LeaseHolder {
   readonly filters: readonly CheckedFilter[]
   status(): Status
-  /** Called when the lease was gained or lost. */
+  /** Called when the lease has been gained or lost. */
   onChange(): void
 }
 
@@ -32,7 +34,7 @@ export class ProjectionLease {
   /** Resolves when the writer has granted the lease or put this process on standby. */
   readonly answered: Promise<void>
   isHeld = false
-  /** Set if the request has ended with an error, so that the lease will never be granted. */
+  /** Set if the request for the lease has failed, so that it will never be granted. */
   lost: { readonly error: unknown } | undefined
   /** The number of events that expired before they were applied. */
   missed = 0
@@ -59,7 +61,10 @@ export class ProjectionLease {
     })
   }
 
-  /** Saves the status in the background, if it has changed. Other nodes, and everybody after a stop, see only the saved one. */
+  /**
+   * Saves the status in the background, if it has changed. Other nodes see only the saved status, and so does everyone
+   * once the projection has stopped.
+   */
   report(): void {
     if (this.#saving === undefined) void this.#save()
   }
@@ -78,6 +83,7 @@ export class ProjectionLease {
     this.#holder.onChange()
   }
 
+  /** Handles a request from the writer, in place of the consumer that would normally do so. */
   async #answer(request: OwnerRequest): Promise<OwnerReply> {
     const { to } = request
     if (to === 'run') {
@@ -88,7 +94,8 @@ export class ProjectionLease {
     if (!this.isHeld || to === 'upTo') return undefined
     if (to === 'progress') return { value: this.#progress() }
     const { failure } = this.#holder.status()
-    // A compaction asks this, because the message may quote a deleted event. The next attempt reads the log again.
+    // A compaction sends this request, because the message may quote a deleted event. The next failure sets a new
+    // message.
     if (to === 'passDeleted' && failure !== undefined) failure.error = ERASED
     await this.#save()
     // Nothing is ever parked, so there is nothing to retry or skip.

@@ -1,4 +1,11 @@
-// A projection into another database, as programs see it. docs/internals/sql.md explains why it applies each event once.
+// `projectInto()`: keeps the tables of another database up to date with the log, and applies each event exactly once.
+//
+// Processes can be killed or frozen at any moment, and the reply to a commit can be lost. One rule makes that safe: a
+// batch of events is committed together with its checkpoint, and only if the database still has the previous
+// checkpoint.
+//
+// This folder contains no SQL, which is in `src/sql/`. This file has the object that programs get, `runner.ts` the main
+// loop, and `tables.ts` the transactions. docs/internals/sql.md explains the design.
 
 import { inspect } from 'node:util'
 import { messageOf } from '../../base/describe.js'
@@ -40,7 +47,7 @@ export async function projectInto(
   refuseInvalid(session, definition.filters)
   session.personal?.refuseSearch(definition.filters, 'options.match', 'a projection into SQL')
   if (shutdown.isClosing) throw closed()
-  // These would be refused the lease, but only after `reset` has emptied the tables.
+  // Check permissions now. The lease would be refused too, but only after `reset` had emptied the tables.
   if (context.isLimited) throw forbiddenIfLimited(CALL, 'append')
   if (context.hasReadToken) throw forbidden(CALL, 'append', 'read')
   if (info.readOnly) {
@@ -65,7 +72,9 @@ class ExternalProjection implements SqlProjection {
   readonly #waiters = new Set<Waiter>()
   readonly #alive = new KeepAlive()
   #keepsAlive = true
-  /** The highest position for which upTo() has resolved. It may be past the checkpoint, if the last events do not match. */
+  /**
+   * The highest position for which `upTo()` has resolved. It is past the checkpoint if the last events did not match.
+   */
   #reached = -1
   /** The position of the checkpoint when it was last read. */
   #saved = -1
@@ -98,7 +107,7 @@ class ExternalProjection implements SqlProjection {
     )
     this.#runner = new Runner(context, definition, this.#tables)
     this.stopped = this.#run()
-    // During a rolling deployment, the old processes must not crash. They get a warning, and upTo() rejects.
+    // An old process that a rolling deployment supersedes must not crash. It gets a warning, and `upTo()` rejects.
     this.stopped.catch(() => {})
   }
 
@@ -121,7 +130,8 @@ class ExternalProjection implements SqlProjection {
   async upTo(position?: number): Promise<void> {
     this.#throwIfEnded()
     const wanted = await awaitedPosition(this.#context.session, position)
-    // The checkpoint need not pass events that do not match. The search is repeated, because its result may be deleted meanwhile.
+    // Wait for the first matching event that the tables lack, because the checkpoint need not pass events that do not
+    // match. The search is repeated, since that event may be deleted meanwhile.
     for (;;) {
       const missing = await this.#tables.firstMissing(wanted).catch((error: unknown) => {
         if (!isBucketUnavailable(error)) throw error
@@ -188,7 +198,7 @@ class ExternalProjection implements SqlProjection {
       this.#stop()
     })
     await stopping
-    // A database that does not answer must not keep the program from ending.
+    // An unresponsive database must not keep the program from exiting.
     await within(CLOSING_MS, running, undefined)
     this.#tables.close()
     await this.#runner.releaseLease()
@@ -198,13 +208,11 @@ class ExternalProjection implements SqlProjection {
     if (this.#failure === undefined) return
     const { error } = this.#failure
     if (this.#hasBegun)
-      warn(
-        'TETRALOG_PROJECTION_STOPPED',
-        `The projection '${name}' has stopped. ${messageOf(error)}`,
-      )
+      warn('TETRALOG_PROJECTION_STOPPED', `The projection '${name}' stopped. ${messageOf(error)}`)
     throw error
   }
 
+  /** Waits until the checkpoint reaches a position, but for at most `POLL_MS`. */
   async #waitFor(position: number): Promise<void> {
     let waiter!: Waiter
     const reached = new Promise<void>((resolve) => {
@@ -219,7 +227,7 @@ class ExternalProjection implements SqlProjection {
 
   #onCheckpoint(): void {
     const { position } = this.#tables
-    // It goes back if the database was restored.
+    // The checkpoint moves back if the database was restored from a backup.
     if (position < this.#saved) this.#reached = -1
     this.#saved = position
     for (const waiter of this.#waiters) if (waiter.position <= position) waiter.resolve()

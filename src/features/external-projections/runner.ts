@@ -1,5 +1,5 @@
-// The loop of a projection into another database. It applies events while this process has the lease, and otherwise watches the
-// checkpoint. It is the only code that uses the database, so its calls never overlap.
+// The main loop of a projection into another database. It applies events while this process has the lease, and
+// otherwise watches the checkpoint. No other code queries the database, so the projection's queries never overlap.
 import { messageOf } from '../../base/describe.js'
 import { hasCode, isBucketUnavailable, isWriterUnavailable } from '../../base/errors.js'
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../../base/platform.js'
@@ -19,20 +19,26 @@ import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
 import type { Definition } from './options.js'
 import { type Tables, TargetFailure } from './tables.js'
 
-/** How often an idle process reads the checkpoint, to notice a higher revision or a database that was restored. */
+/** How often an idle process reads the checkpoint, to notice a higher revision or a restored database. */
 export const POLL_MS = 1000
-/** A standby on which upTo() waits reads it after the first delay, and then at growing intervals. */
+/**
+ * While `upTo()` is waiting, a standby reads the checkpoint more often, at intervals that double from `first` to
+ * `longest`.
+ */
 const WAITING_POLL_MS = { first: 2, longest: 100 }
-/** A standby steps in when events have waited this long at one checkpoint. The owner may be frozen, or cut off from the database. */
+/**
+ * A standby applies events without the lease once they have waited this long at one checkpoint. The owner may be
+ * frozen, or cut off from the database.
+ */
 const STEP_IN_MS = 10_000
 
 type Batches = AsyncIterator<readonly RecordedEvent[], undefined>
 
 export class Runner implements LeaseHolder {
   readonly filters: Definition['filters']
-  /** Resolves when the tables are ready, and the lease was granted or refused. */
+  /** Resolves when the tables are ready, and this process has the lease or is on standby. */
   readonly begun: Promise<void>
-  /** The name of the lease. */
+  /** The name of the lease, under which the projection is listed among the consumers. */
   consumer = ''
   readonly #context: StoreContext
   readonly #definition: Definition
@@ -41,10 +47,11 @@ export class Runner implements LeaseHolder {
   #lease: ProjectionLease | undefined
   #progress: CatchingUp | undefined
   #noteBegun: (() => void) | undefined
-  /** The checkpoint at which a standby has seen events waiting, and since when. */
+  /** The checkpoint at which this standby has seen unapplied events, and since when. */
   #backlog: { readonly checkpoint: Checkpoint; readonly since: number } | undefined
+  /** Whether this standby is applying events without the lease. See `STEP_IN_MS`. */
   #isSteppingIn = false
-  /** Nothing matches between the checkpoint and this position. */
+  /** No event between the checkpoint and this position matches the filters. */
   #passed = -1
   #isLive = false
   /** The events up to this position are known to be on disk. */
@@ -80,13 +87,13 @@ export class Runner implements LeaseHolder {
     this.#wake?.()
   }
 
-  /** Says whether upTo() waits, so that a standby reads the checkpoint more often. */
+  /** Sets whether an `upTo()` is waiting, in which case a standby reads the checkpoint more often. */
   setAwaited(isAwaited: boolean): void {
     this.#pollMs = isAwaited ? WAITING_POLL_MS.first : POLL_MS
     if (isAwaited && !this.isActive && this.#failures.count === 0) this.#wake?.()
   }
 
-  /** Resolves once the tables are closing. Rejects with an error that trying again cannot cure. */
+  /** Runs until the projection closes. Rejects with any error that a retry cannot fix. */
   async run(): Promise<void> {
     const reports = setInterval(() => this.#lease?.report(), POLL_MS).unref()
     try {
@@ -108,6 +115,7 @@ export class Runner implements LeaseHolder {
     await lease?.release()
   }
 
+  /** Reads the checkpoint, and then either applies events for as long as possible, or sleeps as a standby. */
   async #round(): Promise<void> {
     this.#passed = -1
     const { id, checkpoint } = await this.#tables.refresh()
@@ -123,7 +131,9 @@ export class Runner implements LeaseHolder {
     await this.#sleep(delayMs)
   }
 
-  /** Asks for the lease, unless that is under way. Returns undefined if the projection has closed meanwhile. */
+  /**
+   * Requests the lease, unless it has been requested already. Returns undefined if the projection has closed meanwhile.
+   */
   async #leaseOn(name: string): Promise<ProjectionLease | undefined> {
     if (this.#lease?.name !== name) await this.releaseLease()
     if (this.#tables.isClosing) return undefined
@@ -148,7 +158,7 @@ export class Runner implements LeaseHolder {
     return this.#backlog !== undefined && now() - this.#backlog.since >= STEP_IN_MS
   }
 
-  /** Applies events until the lease is lost, or the database has another checkpoint than this process has left there. */
+  /** Applies events until the lease is lost, or until something else changes the checkpoint in the database. */
   async #follow(lease: ProjectionLease): Promise<void> {
     const tables = this.#tables
     const start = { after: tables.state.checkpoint }
@@ -159,10 +169,10 @@ export class Runner implements LeaseHolder {
       for (let batch = await this.#next(batches); batch; batch = await this.#next(batches)) {
         const { checkpoint, position, missed } = events
         if (missed > 0 && !this.#definition.partial) throw eventsExpired(this.#definition.name)
-        const hasNews = batch.length > 0 || missedBefore + missed !== lease.missed
+        const needsCommit = batch.length > 0 || missedBefore + missed !== lease.missed
         const wanted = withoutSystemEvents(batch, this.filters)
         this.#isLive = false
-        if (hasNews && !(await this.#commit(wanted, checkpoint))) return
+        if (needsCommit && !(await this.#commit(wanted, checkpoint))) return
         lease.missed = missedBefore + missed
         this.#isLive = events.live
         this.#advance(position, wanted.length)
@@ -174,12 +184,12 @@ export class Runner implements LeaseHolder {
     }
   }
 
-  /** Waits for the next batch. Returns undefined if this process cannot go on from its checkpoint. */
+  /** Waits for the next batch. Returns undefined if this process is no longer active, or its checkpoint is outdated. */
   async #next(batches: Batches): Promise<readonly RecordedEvent[] | undefined> {
     const next = batches.next()
-    let hasCome = false
+    let hasArrived = false
     const note = (): void => {
-      hasCome = true
+      hasArrived = true
       this.#wake?.()
     }
     next.then(note, note)
@@ -187,15 +197,15 @@ export class Runner implements LeaseHolder {
       const untilPollMs = this.#tables.checkedAt + POLL_MS - now()
       if (untilPollMs <= 0) {
         if (!(await this.#poll())) break
-      } else if (hasCome) return (await next).value
+      } else if (hasArrived) return (await next).value
       else await this.#sleep(untilPollMs)
     }
     return undefined
   }
 
   /**
-   * Checks that the database still has the checkpoint that this process left there. It also moves that past the events that did not
-   * match, which spares the database a write for each of them.
+   * Checks that the database still has the checkpoint that this process wrote. It also moves the checkpoint past the
+   * events that did not match, so that those cost one write per poll rather than one each.
    */
   async #poll(): Promise<boolean> {
     const tables = this.#tables
@@ -219,7 +229,10 @@ export class Runner implements LeaseHolder {
     this.#progress?.tell(applied, position)
   }
 
-  /** With a weak durability, a crash could otherwise take events from the log that the tables already have. */
+  /**
+   * Syncs the log before a commit. With a weak durability, a crash could otherwise lose events that the tables already
+   * have.
+   */
   async #syncUpTo(position: number): Promise<void> {
     const { session, writer, info } = this.#context
     if (position <= this.#synced || info.isNode) return
@@ -228,10 +241,10 @@ export class Runner implements LeaseHolder {
     this.#synced = newest
   }
 
-  /** Waits before the next attempt, or throws if there is to be none. */
+  /** Waits before the next attempt, or throws if the error must stop the projection. */
   async #backOff(error: unknown): Promise<void> {
     const tables = this.#tables
-    // The owner may be failing for the same reason, so a standby starts waiting anew.
+    // The owner may be failing for the same reason, so a standby restarts its wait before stepping in.
     this.#backlog = undefined
     if (tables.isClosing) return
     if (!(error instanceof TargetFailure)) {
@@ -245,7 +258,7 @@ export class Runner implements LeaseHolder {
         throw error
       return this.#sleep(POLL_MS)
     }
-    // At the start, a wrong password or a mistake in `reset` is the caller's to handle.
+    // During the start, errors such as a wrong password or a bug in `reset` reject the call of `projectInto()`.
     if (this.#noteBegun !== undefined && !error.isOutage) throw error.error
     this.#failures.add(error)
     this.#lease?.report()

@@ -12,7 +12,10 @@ import { hasPlaintext } from '../consumers/encrypted-errors.js'
 import { databaseClosed, diverged, eventsExpired, superseded } from './errors.js'
 import type { Definition } from './options.js'
 
-/** Wraps an error of the database or of the program's functions. Unlike the store's own errors, these are always retried. */
+/**
+ * Wraps an error from the database, or from `reset` or `apply`, to distinguish it from the store's own errors. Once the
+ * projection has started, these errors are always retried.
+ */
 export class TargetFailure {
   readonly error: unknown
   readonly isOutage: boolean
@@ -30,7 +33,7 @@ export class TargetFailure {
 }
 
 export class Tables {
-  /** What the database had at the last read or commit. */
+  /** The projection's row in the database, as of the last read or commit. */
   state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
   /** The time of that read or commit. */
   checkedAt = 0
@@ -58,7 +61,10 @@ export class Tables {
     return positionOf(this.state.checkpoint || -1)
   }
 
-  /** Returns a position that the checkpoint has yet to reach, or undefined if the tables have all matching events up to `asOf`. */
+  /**
+   * Returns a position that the checkpoint must still reach, or undefined if the tables have all matching events up to
+   * `asOf`.
+   */
   async firstMissing(asOf: number): Promise<number | undefined> {
     const { session } = this.#context
     const { filters, partial } = this.#definition
@@ -72,7 +78,10 @@ export class Tables {
       : undefined
   }
 
-  /** Reads the state, and first resets tables of a lower revision. Throws if this process must not use them. */
+  /**
+   * Reads the projection's row, and resets the tables first if they have a lower revision. Throws if they have a higher
+   * revision, or were built from another store.
+   */
   async refresh(): Promise<TargetState> {
     const { name, revision } = this.#definition
     const store = this.#context.info.id
@@ -81,11 +90,11 @@ export class Tables {
       if (saved.revision > revision) throw superseded(name, revision, saved.revision)
       if (saved.revision < revision) await this.#reset(saved)
       else if (saved.store !== store) throw diverged(name, saved, store)
-      else return this.#take(saved)
+      else return this.#setState(saved)
     }
   }
 
-  /** Applies events and moves the checkpoint. Returns false, and changes nothing, if another process has moved it first. */
+  /** Applies events and moves the checkpoint. Returns false, and changes nothing, if another process moved it first. */
   async commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
     try {
       return await this.#commit(events, checkpoint)
@@ -104,11 +113,11 @@ export class Tables {
   async #reset(saved: TargetState): Promise<void> {
     const { name, revision, filters, partial, reset } = this.#definition
     const { session, info } = this.#context
-    // Another process or node may have expired events a moment ago.
+    // Catch up first, because another process or node may have just expired events.
     await session.catchUp?.()
     await session.native.head()
     if (!partial && (await countMissed(session, filters, {})) > 0) throw eventsExpired(name)
-    // The checkpoint is left out, because a busy process of the old revision would always have moved it.
+    // Do not compare the checkpoint, because a busy process of the old revision would always have moved it.
     const expected = { id: saved.id, revision: saved.revision }
     await this.#transaction(
       expected,
@@ -120,8 +129,8 @@ export class Tables {
   }
 
   /**
-   * Commits the events that were recorded before a failing one, an append at a time, which also finds the append that a database
-   * refuses only at the commit. An append's events share their recorded time.
+   * After a failed batch, commits the events before the failing one, with one transaction per append. This also finds
+   * the append at fault if the database fails only at the commit. The events of an append have the same recorded time.
    */
   async #commitBefore(
     failed: RecordedEvent | undefined,
@@ -154,7 +163,7 @@ export class Tables {
       }
       throw failure
     }
-    this.#take(next)
+    this.#setState(next)
     return true
   }
 
@@ -168,6 +177,7 @@ export class Tables {
     )
   }
 
+  /** Runs the steps, but throws as soon as the projection is closing, which rolls the transaction back. */
   *#untilClosing(steps: Steps): Steps {
     while (!this.isClosing) {
       const step = steps.next()
@@ -177,6 +187,7 @@ export class Tables {
     throw projectionClosed()
   }
 
+  /** Calls the database, and wraps its errors in a `TargetFailure`. */
   async #call<T>(call: () => Promise<T>): Promise<T> {
     try {
       return await call()
@@ -186,7 +197,7 @@ export class Tables {
     }
   }
 
-  #take(state: TargetState): TargetState {
+  #setState(state: TargetState): TargetState {
     this.state = state
     this.checkedAt = now()
     this.#onChange()
