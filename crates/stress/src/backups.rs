@@ -1,4 +1,5 @@
-//! Cuts the power of a disk that backups go to, as [`crate::power_cut`] does with that of a store.
+//! Cuts the power of the disk that receives backups. After each cut it must hold either the previous
+//! backup or the new one, and the next backup must succeed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,25 +14,25 @@ use crate::check::verify;
 use crate::deletions::delete;
 use crate::disk::Disk;
 use crate::fate::Effort;
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
-use crate::promise::{Promise, Promised, Witness};
+use crate::promise::{Promise, Promises, Witness};
 use crate::values::states;
 use crate::workload::{Machine, Workload, root};
 
-/// Five events with it fill more than a segment.
+/// Five events with this payload fill more than a segment.
 static PAYLOAD: [u8; 300_000] = [7; 300_000];
 /// Name under which the recording notes the number of backups.
 const NAME: &str = "backup";
 
-/// Backs up a growing store, which is compacted now and then, once for each session, and cuts the power at every moment that matters.
-pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
+/// Backs up a growing store once per session, compacting it in every second one, and tries every cut.
+pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     let violation = |history: String, message: String, disk: &Disk| Violation {
         workload: workload.name,
         seed,
         history,
         message,
-        image: disk.seen(),
+        image: disk.visible(),
     };
     report.rounds += 1;
     let disk = Disk::default();
@@ -42,18 +43,18 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
             return report.violations.push(violation);
         }
     };
-    let mut numbers = Numbers::branch(seed, 1);
-    let mut picks = numbers.clone();
-    let mut also = || picks.percent(5);
-    disk.recording().cuts(&Promised::default(), &mut also, &mut |cut, moment| {
+    let mut rng = Rng::branch(seed, 1);
+    let mut picks = rng.clone();
+    let mut pick_extra = || picks.percent(5);
+    disk.recording().cuts(&Promises::default(), &mut pick_extra, &mut |cut, moment| {
         report.cuts += 1;
         let done = cut.promised.values.get(NAME).copied().unwrap_or(0) as usize;
         let expected = &events[done..events.len().min(done + 2)];
-        for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
+        for (disk, boot, what) in states(cut, moment, effort, &mut rng) {
             report.states += 1;
             let tried = catch_unwind(AssertUnwindSafe(|| {
                 let machine = Machine::new(seed, boot);
-                go_on(&store, &disk, &machine, expected)
+                check_and_back_up(&store, &disk, &machine, expected)
             }));
             if let Err(message) = tried.unwrap_or_else(|_| Err("a panic".to_owned())) {
                 let history = format!("cut at {}: {what}", cut.at);
@@ -63,7 +64,8 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
     });
 }
 
-/// Returns the store, and the number of events in each of its backups, after none at the beginning.
+/// Returns the store, and the number of events in each of its backups. The list begins with 0, for
+/// the time before the first backup.
 fn run(workload: &Workload, disk: &Disk) -> Result<(Store, Vec<u64>)> {
     let segment_max_bytes = workload.segment_max_bytes;
     let store = Store::memory(StoreOptions { segment_max_bytes, ..StoreOptions::default() })?;
@@ -101,7 +103,7 @@ fn note_events(store: &Store) -> Result<()> {
     let position = store.head()?;
     store.state().set(&[StateValue {
         kind: StateKind::Consumer,
-        name: "place",
+        name: "count",
         value: Some(&position.map_or(0, |position| position + 1).to_le_bytes()),
         depends_on: position,
     }])
@@ -112,37 +114,37 @@ fn back_up(store: &Store, disk: &Disk) -> Result<()> {
     store.backup_to(&fs, &root(), &Unobserved).map(|_| ())
 }
 
-/// Opens the backup after a cut, and makes the next one.
-fn go_on(
+/// Checks the backup that a cut has left, and that the next backup succeeds.
+fn check_and_back_up(
     store: &Store,
     disk: &Disk,
     machine: &Arc<Machine>,
     expected: &[u64],
 ) -> std::result::Result<(), String> {
-    let told = |error: Error| error.to_string();
+    let stringify = |error: Error| error.to_string();
     let open = || {
         let options = StoreOptions { read_only: true, ..StoreOptions::default() };
         Store::open_with(Arc::new(disk.clone()), Arc::<Machine>::clone(machine), root(), options)
     };
     match open() {
         Ok(backup) => {
-            let events = backup.head().map_err(told)?.map_or(0, |head| head + 1);
-            let is_whole = backup.damage().is_empty() && verify(&backup).map_err(told)?.ok;
+            let events = backup.head().map_err(stringify)?.map_or(0, |head| head + 1);
+            let is_whole = backup.damage().is_empty() && verify(&backup).map_err(stringify)?.ok;
             if !expected.contains(&events) || !is_whole {
                 return Err(format!("{events} events, not {expected:?}: {:?}", backup.damage()));
             }
-            let place = backup.state().get(StateKind::Consumer, "place").map_err(told)?;
-            if place != Some(events.to_le_bytes().to_vec()) {
-                return Err(format!("{events} events, and the state log of {place:?}"));
+            let count = backup.state().get(StateKind::Consumer, "count").map_err(stringify)?;
+            if count != Some(events.to_le_bytes().to_vec()) {
+                return Err(format!("{events} events, and the state log of {count:?}"));
             }
         }
         // The first backup has no manifest before it is complete.
         Err(_) if expected.contains(&0) => {}
-        Err(error) => return Err(told(error)),
+        Err(error) => return Err(stringify(error)),
     }
-    back_up(store, disk).map_err(told)?;
-    let events = open().and_then(|backup| backup.head()).map_err(told)?;
-    if events == store.head().map_err(told)? {
+    back_up(store, disk).map_err(stringify)?;
+    let events = open().and_then(|backup| backup.head()).map_err(stringify)?;
+    if events == store.head().map_err(stringify)? {
         Ok(())
     } else {
         Err(format!("{events:?} after the next"))

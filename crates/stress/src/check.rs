@@ -9,11 +9,11 @@ use tetralog_core::{
 
 use crate::disk::Image;
 use crate::history::{History, SubmittedEvent};
-use crate::numbers::Numbers;
-use crate::promise::Promised;
+use crate::rng::Rng;
+use crate::promise::Promises;
 
-/// The appends that a store has, each with its first position.
-pub type Found = BTreeMap<u64, u64>;
+/// The first position of each append in a store, by the append's number.
+pub type AppendPositions = BTreeMap<u64, u64>;
 
 type Verdict<T = ()> = std::result::Result<T, String>;
 
@@ -41,16 +41,16 @@ fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
 pub fn check(
     store: &Store,
     history: &History,
-    promised: &Promised,
-    numbers: &mut Numbers,
-) -> Verdict<(Vec<BatchEvent>, Found)> {
+    promised: &Promises,
+    rng: &mut Rng,
+) -> Verdict<(Vec<BatchEvent>, AppendPositions)> {
     ensure(store.damage().is_empty(), || format!("damage is reported: {:?}", store.damage()))?;
     let events = context("reading", read(store, Subject::All))?;
     let found = whole_appends(&events, history, promised)?;
-    kept(&events, &found, promised)?;
+    check_promises(&events, &found, promised)?;
     let report = context("verification", verify(store))?;
     ensure(report.ok, || format!("it does not verify: {:?}", report.damage))?;
-    indexes(store, &events, numbers)?;
+    check_indexes(store, &events, rng)?;
     Ok((events, found))
 }
 
@@ -64,10 +64,10 @@ pub fn verify(store: &Store) -> Result<VerifyReport> {
     }
 }
 
-/// Checks that every event was submitted and is among those of its append, and that positions
-/// and versions have no gaps.
-fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promised) -> Verdict<Found> {
-    let mut found = Found::new();
+/// Checks that every event was submitted, that every append is complete and contiguous, and that
+/// positions and versions have no gaps.
+fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promises) -> Verdict<AppendPositions> {
+    let mut found = AppendPositions::new();
     let mut versions: BTreeMap<&str, u64> = BTreeMap::new();
     let mut at = 0;
     while let Some(first) = events.get(at) {
@@ -77,11 +77,11 @@ fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promised) 
             format!("append {number} is there twice")
         })?;
         ensure(number >= promised.closed || promised.acknowledged.contains_key(&number), || {
-            format!("append {number} is there again, which a recovery had found missing")
+            format!("append {number} came back after a recovery had found it missing")
         })?;
         for own in &append.events {
             let event = events.get(at).ok_or_else(|| format!("append {number} is not whole"))?;
-            ensure(is(event, own), || format!("append {number} is mixed with something else"))?;
+            ensure(is_same_event(event, own), || format!("append {number} is mixed with something else"))?;
             ensure(event.position == at as u64, || format!("position {at} is {}", event.position))?;
             let next = versions.entry(&event.entity).or_default();
             ensure(event.version == *next, || format!("{} skips version {next}", event.entity))?;
@@ -96,7 +96,7 @@ fn append_of(event: &BatchEvent) -> Option<u64> {
     event.metadata.first_chunk().map(|number| u64::from_le_bytes(*number))
 }
 
-fn is(event: &BatchEvent, own: &SubmittedEvent) -> bool {
+fn is_same_event(event: &BatchEvent, own: &SubmittedEvent) -> bool {
     event.entity == own.entity
         && event.fact == own.fact
         && event.scope == own.scope
@@ -107,7 +107,7 @@ fn is(event: &BatchEvent, own: &SubmittedEvent) -> bool {
 }
 
 /// Checks that everything promised is there.
-fn kept(events: &[BatchEvent], found: &Found, promised: &Promised) -> Verdict {
+fn check_promises(events: &[BatchEvent], found: &AppendPositions, promised: &Promises) -> Verdict {
     for number in &promised.durable {
         ensure(found.contains_key(number), || {
             format!("append {number} was acknowledged and is gone")
@@ -115,7 +115,7 @@ fn kept(events: &[BatchEvent], found: &Found, promised: &Promised) -> Verdict {
     }
     for (number, position) in &promised.acknowledged {
         ensure(found.get(number).is_none_or(|found_at| found_at == position), || {
-            format!("append {number} was acknowledged at position {position} and stands elsewhere")
+            format!("append {number} was acknowledged at position {position} but is elsewhere")
         })?;
     }
     ensure(events.len() as u64 >= promised.below, || {
@@ -130,11 +130,11 @@ fn kept(events: &[BatchEvent], found: &Found, promised: &Promised) -> Verdict {
     Ok(())
 }
 
-/// Checks a sample of every kind of question that the indexes answer.
-fn indexes(store: &Store, events: &[BatchEvent], numbers: &mut Numbers) -> Verdict {
+/// Compares a sample of every kind of index lookup with a scan of the log.
+fn check_indexes(store: &Store, events: &[BatchEvent], rng: &mut Rng) -> Verdict {
     let positions = |events: &[BatchEvent]| events.iter().map(|e| e.position).collect::<Vec<_>>();
     let entities: BTreeSet<&str> = events.iter().map(|event| event.entity.as_str()).collect();
-    for entity in some(&entities, 4, numbers) {
+    for entity in sample(&entities, 4, rng) {
         let own = filtered(events, |event| event.entity == entity);
         let stream = context("a stream", read(store, Subject::Stream(entity.to_owned())))?;
         ensure(positions(&stream) == own, || format!("the stream of {entity} differs"))?;
@@ -149,7 +149,7 @@ fn indexes(store: &Store, events: &[BatchEvent], numbers: &mut Numbers) -> Verdi
         ensure(positions(&got) == wanted, || format!("{what} differs"))
     };
     let facts: BTreeSet<&str> = events.iter().map(|event| event.fact.as_str()).collect();
-    for fact in some(&facts, 2, numbers) {
+    for fact in sample(&facts, 2, rng) {
         let filter = Filter { fact: Some(vec![fact.into()]), ..Filter::default() };
         query(filter, filtered(events, |event| event.fact == fact))?;
     }
@@ -165,10 +165,10 @@ fn filtered(events: &[BatchEvent], matches: impl Fn(&BatchEvent) -> bool) -> Vec
     events.iter().filter(|event| matches(event)).map(|event| event.position).collect()
 }
 
-fn some<'a>(all: &BTreeSet<&'a str>, count: usize, numbers: &mut Numbers) -> Vec<&'a str> {
+fn sample<'a>(all: &BTreeSet<&'a str>, count: usize, rng: &mut Rng) -> Vec<&'a str> {
     let all: Vec<&str> = all.iter().copied().collect();
     let limit = all.len() as u64;
-    (0..count.min(all.len())).map(|_| all[numbers.below(limit) as usize]).collect()
+    (0..count.min(all.len())).map(|_| all[rng.below(limit) as usize]).collect()
 }
 
 /// The bytes of the segments and the manifest, without files of zeros.

@@ -1,6 +1,6 @@
-//! Cuts the power of a store that deletes events and compacts itself, as [`crate::values`] does with one
-//! that sets values. After each cut readers see what they saw after one of the calls, never something
-//! between. The next compaction completes an interrupted one, and the next opening removes its leftovers.
+//! Cuts the power of a store that deletes events and compacts. After each cut, readers must see the
+//! result of a whole call, never a state in between. The next compaction must complete an
+//! interrupted one, and the next opening must remove its leftover files.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -15,29 +15,29 @@ use tetralog_core::{
 use crate::check::{read, verify};
 use crate::disk::{Content, Disk};
 use crate::fate::Effort;
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
-use crate::promise::{Promise, Promised, Witness};
+use crate::promise::{Promise, Promises, Witness};
 use crate::values::states;
-use crate::workload::{Does, Machine, Workload, root};
+use crate::workload::{Activity, Machine, Workload, root};
 
 const ENTITIES: [&str; 3] = ["a", "b", "c"];
 /// Beginning of the payloads of the entity `a`.
 const SECRET: &[u8] = b"a secret";
 /// Bytes of a large payload. Four of them fill a segment.
 const LARGE_BYTES: usize = 300_000;
-/// The first steps of each session that compacts: it appends, deletes and compacts.
-const SURE: [u64; 3] = [4, 0, 6];
+/// The kinds of the first steps in a compacting session, so that it always appends, deletes and compacts.
+const FIRST_STEPS: [u64; 3] = [4, 0, 6];
 /// Beginning of the value that is set after each call of a store that is compacted.
 const VALUE: &str = "the value of call ";
-/// Name under which the number of finished calls is promised, and that value kept.
+/// Name of the promise that counts the finished calls, and of the value in the state log.
 const CALLS: &str = "calls";
 
 /// The positions that readers see, each with the length of its payload.
-type Seen = Vec<(u64, usize)>;
+type VisibleEvents = Vec<(u64, usize)>;
 
-/// Appends and deletes, and cuts the power at every moment that matters.
-pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
+/// Appends and deletes, and cuts the power before every sync.
+pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     report.rounds += 1;
     let effort = Effort { states: effort.states.min(workload.scale.states_max), ..effort };
     let disk = Disk::default();
@@ -46,14 +46,14 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
         seed,
         history,
         message,
-        image: disk.seen(),
+        image: disk.visible(),
     };
-    let mut numbers = Numbers::branch(seed, 1);
-    let mut shown = vec![Seen::new()];
+    let mut rng = Rng::branch(seed, 1);
+    let mut shown = vec![VisibleEvents::new()];
     for _ in 0..workload.sessions {
         let ran = workload
             .open(&disk, &Machine::new(seed, 0))
-            .and_then(|store| run(&store, &disk, workload, &mut shown, &mut numbers));
+            .and_then(|store| run(&store, &disk, workload, &mut shown, &mut rng));
         if let Err(error) = ran {
             return report.violations.push(violation("no cut".into(), error.to_string(), &disk));
         }
@@ -62,28 +62,28 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         has_ending(path, "seg") && name.contains('.')
     };
-    if workload.does == Does::Compacts && !disk.seen().files().any(|(path, _)| is_rewritten(path)) {
-        let message = "no segment was written again".to_owned();
+    if workload.activity == Activity::Compacts && !disk.visible().files().any(|(path, _)| is_rewritten(path)) {
+        let message = "no segment was rewritten".to_owned();
         return report.violations.push(violation("no cut".into(), message, &disk));
     }
-    let mut picks = numbers.clone();
-    let mut also = || picks.percent(5);
-    disk.recording().cuts(&Promised::default(), &mut also, &mut |cut, moment| {
-        if !numbers.percent(workload.scale.moments_percent) {
+    let mut picks = rng.clone();
+    let mut pick_extra = || picks.percent(5);
+    disk.recording().cuts(&Promises::default(), &mut pick_extra, &mut |cut, moment| {
+        if !rng.percent(workload.scale.moments_percent) {
             return;
         }
         report.cuts += 1;
-        for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
+        for (disk, boot, what) in states(cut, moment, effort, &mut rng) {
             report.states += 1;
             let done = cut.promised.values.get(CALLS).copied().unwrap_or(0) as usize;
             let possible = &shown[done..shown.len().min(done + 2)];
             let tried = catch_unwind(AssertUnwindSafe(|| {
                 let machine = Machine::new(seed, boot);
-                if workload.does == Does::Compacts {
-                    look(workload, &disk, &machine, possible, done)?;
+                if workload.activity == Activity::Compacts {
+                    check_read_only(workload, &disk, &machine, possible, done)?;
                 }
-                go_on(&|| workload.open(&disk, &machine), possible)?;
-                if workload.does == Does::Compacts {
+                check_and_delete(&|| workload.open(&disk, &machine), possible)?;
+                if workload.activity == Activity::Compacts {
                     compact(&disk, &|| workload.open(&disk, &machine), done)?;
                 }
                 Ok(())
@@ -103,15 +103,15 @@ fn run(
     store: &Store,
     disk: &Disk,
     workload: &Workload,
-    shown: &mut Vec<Seen>,
-    numbers: &mut Numbers,
+    shown: &mut Vec<VisibleEvents>,
+    rng: &mut Rng,
 ) -> Result<()> {
     let mut deleted = None;
-    let compacts = workload.does == Does::Compacts;
+    let compacts = workload.activity == Activity::Compacts;
     for step in 0..workload.steps {
-        let mut entity = ENTITIES[numbers.below(ENTITIES.len() as u64) as usize];
-        let mut kind = numbers.below(if compacts { 9 } else { 6 });
-        if let (true, Some(first)) = (compacts, SURE.get(step as usize)) {
+        let mut entity = ENTITIES[rng.below(ENTITIES.len() as u64) as usize];
+        let mut kind = rng.below(if compacts { 9 } else { 6 });
+        if let (true, Some(first)) = (compacts, FIRST_STEPS.get(step as usize)) {
             (entity, kind) = ("a", *first);
         }
         match (kind, deleted) {
@@ -165,7 +165,7 @@ pub fn delete(store: &Store, entity: &str, removal: &Removal) -> Result<Deleted>
     store.delete(&events, removal, append.finish())
 }
 
-fn visible(store: &Store) -> Result<Seen> {
+fn visible(store: &Store) -> Result<VisibleEvents> {
     Ok(read(store, Subject::All)?
         .iter()
         .map(|event| (event.position, event.payload.len()))
@@ -176,13 +176,13 @@ fn has_ending(path: &Path, ending: &str) -> bool {
     path.extension().is_some_and(|own| own == ending)
 }
 
-fn told<T>(result: Result<T>) -> std::result::Result<T, String> {
+fn stringify<T>(result: Result<T>) -> std::result::Result<T, String> {
     result.map_err(|error| error.to_string())
 }
 
 /// Checks what a store shows after a cut.
-fn check(store: &Store, possible: &[Seen]) -> std::result::Result<(), String> {
-    let found = told(visible(store))?;
+fn check(store: &Store, possible: &[VisibleEvents]) -> std::result::Result<(), String> {
+    let found = stringify(visible(store))?;
     if possible.contains(&found) {
         Ok(())
     } else {
@@ -193,7 +193,7 @@ fn check(store: &Store, possible: &[Seen]) -> std::result::Result<(), String> {
 /// Checks that the number of the last finished call, or of the one after it, is kept as a value.
 /// Returns the value.
 fn check_value(store: &Store, done: usize) -> std::result::Result<Vec<u8>, String> {
-    let found = told(store.state().get(StateKind::Meta, CALLS))?.unwrap_or_default();
+    let found = stringify(store.state().get(StateKind::Meta, CALLS))?.unwrap_or_default();
     let is_kept = |call: usize| found == format!("{VALUE}{call}").as_bytes();
     if is_kept(done) || is_kept(done + 1) || done == 0 && found.is_empty() {
         Ok(found)
@@ -203,33 +203,33 @@ fn check_value(store: &Store, done: usize) -> std::result::Result<Vec<u8>, Strin
 }
 
 /// Opens the store after a cut for reading only, and checks what it shows.
-fn look(
+fn check_read_only(
     workload: &Workload,
     disk: &Disk,
     machine: &Arc<Machine>,
-    possible: &[Seen],
+    possible: &[VisibleEvents],
     done: usize,
 ) -> std::result::Result<(), String> {
     let options = StoreOptions { read_only: true, ..workload.options() };
     let (fs, host) = (Arc::new(disk.clone()), Arc::<Machine>::clone(machine));
     match Store::open_with(fs, host, root(), options) {
         Ok(store) => check(&store, possible).and_then(|()| check_value(&store, done).map(drop)),
-        // The store is not made yet.
+        // The cut came before the store was created.
         Err(_) if possible.iter().any(Vec::is_empty) => Ok(()),
-        Err(error) => told(Err(error)),
+        Err(error) => stringify(Err(error)),
     }
 }
 
 /// Opens the store after a cut, checks what it shows, and deletes more.
-fn go_on(open: &dyn Fn() -> Result<Store>, possible: &[Seen]) -> std::result::Result<(), String> {
-    let store = told(open())?;
+fn check_and_delete(open: &dyn Fn() -> Result<Store>, possible: &[VisibleEvents]) -> std::result::Result<(), String> {
+    let store = stringify(open())?;
     check(&store, possible)?;
-    told(delete(&store, "a", &Removal::Delete))?;
-    let before = told(visible(&store))?;
-    told(store.close())?;
-    let store = told(open())?;
-    let after = told(visible(&store))?;
-    told(store.close())?;
+    stringify(delete(&store, "a", &Removal::Delete))?;
+    let before = stringify(visible(&store))?;
+    stringify(store.close())?;
+    let store = stringify(open())?;
+    let after = stringify(visible(&store))?;
+    stringify(store.close())?;
     if after == before { Ok(()) } else { Err(format!("{before:?} became {after:?}")) }
 }
 
@@ -240,30 +240,30 @@ fn compact(
     open: &dyn Fn() -> Result<Store>,
     done: usize,
 ) -> std::result::Result<(), String> {
-    let store = told(open())?;
+    let store = stringify(open())?;
     let value = check_value(&store, done)?;
-    let before = told(visible(&store))?;
-    told(store.compact(Compaction::All, false, &Unobserved))?;
-    let again = told(store.compact(Compaction::All, false, &Unobserved))?;
+    let before = stringify(visible(&store))?;
+    stringify(store.compact(Compaction::All, false, &Unobserved))?;
+    let again = stringify(store.compact(Compaction::All, false, &Unobserved))?;
     if again.events > 0 {
         return Err(format!("a second compaction removes {} events", again.events));
     }
     let event = NewEvent { entity: "a", fact: "happened", ..NewEvent::default() };
-    told(store.append(&[event], &AppendOptions::default()))?;
-    told(store.close())?;
-    let store = told(open())?;
-    let mut after = told(visible(&store))?;
+    stringify(store.append(&[event], &AppendOptions::default()))?;
+    stringify(store.close())?;
+    let store = stringify(open())?;
+    let mut after = stringify(visible(&store))?;
     after.pop();
-    let report = told(verify(&store))?;
+    let report = stringify(verify(&store))?;
     if after != before || !report.ok || !store.damage().is_empty() {
         return Err(format!("a compaction changes {before:?} to {after:?}: {:?}", report.damage));
     }
     if check_value(&store, done)? != value {
         return Err("a compaction changes a value".to_owned());
     }
-    told(store.close())?;
-    let image = disk.seen();
-    let mut numbers = Vec::new();
+    stringify(store.close())?;
+    let image = disk.visible();
+    let mut segments = Vec::new();
     for (path, inode) in image.files() {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let bytes = image.content(inode).map(Content::bytes).unwrap_or_default();
@@ -271,17 +271,17 @@ fn compact(
         if memmem::find(&bytes, SECRET).is_some()
             || memmem::find_iter(&bytes, VALUE).any(is_outdated)
         {
-            return Err(format!("{name} has what was deleted"));
+            return Err(format!("{name} still contains deleted data"));
         }
         if has_ending(path, "seg") {
-            numbers.push(path.with_file_name(name.split('.').next().unwrap_or_default()));
+            segments.push(path.with_file_name(name.split('.').next().unwrap_or_default()));
         }
         let is_segment = path.parent().is_some_and(|parent| parent.ends_with("segments"));
         if is_segment && has_ending(path, "tmp") {
             return Err(format!("{name} is left"));
         }
     }
-    let count = numbers.len();
-    numbers.dedup();
-    if numbers.len() == count { Ok(()) } else { Err("a segment has two files".to_owned()) }
+    let count = segments.len();
+    segments.dedup();
+    if segments.len() == count { Ok(()) } else { Err("a segment has two files".to_owned()) }
 }

@@ -1,17 +1,18 @@
-//! Finds the states that a power cut can leave, by the fate of each pending change.
+//! Lists the states in which a power cut can leave the disk. Each change that was not yet synced has
+//! one of three fates: it is dropped, kept, or torn so that only a part of it is kept.
 
 use std::ops::Range;
 
-use crate::disk::{Cut, Effect, Image, Pending, Standing};
-use crate::numbers::Numbers;
+use crate::disk::{Cut, Effect, Image, Pending, SyncState};
+use crate::rng::Rng;
 
 /// Bytes that a disk writes as a whole or not at all.
 const SECTOR: u64 = 512;
 /// Bytes that a processor stores at once.
 const WORD: u64 = 8;
-/// Most changes of the log for which all subsets are tried.
+/// Up to this number of pending changes to the log, every subset of them is tried.
 const EXHAUSTIVE_MAX: usize = 8;
-/// Most changes that are tried of a page that is overwritten again and again.
+/// Of a page that is overwritten repeatedly, at most this many versions are tried.
 const VERSIONS_MAX: usize = 3;
 
 /// The fate of a change.
@@ -40,7 +41,7 @@ type Slot = Vec<usize>;
 /// The effort spent on a cut.
 #[derive(Debug, Clone, Copy)]
 pub struct Effort {
-    /// Most states to try.
+    /// The maximum number of states to try.
     pub states: usize,
     /// Whether to try all subsets if there are few changes.
     pub exhaustive: bool,
@@ -57,11 +58,11 @@ pub struct States<'a> {
 }
 
 impl<'a> States<'a> {
-    /// Finds the changes whose fate is open after a cut.
+    /// Collects the changes that the cut may or may not have left on the disk.
     pub fn of(cut: &'a Cut) -> Self {
         let (mut log, mut derived) = (Vec::<Slot>::new(), Vec::new());
         for (nth, pending) in cut.pending.iter().enumerate() {
-            if pending.standing == Standing::Durable {
+            if pending.sync_state == SyncState::Durable {
                 continue;
             }
             if is_derived(pending) {
@@ -84,15 +85,15 @@ impl<'a> States<'a> {
     pub fn visit(
         &mut self,
         effort: Effort,
-        numbers: &mut Numbers,
+        rng: &mut Rng,
         visit: &mut dyn FnMut(Image, &str),
     ) {
         let mut chosen = if self.complete && effort.exhaustive {
-            let mut subsets = self.subsets(numbers);
-            subsets.extend(self.tears(numbers));
+            let mut subsets = self.subsets(rng);
+            subsets.extend(self.tears(rng));
             subsets
         } else {
-            (0..effort.states).map(|_| self.sample(numbers)).collect()
+            (0..effort.states).map(|_| self.sample(rng)).collect()
         };
         // Two states are always tried: without any change, and with all of them.
         chosen.insert(0, vec![Fate::Dropped; self.cut.pending.len()]);
@@ -100,25 +101,25 @@ impl<'a> States<'a> {
         if chosen.len() > effort.states {
             self.complete = false;
             while chosen.len() > effort.states {
-                let nth = 2 + numbers.below(chosen.len() as u64 - 2) as usize;
+                let nth = 2 + rng.below(chosen.len() as u64 - 2) as usize;
                 chosen.swap_remove(nth);
             }
         }
         for (nth, mut fates) in chosen.into_iter().enumerate() {
             if nth >= 2 {
-                self.choose_derived(&mut fates, numbers);
+                self.choose_derived(&mut fates, rng);
             }
             visit(self.build(&fates), &self.describe(&fates));
         }
     }
 
     /// Every subset of the log's changes.
-    fn subsets(&self, numbers: &mut Numbers) -> Vec<Vec<Fate>> {
+    fn subsets(&self, rng: &mut Rng) -> Vec<Vec<Fate>> {
         let mut all = vec![vec![Fate::Dropped; self.cut.pending.len()]];
         for slot in &self.log {
             let mut versions: Vec<usize> = slot.clone();
             while versions.len() > VERSIONS_MAX {
-                versions.remove(1 + numbers.below(versions.len() as u64 - 2) as usize);
+                versions.remove(1 + rng.below(versions.len() as u64 - 2) as usize);
             }
             let with = |fates: &Vec<Fate>, version: usize| {
                 let mut fates = fates.clone();
@@ -136,7 +137,7 @@ impl<'a> States<'a> {
 
     /// States in which one change of the log is torn, while all, none or half of the others are
     /// kept.
-    fn tears(&self, numbers: &mut Numbers) -> Vec<Vec<Fate>> {
+    fn tears(&self, rng: &mut Rng) -> Vec<Vec<Fate>> {
         let mut all = Vec::new();
         for torn in self.log.iter().filter_map(|slot| slot.last().copied()) {
             if tearable(&self.cut.pending[torn]).is_none() {
@@ -144,8 +145,8 @@ impl<'a> States<'a> {
             }
             for percent in [0, 50, 100] {
                 for _ in 0..3 {
-                    let mut fates = self.sample_with(percent, 0, numbers);
-                    fates[torn] = tear(&self.cut.pending[torn], numbers);
+                    let mut fates = self.sample_with(percent, 0, rng);
+                    fates[torn] = tear(&self.cut.pending[torn], rng);
                     all.push(fates);
                 }
             }
@@ -153,30 +154,30 @@ impl<'a> States<'a> {
         all
     }
 
-    fn sample(&self, numbers: &mut Numbers) -> Vec<Fate> {
-        let percent = [2, 20, 50, 80, 98][numbers.below(5) as usize];
-        let torn = [0, 10, 50][numbers.below(3) as usize];
-        self.sample_with(percent, torn, numbers)
+    fn sample(&self, rng: &mut Rng) -> Vec<Fate> {
+        let percent = [2, 20, 50, 80, 98][rng.below(5) as usize];
+        let torn = [0, 10, 50][rng.below(3) as usize];
+        self.sample_with(percent, torn, rng)
     }
 
-    fn sample_with(&self, kept: u64, torn: u64, numbers: &mut Numbers) -> Vec<Fate> {
+    fn sample_with(&self, kept: u64, torn: u64, rng: &mut Rng) -> Vec<Fate> {
         let mut fates = vec![Fate::Dropped; self.cut.pending.len()];
         for slot in &self.log {
-            if numbers.percent(kept) {
-                let version = slot[numbers.below(slot.len() as u64) as usize];
-                let tears = numbers.percent(torn);
+            if rng.percent(kept) {
+                let version = slot[rng.below(slot.len() as u64) as usize];
+                let tears = rng.percent(torn);
                 let pending = &self.cut.pending[version];
-                fates[version] = if tears { tear(pending, numbers) } else { Fate::Kept };
+                fates[version] = if tears { tear(pending, rng) } else { Fate::Kept };
             }
         }
         fates
     }
 
-    fn choose_derived(&self, fates: &mut [Fate], numbers: &mut Numbers) {
-        let (kept, torn) = ([0, 50, 95, 100][numbers.below(4) as usize], numbers.below(2) * 10);
+    fn choose_derived(&self, fates: &mut [Fate], rng: &mut Rng) {
+        let (kept, torn) = ([0, 50, 95, 100][rng.below(4) as usize], rng.below(2) * 10);
         for nth in &self.derived {
-            fates[*nth] = match numbers.percent(kept) {
-                true if numbers.percent(torn) => tear(&self.cut.pending[*nth], numbers),
+            fates[*nth] = match rng.percent(kept) {
+                true if rng.percent(torn) => tear(&self.cut.pending[*nth], rng),
                 true => Fate::Kept,
                 false => Fate::Dropped,
             };
@@ -187,7 +188,7 @@ impl<'a> States<'a> {
         let mut image = self.cut.image.clone();
         for (pending, fate) in self.cut.pending.iter().zip(fates) {
             match fate {
-                Fate::Dropped if pending.standing != Standing::Durable => {}
+                Fate::Dropped if pending.sync_state != SyncState::Durable => {}
                 Fate::Dropped | Fate::Kept => image.apply(&pending.effect),
                 Fate::Torn(tear) => tear.apply(&pending.effect, &mut image),
             }
@@ -249,14 +250,14 @@ fn tearable(pending: &Pending) -> Option<(Range<u64>, u64)> {
     }
 }
 
-fn tear(pending: &Pending, numbers: &mut Numbers) -> Fate {
+fn tear(pending: &Pending, rng: &mut Rng) -> Fate {
     let Some((range, unit)) = tearable(pending) else { return Fate::Kept };
     let (first, last) = (range.start / unit + 1, (range.end - 1) / unit);
-    let at = (first + numbers.below(last - first + 1)) * unit;
-    Fate::Torn(match numbers.below(3) {
+    let at = (first + rng.below(last - first + 1)) * unit;
+    Fate::Torn(match rng.below(3) {
         0 => Tear::Before(at),
         1 => Tear::After(at),
-        _ => Tear::Sectors(numbers.any()),
+        _ => Tear::Sectors(rng.next_u64()),
     })
 }
 
@@ -273,10 +274,10 @@ impl Tear {
             Self::Before(at) => keep(*offset..*at),
             Self::After(at) => keep(*at..end),
             Self::Sectors(seed) => {
-                let mut numbers = Numbers::new(*seed);
+                let mut rng = Rng::new(*seed);
                 for sector in offset / SECTOR..end.div_ceil(SECTOR) {
                     let range = (*offset).max(sector * SECTOR)..end.min((sector + 1) * SECTOR);
-                    if numbers.percent(50) {
+                    if rng.percent(50) {
                         keep(range);
                     }
                 }

@@ -1,10 +1,10 @@
-//! Plans the appends to a store, and remembers all that were submitted, whatever became of them.
+//! Plans the appends to a store, and remembers every submitted one, whether or not it was stored.
 
 use std::ops::Range;
 
 use tetralog_core::{AppendOptions, Durability, Expected, MetadataKind, NewEvent};
 
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 
 /// The kind of appends that a workload makes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,24 +71,24 @@ impl Append {
     /// Creates the append with this number. All its events contain the number, so that they can be
     /// distinguished from others.
     fn of(seed: u64, number: u64, style: Style) -> Self {
-        let mut numbers = Numbers::branch(seed, number << 3 | style as u64);
+        let mut rng = Rng::branch(seed, number << 3 | style as u64);
         let count = match style {
-            Style::Unique => 1 + numbers.below(3),
-            Style::Mixed => 1 + numbers.below(6),
+            Style::Unique => 1 + rng.below(3),
+            Style::Mixed => 1 + rng.below(6),
             Style::Large => 1,
             Style::Bulk => 300,
-            Style::Tiny => 4_000 + numbers.below(12_000),
+            Style::Tiny => 4_000 + rng.below(12_000),
         };
         let ids = match style {
             Style::Unique | Style::Large => false,
-            Style::Mixed | Style::Bulk | Style::Tiny => numbers.percent(60),
+            Style::Mixed | Style::Bulk | Style::Tiny => rng.percent(60),
         };
-        let event = |nth| Self::event(&mut numbers, (number, nth, count), style, ids);
+        let event = |nth| Self::event(&mut rng, (number, nth, count), style, ids);
         Self { events: (0..count).map(event).collect(), expected: None, durability: None }
     }
 
     fn event(
-        numbers: &mut Numbers,
+        rng: &mut Rng,
         (number, nth, count): (u64, u64, u64),
         style: Style,
         ids: bool,
@@ -98,8 +98,8 @@ impl Append {
         metadata[8..12].copy_from_slice(&(nth as u32).to_le_bytes());
         metadata[12..].copy_from_slice(&(count as u32).to_le_bytes());
         let mut own = SubmittedEvent {
-            entity: format!("entity:{}", numbers.below(6)),
-            fact: format!("fact:{}", numbers.below(4)),
+            entity: format!("entity:{}", rng.below(6)),
+            fact: format!("fact:{}", rng.below(4)),
             scope: String::new(),
             tags: Vec::new(),
             metadata,
@@ -108,22 +108,22 @@ impl Append {
         };
         match style {
             Style::Unique => {
-                own.entity = format!("unique:{:016x}", numbers.any());
-                own.fact = format!("happened:{:016x}", numbers.any());
+                own.entity = format!("unique:{:016x}", rng.next_u64());
+                own.fact = format!("happened:{:016x}", rng.next_u64());
             }
             Style::Mixed => {
-                own.scope = format!("org:{}/team:{}", numbers.below(2), numbers.below(3));
-                let tagged = (0..3).filter(|_| numbers.percent(50));
+                own.scope = format!("org:{}/team:{}", rng.below(2), rng.below(3));
+                let tagged = (0..3).filter(|_| rng.percent(50));
                 own.tags = tagged.map(|tag| format!("tag:{tag}")).collect();
-                own.payload = vec![number as u8; numbers.below(3000) as usize];
+                own.payload = vec![number as u8; rng.below(3000) as usize];
             }
             Style::Large => {
-                own.entity = format!("large:{}", numbers.below(6));
-                let length = 200_000 + numbers.below(150_000);
+                own.entity = format!("large:{}", rng.below(6));
+                let length = 200_000 + rng.below(150_000);
                 own.payload = vec![number as u8 | 1; length as usize];
             }
-            Style::Bulk => own.entity = format!("bulk:{}", numbers.below(50)),
-            Style::Tiny => own.entity = format!("tiny:{}", numbers.below(5000)),
+            Style::Bulk => own.entity = format!("bulk:{}", rng.below(50)),
+            Style::Tiny => own.entity = format!("tiny:{}", rng.below(5000)),
         }
         own.id = ids.then(|| id_of(number, nth));
         own
@@ -160,8 +160,7 @@ pub enum Step {
 }
 
 impl History {
-    /// Creates a history without the appends before `number`, which are of no interest to its
-    /// reader.
+    /// Creates a history with empty placeholders for the appends before `number`.
     pub fn starting_at(number: u64) -> Self {
         let none = Append { events: Vec::new(), expected: None, durability: None };
         Self(vec![none; number as usize])
@@ -173,12 +172,12 @@ impl History {
     }
 
     /// Plans the next step.
-    pub fn plan(&mut self, styles: &[(Style, u64)], seed: u64, numbers: &mut Numbers) -> Step {
-        match numbers.below(10) {
-            0..5 => Step::Append(self.plan_append(styles, seed, numbers)),
+    pub fn plan(&mut self, styles: &[(Style, u64)], seed: u64, rng: &mut Rng) -> Step {
+        match rng.below(10) {
+            0..5 => Step::Append(self.plan_append(styles, seed, rng)),
             5..9 => {
-                let submissions = 1 + numbers.below(4);
-                let plan = |_| self.plan_submission(styles, seed, numbers);
+                let submissions = 1 + rng.below(4);
+                let plan = |_| self.plan_submission(styles, seed, rng);
                 Step::Submit((0..submissions).map(plan).collect())
             }
             _ => Step::Sync,
@@ -190,12 +189,12 @@ impl History {
         &mut self,
         styles: &[(Style, u64)],
         seed: u64,
-        numbers: &mut Numbers,
+        rng: &mut Rng,
     ) -> Range<u64> {
         let first = self.next_number();
-        for _ in 0..=numbers.below(3) {
-            let number = self.plan_append(styles, seed, numbers);
-            if numbers.percent(40) {
+        for _ in 0..=rng.below(3) {
+            let number = self.plan_append(styles, seed, rng);
+            if rng.percent(40) {
                 self.contend(number as usize);
             }
         }
@@ -206,17 +205,17 @@ impl History {
         &mut self,
         styles: &[(Style, u64)],
         seed: u64,
-        numbers: &mut Numbers,
+        rng: &mut Rng,
     ) -> u64 {
         let number = self.next_number();
-        let mut pick = numbers.below(styles.iter().map(|(_, weight)| weight).sum());
+        let mut pick = rng.below(styles.iter().map(|(_, weight)| weight).sum());
         let style = styles.iter().find(|(_, weight)| {
             let found = pick < *weight;
             pick = pick.saturating_sub(*weight);
             found
         });
         let mut append = Append::of(seed, number, style.map_or(Style::Unique, |one| one.0));
-        if numbers.percent(10) {
+        if rng.percent(10) {
             append.durability = Some(Durability::Sync);
         }
         self.0.push(append);

@@ -1,11 +1,11 @@
-//! The promises of an engine that a power cut must not break.
+//! The engine's promises: what it has told its callers, and a power cut must not undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use tetralog_core::Error;
 
-/// A promise.
+/// Something that the engine reported, which must remain true after a crash.
 #[derive(Debug, Clone)]
 pub enum Promise {
     /// An append was acknowledged.
@@ -28,7 +28,7 @@ pub enum Promise {
         /// Its version.
         version: u64,
     },
-    /// A recovery has shown these appends. They stay, and no other earlier append comes back.
+    /// A recovery found these appends. They must stay, and no other earlier append may come back.
     Settled {
         /// The appends, each with its first position.
         found: BTreeMap<u64, u64>,
@@ -46,18 +46,18 @@ pub enum Promise {
     },
 }
 
-/// Is called for each promise of an engine, at the moment when it is made.
+/// Records each promise of an engine at the moment when it is made.
 pub trait Witness: Send + Sync + Debug {
-    /// Is called for a promise.
+    /// Records a promise.
     fn promise(&self, promise: Promise);
 
-    /// Is called when an append has failed, or a sync if there is no number.
+    /// Records a failed append, or another failure if there is no number.
     fn failed(&self, _append: Option<u64>, _error: &Error) {}
 }
 
 /// All promises up to a moment.
 #[derive(Debug, Clone, Default)]
-pub struct Promised {
+pub struct Promises {
     /// Positions of acknowledged appends, by number.
     pub acknowledged: BTreeMap<u64, u64>,
     /// Numbers of the appends that are durable.
@@ -74,7 +74,7 @@ pub struct Promised {
     pub values: BTreeMap<String, u64>,
 }
 
-impl Promised {
+impl Promises {
     /// Adds a promise.
     pub fn add(&mut self, promise: &Promise) {
         match promise {

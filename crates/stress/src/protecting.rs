@@ -1,5 +1,5 @@
-//! Cuts the power of a store while it is protected and then given a new key, as [`crate::backups`] does during
-//! backups. After each cut the same calls do the rest, and nothing is lost.
+//! Cuts the power of a store while it is being protected, and while its key is rotated. After each
+//! cut, repeating the calls must finish the work, and nothing may be lost.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -14,29 +14,29 @@ use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::disk::Disk;
 use crate::fate::Effort;
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
-use crate::promise::{Promise, Promised, Witness};
+use crate::promise::{Promise, Promises, Witness};
 use crate::values::states;
 use crate::workload::{Machine, Workload, ring, root};
 
 /// Name of the store's value, and the name under which the recording notes that the store is protected.
 const NAME: &str = "protected";
 
-/// Protects a store, changes its key, and cuts the power at every moment that matters.
-pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
+/// Protects a store, changes its key, and cuts the power before every sync.
+pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     let violation = |history: String, message: String, disk: &Disk| Violation {
         workload: workload.name,
         seed,
         history,
         message,
-        image: disk.seen(),
+        image: disk.visible(),
     };
     report.rounds += 1;
     let effort = Effort { states: effort.states.min(workload.scale.states_max), ..effort };
     let plain = Disk::default();
     let filled = fill(workload, &plain, seed);
-    let disk = Disk::holding(plain.seen());
+    let disk = Disk::from_image(plain.visible());
     let events =
         match filled.and_then(|events| run(&disk, Machine::new(seed, 1), false).map(|()| events)) {
             Ok(events) => events,
@@ -48,20 +48,20 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
                 ));
             }
         };
-    let mut numbers = Numbers::branch(seed, 1);
-    let mut picks = numbers.clone();
-    disk.recording().cuts(&Promised::default(), &mut || picks.percent(5), &mut |cut, moment| {
-        if !numbers.percent(workload.scale.moments_percent) {
+    let mut rng = Rng::branch(seed, 1);
+    let mut picks = rng.clone();
+    disk.recording().cuts(&Promises::default(), &mut || picks.percent(5), &mut |cut, moment| {
+        if !rng.percent(workload.scale.moments_percent) {
             return;
         }
         report.cuts += 1;
-        for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
+        for (disk, boot, what) in states(cut, moment, effort, &mut rng) {
             report.states += 1;
             let tried = catch_unwind(AssertUnwindSafe(|| {
                 let machine = Machine::new(seed + 1, 1 + boot);
                 let is_protected = cut.promised.values.contains_key(NAME);
                 match run(&disk, Arc::clone(&machine), is_protected)
-                    .and_then(|()| has(&disk, machine, &events))
+                    .and_then(|()| is_intact(&disk, machine, &events))
                 {
                     Ok(true) => Ok(()),
                     Ok(false) => Err("the store differs".to_owned()),
@@ -127,7 +127,7 @@ fn run(disk: &Disk, machine: Arc<Machine>, is_protected: bool) -> Result<()> {
 }
 
 /// Whether the store has these events and its value, with MACs under the new key alone.
-fn has(disk: &Disk, machine: Arc<Machine>, events: &[BatchEvent]) -> Result<bool> {
+fn is_intact(disk: &Disk, machine: Arc<Machine>, events: &[BatchEvent]) -> Result<bool> {
     let store = open(disk, machine, ring(2, &[]))?;
     let report = verify(&store)?;
     let is_whole = report.ok

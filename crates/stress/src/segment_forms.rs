@@ -1,5 +1,5 @@
 //! Cuts the power of a store while its segments are compressed or become cold, and while a compaction replaces such
-//! segments. After each cut the store has the same events, and the same calls do the rest.
+//! segments. After each cut the store must have the same events, and repeating the calls must finish the work.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,16 +17,16 @@ use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::disk::{Disk, Image};
 use crate::fate::Effort;
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
-use crate::promise::Promised;
+use crate::promise::Promises;
 use crate::values::states;
-use crate::workload::{Does, Machine, Workload, root};
+use crate::workload::{Activity, Machine, Workload, root};
 
 /// The payload of the deleted events.
 const SECRET: &[u8] = b"a secret that a compaction purges";
 
-/// A bucket, which no power cut reaches. The key of an object is its index.
+/// A bucket in memory, which power cuts do not affect. The key of an object is its index.
 #[derive(Debug, Default)]
 struct Objects(Mutex<Vec<Vec<u8>>>);
 
@@ -52,20 +52,20 @@ impl Objects {
     }
 }
 
-/// Changes the form of a store's segments and compacts it, and cuts the power at every moment that matters.
-pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
+/// Changes the form of a store's segments and compacts it, and cuts the power before every sync.
+pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     let violation = |history: String, message: String, disk: &Disk| Violation {
         workload: workload.name,
         seed,
         history,
         message,
-        image: disk.seen(),
+        image: disk.visible(),
     };
     report.rounds += 1;
     let effort = Effort { states: effort.states.min(workload.scale.states_max), ..effort };
     let (plain, objects) = (Disk::default(), Arc::default());
     let filled = fill(workload, &plain, seed);
-    let disk = Disk::holding(plain.seen());
+    let disk = Disk::from_image(plain.visible());
     let recorded = filled.map_err(|error| error.to_string()).and_then(|events| {
         finish(workload, &disk, &Machine::new(seed, 1), &objects, &events).map(|()| events)
     });
@@ -75,11 +75,11 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
             return report.violations.push(violation("no cut".to_owned(), message, &disk));
         }
     };
-    let mut numbers = Numbers::branch(seed, 1);
-    let mut picks = numbers.clone();
-    disk.recording().cuts(&Promised::default(), &mut || picks.percent(5), &mut |cut, moment| {
+    let mut rng = Rng::branch(seed, 1);
+    let mut picks = rng.clone();
+    disk.recording().cuts(&Promises::default(), &mut || picks.percent(5), &mut |cut, moment| {
         report.cuts += 1;
-        for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
+        for (disk, boot, what) in states(cut, moment, effort, &mut rng) {
             report.states += 1;
             let machine = Machine::new(seed + 1, 1 + boot);
             let tried = catch_unwind(AssertUnwindSafe(|| {
@@ -124,13 +124,13 @@ fn finish(
     objects: &Arc<Objects>,
     events: &[BatchEvent],
 ) -> std::result::Result<(), String> {
-    let image = disk.seen();
+    let image = disk.visible();
     for (ending, feature) in [(".zst", 256), (".cold", 512)] {
         if has_file(&image, ending) && !is_marked(&image, feature) {
             return Err(format!("the manifest lets earlier releases open {ending} files"));
         }
     }
-    let offloads = workload.does == Does::Offloads;
+    let offloads = workload.activity == Activity::Offloads;
     let open = || {
         let options =
             StoreOptions { objects: Some(Arc::clone(objects) as _), ..workload.options() };
@@ -148,7 +148,7 @@ fn finish(
         change_forms(&store)?;
         store.compact(Compaction::All, false, &Unobserved)?;
         store.close()?;
-        // A cut may tear an index, and a segment changes its form only when maintenance has written that again.
+        // A cut may tear an index, and a segment changes its form only after maintenance has rebuilt its index.
         open()?.close()?;
         let store = open()?;
         change_forms(&store)?;
@@ -158,7 +158,7 @@ fn finish(
     if !run().map_err(|error| error.to_string())? {
         return Err("the store differs".to_owned());
     }
-    let (before, image) = (image.list(&root().join("segments")), disk.seen());
+    let (before, image) = (image.list(&root().join("segments")), disk.visible());
     let after = image.list(&root().join("segments"));
     let (new, other) = if offloads { (".cold", ".zst") } else { (".zst", ".cold") };
     let purged = format!("0000000001.seg{new}");

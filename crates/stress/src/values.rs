@@ -1,4 +1,5 @@
-//! Cuts the power of a store that sets values and is compacted, as [`crate::power_cut`] does with one that appends.
+//! Cuts the power of a store that sets values in its state log and compacts it. After each cut, every
+//! value must be at least as new as the last acknowledged one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,9 +11,9 @@ use tetralog_core::{
 
 use crate::disk::{Cut, Disk, Image, Moment};
 use crate::fate::{Effort, States};
-use crate::numbers::Numbers;
-use crate::power_cut::{Report, Violation, failed, killed};
-use crate::promise::{Promise, Promised, Witness};
+use crate::rng::Rng;
+use crate::power_cut::{Report, Violation, after_failed_writeback, after_kill};
+use crate::promise::{Promise, Promises, Witness};
 use crate::workload::{Machine, Workload, root};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -20,46 +21,46 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const LARGE_BYTES: usize = 400_000;
 
 /// The newest number that was set, or that an interrupted call may have set, by name.
-type Numbered = BTreeMap<String, u64>;
+type NumbersByName = BTreeMap<String, u64>;
 
-/// Sets values, and cuts the power at every moment that matters.
-pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
+/// Sets values, and cuts the power before every sync.
+pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: &mut Report) {
     let Workload { sessions, steps, .. } = *workload;
     let violation = |history: &str, message: String, disk: &Disk| {
         let (workload, history) = (workload.name, history.to_owned());
-        Violation { workload, seed, history, message, image: disk.seen() }
+        Violation { workload, seed, history, message, image: disk.visible() }
     };
     report.rounds += 1;
     let disk = Disk::default();
-    let mut numbers = Numbers::branch(seed, 1);
-    let mut last = Numbered::new();
+    let mut rng = Rng::branch(seed, 1);
+    let mut last = NumbersByName::new();
     for session in 0..sessions {
         let steps = session * steps..(session + 1) * steps;
         let ran = workload
             .open(&disk, &Machine::new(seed, 0))
-            .and_then(|store| run(&store, &disk, steps, &mut last, &mut numbers));
+            .and_then(|store| run(&store, &disk, steps, &mut last, &mut rng));
         if let Err(error) = ran {
             return report.violations.push(violation("no cut", error.to_string(), &disk));
         }
     }
-    if disk.seen().node(&root().join("state/0000000001")).is_some() {
+    if disk.visible().node(&root().join("state/0000000001")).is_some() {
         let message = "the state log was never replaced".to_owned();
         return report.violations.push(violation("no cut", message, &disk));
     }
-    let mut picks = numbers.clone();
-    let mut also = || picks.percent(5);
-    disk.recording().cuts(&Promised::default(), &mut also, &mut |cut, moment| {
+    let mut picks = rng.clone();
+    let mut pick_extra = || picks.percent(5);
+    disk.recording().cuts(&Promises::default(), &mut pick_extra, &mut |cut, moment| {
         report.cuts += 1;
-        for (disk, boot, what) in states(cut, moment, effort, &mut numbers) {
+        for (disk, boot, what) in states(cut, moment, effort, &mut rng) {
             report.states += 1;
             let tried = catch_unwind(AssertUnwindSafe(|| {
                 let open = |disk: &Disk, boot| workload.open(disk, &Machine::new(seed, boot));
-                let store = open(&disk, boot).map_err(|error| told(&error))?;
+                let store = open(&disk, boot).map_err(|error| message_of(&error))?;
                 check(&store, &cut.promised.values, &last)?;
-                set(&store, "a", u64::MAX, false).map_err(|error| told(&error))?;
+                set(&store, "a", u64::MAX, false).map_err(|error| message_of(&error))?;
                 // The next cut leaves only what is certainly durable.
                 let next =
-                    open(&Disk::holding(durable(&disk)), boot + 1).map_err(|error| told(&error))?;
+                    open(&Disk::from_image(durable(&disk)), boot + 1).map_err(|error| message_of(&error))?;
                 let mut newest = cut.promised.values.clone();
                 newest.insert("a".to_owned(), u64::MAX);
                 let mut last = last.clone();
@@ -74,20 +75,20 @@ pub fn prove(workload: &'static Workload, seed: u64, effort: Effort, report: &mu
     });
 }
 
-/// The disks that a cut can leave, each with the number of the boot in which it is found.
+/// The disks that a cut can leave, each with a boot number (1 after a restart) and a description.
 pub fn states(
     cut: &Cut,
     moment: Moment,
     effort: Effort,
-    numbers: &mut Numbers,
+    rng: &mut Rng,
 ) -> Vec<(Disk, u64, String)> {
     let mut states = vec![
-        (killed(cut), 0, "killed".to_owned()),
-        (failed(cut), 0, "failed writeback".to_owned()),
+        (after_kill(cut), 0, "killed".to_owned()),
+        (after_failed_writeback(cut), 0, "failed writeback".to_owned()),
     ];
-    if moment == Moment::Fullest {
-        States::of(cut).visit(effort, numbers, &mut |image, what| {
-            states.push((Disk::holding(image), 1, what.to_owned()));
+    if moment == Moment::Peak {
+        States::of(cut).visit(effort, rng, &mut |image, what| {
+            states.push((Disk::from_image(image), 1, what.to_owned()));
         });
     }
     states
@@ -97,14 +98,14 @@ fn run(
     store: &Store,
     disk: &Disk,
     steps: Range<u64>,
-    last: &mut Numbered,
-    numbers: &mut Numbers,
+    last: &mut NumbersByName,
+    rng: &mut Rng,
 ) -> Result<()> {
     for number in steps {
-        let name = NAMES[numbers.below(NAMES.len() as u64) as usize];
+        let name = NAMES[rng.below(NAMES.len() as u64) as usize];
         last.insert(name.to_owned(), number);
         set(store, name, number, number % 3 == 2)?;
-        if numbers.percent(20) {
+        if rng.percent(20) {
             store.compact(Compaction::All, false, &Unobserved)?;
         }
         disk.promise(Promise::Set { name: name.to_owned(), number });
@@ -126,14 +127,14 @@ fn set(store: &Store, name: &str, number: u64, is_large: bool) -> Result<()> {
     }])
 }
 
-fn told(error: &Error) -> String {
+fn message_of(error: &Error) -> String {
     error.to_string()
 }
 
 /// Checks that each value is the one that was set last, or one that was being set.
-fn check(store: &Store, set_before: &Numbered, last: &Numbered) -> std::result::Result<(), String> {
+fn check(store: &Store, set_before: &NumbersByName, last: &NumbersByName) -> std::result::Result<(), String> {
     for name in NAMES {
-        let found = store.state().get(StateKind::Consumer, name).map_err(|error| told(&error))?;
+        let found = store.state().get(StateKind::Consumer, name).map_err(|error| message_of(&error))?;
         let found = found.and_then(|value| value.first_chunk().copied().map(u64::from_le_bytes));
         let (lowest, highest) = (set_before.get(name).copied(), last.get(name).copied());
         if found < lowest || found > highest {
@@ -143,13 +144,13 @@ fn check(store: &Store, set_before: &Numbered, last: &Numbered) -> std::result::
     Ok(())
 }
 
-/// The disk as the next power cut leaves it at least.
+/// Returns only what is certainly durable on the disk now.
 fn durable(disk: &Disk) -> Image {
     let recording = disk.recording();
     let mut image = Image::default();
-    recording.cuts(&Promised::default(), &mut || false, &mut |cut, _| {
+    recording.cuts(&Promises::default(), &mut || false, &mut |cut, _| {
         if cut.at == recording.log.len() {
-            image = cut.least();
+            image = cut.durable_image();
         }
     });
     image

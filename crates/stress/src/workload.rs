@@ -14,35 +14,36 @@ use tetralog_core::{
 
 use crate::disk::Disk;
 use crate::history::{Append, History, Step, Style, id_of};
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::promise::{Promise, Witness};
 
 /// A machine whose clock and randomness come from a seed.
 #[derive(Debug)]
 pub struct Machine {
-    numbers: Mutex<(Numbers, u64)>,
+    /// The generator, and the nanoseconds that have passed.
+    state: Mutex<(Rng, u64)>,
     boot: u64,
 }
 
 impl Machine {
-    /// Creates a machine in its boot with this number.
+    /// Creates a machine. `boot` counts its restarts, and determines its boot id.
     pub fn new(seed: u64, boot: u64) -> Arc<Self> {
-        let numbers = Numbers::branch(seed, boot);
-        Arc::new(Self { numbers: Mutex::new((numbers, 0)), boot })
+        let rng = Rng::branch(seed, boot);
+        Arc::new(Self { state: Mutex::new((rng, 0)), boot })
     }
 }
 
 impl Host for Machine {
     fn unix_ns(&self) -> u64 {
-        let mut numbers = self.numbers.lock();
-        numbers.1 += 1_000_000;
-        1_700_000_000_000_000_000 + numbers.1
+        let mut state = self.state.lock();
+        state.1 += 1_000_000;
+        1_700_000_000_000_000_000 + state.1
     }
 
     fn random(&self, bytes: &mut [u8]) {
-        let mut numbers = self.numbers.lock();
+        let mut state = self.state.lock();
         for byte in bytes {
-            *byte = numbers.0.any() as u8;
+            *byte = state.0.next_u64() as u8;
         }
     }
 
@@ -55,7 +56,7 @@ impl Host for Machine {
 
 /// The kind of steps that a workload takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Does {
+pub enum Activity {
     /// Appends events.
     Appends,
     /// Sets values of the state log, and compacts.
@@ -92,10 +93,10 @@ pub struct Workload {
     /// Whether the store has keys.
     pub is_protected: bool,
     /// Kind of the steps.
-    pub does: Does,
-    /// Bytes of the largest segments.
+    pub activity: Activity,
+    /// The maximum size of a segment in bytes.
     pub segment_max_bytes: u64,
-    /// The share of it that is tried.
+    /// Limits the cuts and states that are tried.
     pub scale: Scale,
 }
 
@@ -104,7 +105,7 @@ pub struct Workload {
 pub struct Scale {
     /// Percentage of moments that are tried.
     pub moments_percent: u64,
-    /// Most states of each moment.
+    /// The maximum number of states for each moment.
     pub states_max: usize,
 }
 
@@ -164,16 +165,16 @@ impl Workload {
     pub fn run(&self, seed: u64, disk: &Disk) -> Result<History> {
         let machine = Machine::new(seed, 0);
         let mut history = History::default();
-        let mut numbers = Numbers::branch(seed, 1);
+        let mut rng = Rng::branch(seed, 1);
         for _ in 0..self.sessions {
             if self.failing_sync {
-                disk.fail_sync_after(2 + numbers.below(self.steps * 2));
+                disk.fail_sync_after(2 + rng.below(self.steps * 2));
             }
             let store = self.open(disk, &machine)?;
             let witness = Arc::new(disk.clone());
             let mut session = Session { workload: self, witness, store: &store, seed, history };
             for _ in 0..self.steps {
-                session.step(&mut numbers);
+                session.step(&mut rng);
             }
             history = session.history;
             if store.close().is_ok() {
@@ -189,7 +190,7 @@ impl Workload {
 pub struct Session<'a> {
     /// Its workload.
     pub workload: &'a Workload,
-    /// Is called for each promise.
+    /// Records each promise.
     pub witness: Arc<dyn Witness>,
     /// The store.
     pub store: &'a Store,
@@ -201,8 +202,8 @@ pub struct Session<'a> {
 
 impl Session<'_> {
     /// Plans a step and carries it out.
-    pub fn step(&mut self, numbers: &mut Numbers) {
-        let step = self.history.plan(self.workload.styles, self.seed, numbers);
+    pub fn step(&mut self, rng: &mut Rng) {
+        let step = self.history.plan(self.workload.styles, self.seed, rng);
         self.carry_out(&step);
     }
 
@@ -232,15 +233,15 @@ impl Session<'_> {
     }
 
     /// Plans an append and carries it out.
-    pub fn append(&mut self, numbers: &mut Numbers) {
-        let number = self.history.plan_append(self.workload.styles, self.seed, numbers);
+    pub fn append(&mut self, rng: &mut Rng) {
+        let number = self.history.plan_append(self.workload.styles, self.seed, rng);
         self.append_planned(number);
     }
 
     fn append_planned(&self, number: u64) {
         let append = &self.history.0[number as usize];
         let outcome = self.store.append(&append.new_events(), &append.options());
-        tell(&*self.witness, self.workload.durability, number, append, &outcome);
+        record_outcome(&*self.witness, self.workload.durability, number, append, &outcome);
     }
 
     /// Appends the same events again, as a caller does who does not know the outcome of an append.
@@ -253,7 +254,7 @@ impl Session<'_> {
         }
         append.expected = None;
         let outcome = self.store.append(&append.new_events(), &append.options());
-        tell(&*self.witness, self.workload.durability, number, &append, &outcome);
+        record_outcome(&*self.witness, self.workload.durability, number, &append, &outcome);
         self.history.0.push(append);
         outcome
     }
@@ -261,7 +262,7 @@ impl Session<'_> {
     fn submit(&self, submissions: &[Range<u64>]) {
         let first = submissions.first().map_or(0, |range| range.start) as usize;
         let appends = self.history.0[first..].to_vec();
-        let sink = Arc::new(Promising {
+        let sink = Arc::new(PromiseSink {
             witness: Arc::clone(&self.witness),
             durability: self.workload.durability,
             first,
@@ -269,9 +270,9 @@ impl Session<'_> {
             appends,
             done: Condvar::new(),
         });
-        for numbers in submissions {
+        for range in submissions {
             let mut submission = SubmissionBuilder::new();
-            for number in numbers.clone() {
+            for number in range.clone() {
                 let append = &self.history.0[number as usize];
                 submission.push(number as u32, &append.new_events(), &append.options());
             }
@@ -287,7 +288,7 @@ impl Session<'_> {
 
 /// Reports each promise at the moment when it is made.
 #[derive(Debug)]
-struct Promising {
+struct PromiseSink {
     witness: Arc<dyn Witness>,
     durability: Durability,
     first: usize,
@@ -296,7 +297,7 @@ struct Promising {
     done: Condvar,
 }
 
-impl Promising {
+impl PromiseSink {
     fn wait(&self) {
         let mut left = self.left.lock();
         while *left > 0 {
@@ -305,12 +306,12 @@ impl Promising {
     }
 }
 
-impl OutcomeSink for Promising {
+impl OutcomeSink for PromiseSink {
     fn deliver(&self, outcomes: Vec<(u32, Outcome)>) {
         let count = outcomes.len();
         for (number, outcome) in outcomes {
             let append = &self.appends[number as usize - self.first];
-            tell(&*self.witness, self.durability, u64::from(number), append, &outcome);
+            record_outcome(&*self.witness, self.durability, u64::from(number), append, &outcome);
         }
         let mut left = self.left.lock();
         *left = left.saturating_sub(count);
@@ -318,7 +319,7 @@ impl OutcomeSink for Promising {
     }
 }
 
-fn tell(
+fn record_outcome(
     witness: &dyn Witness,
     durability: Durability,
     number: u64,

@@ -1,13 +1,13 @@
-//! The proofs on real disks and with real processes in their short forms. The long forms are `cargo
-//! run --release -p tetralog-stress -- disk` and `… kill`.
+//! The short forms of the stress tests with real disks and processes. The long forms are `npm run
+//! stress disk` and `npm run stress kill`.
 //!
-//! Where no file systems can be mounted, the proofs that need them are reported as ignored. The
+//! Where no file systems can be mounted, the tests that need them are reported as ignored. The
 //! standard test harness cannot do that, so this file has its own.
 
 use std::io::{Result, Write, stdout};
 use std::process::{Command, ExitCode, Output};
 
-/// A claim, and the arguments that test it.
+/// Each test's name, and its arguments for the program.
 const CLAIMS: [(&str, &[&str]); 6] = [
     ("nothing_acknowledged_is_lost_when_a_process_is_killed", &["kill", "--rounds", "3"]),
     (
@@ -60,8 +60,8 @@ fn claims() -> Result<Totals> {
     writeln!(out, "\nrunning {} test{plural}", chosen.len())?;
     let mut totals = Totals::default();
     for (claim, arguments) in chosen {
-        let Output { status, stdout, stderr } = tried(arguments)?;
-        let said =
+        let Output { status, stdout, stderr } = run_program(arguments)?;
+        let output =
             [stdout, stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
         let verdict = match status.code() {
             Some(0) => {
@@ -70,11 +70,11 @@ fn claims() -> Result<Totals> {
             }
             Some(SKIPPED) => {
                 totals.ignored += 1;
-                format!("ignored, {}", said.trim())
+                format!("ignored, {}", output.trim())
             }
             _ => {
                 totals.failed += 1;
-                format!("FAILED\n{said}")
+                format!("FAILED\n{output}")
             }
         };
         writeln!(out, "test {claim} ... {verdict}")?;
@@ -91,7 +91,7 @@ fn claims() -> Result<Totals> {
 }
 
 /// Runs the program. `TETRALOG_SEED` selects another seed than the usual one.
-fn tried(arguments: &[&str]) -> Result<Output> {
+fn run_program(arguments: &[&str]) -> Result<Output> {
     let seed = std::env::var("TETRALOG_SEED").unwrap_or_else(|_| "1".to_owned());
     let mut program = Command::new(env!("CARGO_BIN_EXE_tetralog-stress"));
     program.args(arguments).args(["--seed", &seed]).output()

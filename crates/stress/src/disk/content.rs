@@ -20,8 +20,8 @@ pub struct Content {
 pub enum Bytes {
     /// This number of zeros.
     Zeros(u64),
-    /// These bytes.
-    These(Arc<[u8]>),
+    /// Bytes that are not all zeros.
+    Data(Arc<[u8]>),
 }
 
 impl Bytes {
@@ -30,14 +30,14 @@ impl Bytes {
         if used_length(bytes) == 0 {
             return Self::Zeros(bytes.len() as u64);
         }
-        Self::These(bytes.into())
+        Self::Data(bytes.into())
     }
 
     /// Number of bytes.
     pub fn length(&self) -> u64 {
         match self {
             Self::Zeros(length) => *length,
-            Self::These(bytes) => bytes.len() as u64,
+            Self::Data(bytes) => bytes.len() as u64,
         }
     }
 
@@ -46,7 +46,7 @@ impl Bytes {
     pub fn part(&self, range: Range<u64>) -> Self {
         match self {
             Self::Zeros(_) => Self::Zeros(range.end - range.start),
-            Self::These(bytes) => {
+            Self::Data(bytes) => {
                 Self::of(bytes.get(range.start as usize..range.end as usize).unwrap_or_default())
             }
         }
@@ -87,7 +87,7 @@ impl Content {
     pub fn write(&mut self, bytes: &Bytes, offset: u64) {
         match bytes {
             Bytes::Zeros(length) => self.zero(offset..offset + length),
-            Bytes::These(bytes) => {
+            Bytes::Data(bytes) => {
                 for (page, within, done) in pieces(offset, bytes.len() as u64) {
                     let length = within.end - within.start;
                     let own = self.pages.entry(page).or_insert_with(|| [0; PAGE as usize].into());

@@ -98,7 +98,7 @@ impl Image {
         Arc::make_mut(self.files.entry(inode).or_default())
     }
 
-    /// Removes everything that no name leads to. A lost directory takes its contents along.
+    /// Removes every file that is unreachable, including the contents of lost directories.
     pub fn prune(&mut self) {
         let names = self.names.clone();
         let is_there = |path: &PathBuf| {
@@ -137,7 +137,7 @@ impl Image {
         })
     }
 
-    /// A number that no file has.
+    /// Returns an inode number that no file has.
     pub fn unused_inode(&self) -> Inode {
         let named = self.files().map(|(_, inode)| inode);
         named.chain(self.files.keys().copied()).max().map_or(1, |inode| inode + 1)

@@ -3,7 +3,7 @@
 //! Writes are visible at once, as through the page cache. They are durable after a later sync of
 //! the file has returned, and names after a sync of their directory has. A change of a file's
 //! length is a change of its own. After a failed sync, its changes may be lost although they are
-//! still visible, because the kernel takes the pages for clean.
+//! still visible, because the kernel marks the pages as clean.
 
 mod content;
 mod image;
@@ -20,7 +20,7 @@ use tetralog_core::fs::{File, Fs, Kind, Map, OpenMode};
 
 pub use content::{Bytes, Content};
 pub use image::{Effect, Image, Inode, Node};
-pub use recording::{Cut, Entry, Moment, Pending, Recording, Standing, Target};
+pub use recording::{Cut, Entry, Moment, Pending, Recording, SyncState, Target};
 
 use crate::promise::{Promise, Witness};
 
@@ -32,8 +32,8 @@ pub struct Disk {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The state that programs see.
-    seen: Image,
+    /// The state that programs see, including changes that are not durable yet.
+    visible: Image,
     recording: Recording,
     next_inode: Inode,
     next_sync: u64,
@@ -44,13 +44,13 @@ struct State {
 
 impl State {
     fn apply(&mut self, path: &Path, effect: Effect) {
-        self.seen.apply(&effect);
-        let pending = Pending { path: path.to_owned(), effect, standing: Standing::Open };
-        self.recording.log.push(Entry::Did(pending));
+        self.visible.apply(&effect);
+        let pending = Pending { path: path.to_owned(), effect, sync_state: SyncState::Unsynced };
+        self.recording.log.push(Entry::Changed(pending));
     }
 
     fn inode(&self, path: &Path) -> io::Result<Inode> {
-        match self.seen.node(path) {
+        match self.visible.node(path) {
             Some(Node::File(inode)) => Ok(inode),
             Some(Node::Directory) => Err(io::Error::from_raw_os_error(21)),
             None => Err(not_found()),
@@ -58,7 +58,7 @@ impl State {
     }
 
     fn length(&self, inode: Inode) -> u64 {
-        self.seen.content(inode).map_or(0, Content::length)
+        self.visible.content(inode).map_or(0, Content::length)
     }
 
     fn create(&mut self, path: &Path) -> io::Result<Inode> {
@@ -66,7 +66,7 @@ impl State {
             self.apply(path, Effect::Emptied(inode));
             return Ok(inode);
         }
-        if path.parent().and_then(|parent| self.seen.node(parent)) != Some(Node::Directory) {
+        if path.parent().and_then(|parent| self.visible.node(parent)) != Some(Node::Directory) {
             return Err(not_found());
         }
         let inode = self.next_inode;
@@ -106,28 +106,28 @@ impl State {
 
 impl Disk {
     /// Creates a disk without pending changes.
-    pub fn holding(image: Image) -> Self {
-        Self::running(image, Vec::new())
+    pub fn from_image(image: Image) -> Self {
+        Self::with_pending(image, Vec::new())
     }
 
     /// Turns the disk into another volume with the same files, like a snapshot.
     pub fn become_snapshot(&self) {
         let mut state = self.state.lock();
-        state.seen.volume += 1;
+        state.visible.volume += 1;
         state.recording.image.volume += 1;
     }
 
     /// Creates a disk of a system that is still running. Pending changes are visible, and become
     /// durable by later syncs.
-    pub fn running(image: Image, pending: Vec<Pending>) -> Self {
-        let mut seen = image.clone();
+    pub fn with_pending(image: Image, pending: Vec<Pending>) -> Self {
+        let mut visible = image.clone();
         for one in &pending {
-            seen.apply(&one.effect);
+            visible.apply(&one.effect);
         }
         let created = pending.iter().filter_map(|one| one.effect.inode()).max().unwrap_or(0);
-        let next_inode = seen.unused_inode().max(image.unused_inode()).max(created + 1);
+        let next_inode = visible.unused_inode().max(image.unused_inode()).max(created + 1);
         let recording = Recording { image, pending, log: Vec::new() };
-        let state = State { seen, recording, next_inode, ..State::default() };
+        let state = State { visible, recording, next_inode, ..State::default() };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -141,9 +141,9 @@ impl Disk {
         self.state.lock().recording.clone()
     }
 
-    /// The state that programs see.
-    pub fn seen(&self) -> Image {
-        self.state.lock().seen.clone()
+    /// The state that programs see, including changes that are not durable yet.
+    pub fn visible(&self) -> Image {
+        self.state.lock().visible.clone()
     }
 
     fn opened(&self, path: &Path, inode: Inode) -> Arc<dyn File> {
@@ -174,7 +174,7 @@ impl Fs for Disk {
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         let missing: Vec<_> =
-            path.ancestors().take_while(|above| state.seen.node(above).is_none()).collect();
+            path.ancestors().take_while(|above| state.visible.node(above).is_none()).collect();
         for directory in missing.into_iter().rev() {
             let change = (directory.to_owned(), Some(Node::Directory));
             state.apply(directory, Effect::Names(vec![change]));
@@ -184,14 +184,14 @@ impl Fs for Disk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let state = self.state.lock();
-        match state.seen.node(path) {
-            Some(Node::Directory) => Ok(state.seen.list(path)),
+        match state.visible.node(path) {
+            Some(Node::Directory) => Ok(state.visible.list(path)),
             _ => Err(not_found()),
         }
     }
 
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>> {
-        Ok(self.state.lock().seen.node(path).map(|node| match node {
+        Ok(self.state.lock().visible.node(path).map(|node| match node {
             Node::Directory => Kind::Directory,
             Node::File(_) => Kind::File,
         }))
@@ -207,8 +207,8 @@ impl Fs for Disk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        let is_empty = || state.seen.list(path).is_empty();
-        if state.seen.node(path) != Some(Node::Directory) || !is_empty() {
+        let is_empty = || state.visible.list(path).is_empty();
+        if state.visible.node(path) != Some(Node::Directory) || !is_empty() {
             state.inode(path)?;
         }
         state.apply(path, Effect::Names(vec![(path.to_owned(), None)]));
@@ -217,7 +217,7 @@ impl Fs for Disk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        if state.seen.node(path) != Some(Node::Directory) {
+        if state.visible.node(path) != Some(Node::Directory) {
             return Err(not_found());
         }
         let sync = state.begin_sync(Target::Directory(path.to_owned()));
@@ -259,7 +259,7 @@ impl Drop for DiskFile {
 impl File for DiskFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let state = self.disk.state.lock();
-        Ok(state.seen.content(self.inode).map_or(0, |content| content.read(buffer, offset)))
+        Ok(state.visible.content(self.inode).map_or(0, |content| content.read(buffer, offset)))
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -311,6 +311,6 @@ impl File for DiskFile {
     }
 
     fn identity(&self) -> Option<u64> {
-        Some(self.disk.state.lock().seen.volume << 32 | self.inode)
+        Some(self.disk.state.lock().visible.volume << 32 | self.inode)
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::content::{Bytes, Content};
 use super::image::{Effect, Image, Inode};
-use crate::promise::{Promise, Promised};
+use crate::promise::{Promise, Promises};
 
 /// A change that may not be durable yet.
 #[derive(Debug, Clone)]
@@ -15,14 +15,14 @@ pub struct Pending {
     /// The change.
     pub effect: Effect,
     /// Whether it can become durable.
-    pub standing: Standing,
+    pub sync_state: SyncState,
 }
 
-/// Whether a pending change can become durable.
+/// Whether a pending change can still become durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum SyncState {
     /// The next sync makes it durable.
-    Open,
+    Unsynced,
     /// A sync has failed, and no later one makes it durable.
     Lost,
     /// A sync has made it durable. It stays in the list because an earlier change of the same file is
@@ -52,7 +52,7 @@ impl Target {
 #[derive(Debug, Clone)]
 pub enum Entry {
     /// A change was made.
-    Did(Pending),
+    Changed(Pending),
     /// A sync began. It covers all changes before it.
     SyncBegan {
         /// Number of the sync.
@@ -92,21 +92,21 @@ pub struct Cut {
     /// Changes that may be on the disk too.
     pub pending: Vec<Pending>,
     /// Everything promised so far.
-    pub promised: Promised,
+    pub promised: Promises,
 }
 
 /// The reason why a moment is visited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
-    /// No moment since the last one of this kind has more pending changes.
-    Fullest,
+    /// A sync is about to take effect, or the recording ends, so the pending changes are at a peak.
+    Peak,
     /// The moment was picked at random.
-    Any,
+    Random,
 }
 
 impl Recording {
     /// Everything promised up to the end of the recording.
-    pub fn promised(&self, before: &Promised) -> Promised {
+    pub fn promised(&self, before: &Promises) -> Promises {
         let mut promised = before.clone();
         for entry in &self.log {
             if let Entry::Promised(promise) = entry {
@@ -118,17 +118,17 @@ impl Recording {
 
     /// Visits the moments that have to be tried, in order.
     ///
-    /// Pending changes only grow until a sync makes some durable, and promises hold for good. So
-    /// every state that a cut at any entry can leave is also possible at the next *fullest* moment,
+    /// Pending changes only grow until a sync makes some durable, and promises never expire. So
+    /// every state that a cut at any entry can leave is also possible at the next *peak*,
     /// with the same promises or more. These moments are just before a sync takes effect, and at
     /// the end.
     ///
-    /// `also` picks further moments. They matter for tests that keep the system running, in which
+    /// `pick_extra` selects further moments. They matter for tests that keep the system running, in which
     /// nothing is lost.
     pub fn cuts(
         &self,
-        promised: &Promised,
-        also: &mut dyn FnMut() -> bool,
+        promised: &Promises,
+        pick_extra: &mut dyn FnMut() -> bool,
         visit: &mut dyn FnMut(&Cut, Moment),
     ) {
         let (image, pending) = (self.image.clone(), self.pending.clone());
@@ -136,11 +136,11 @@ impl Recording {
         let mut syncs = HashMap::new();
         for (at, entry) in self.log.iter().enumerate() {
             cut.at = at;
-            if also() {
-                visit(&cut, Moment::Any);
+            if pick_extra() {
+                visit(&cut, Moment::Random);
             }
             match entry {
-                Entry::Did(pending) => cut.add(pending),
+                Entry::Changed(pending) => cut.add(pending),
                 Entry::Promised(promise) => cut.promised.add(promise),
                 Entry::SyncBegan { sync, target } => {
                     syncs.insert(*sync, (target, cut.pending.len()));
@@ -148,15 +148,15 @@ impl Recording {
                 Entry::SyncEnded { sync, failed } => {
                     let Some((target, before)) = syncs.remove(sync) else { continue };
                     let covered = |pending: &Pending| {
-                        pending.standing == Standing::Open && target.covers(&pending.effect)
+                        pending.sync_state == SyncState::Unsynced && target.covers(&pending.effect)
                     };
                     if *failed {
                         let own = cut.pending.iter_mut().take(before).filter(|one| covered(one));
-                        own.for_each(|pending| pending.standing = Standing::Lost);
+                        own.for_each(|pending| pending.sync_state = SyncState::Lost);
                         continue;
                     }
                     if cut.pending.iter().take(before).any(covered) {
-                        visit(&cut, Moment::Fullest);
+                        visit(&cut, Moment::Peak);
                     }
                     let settled = cut.settle(before, covered);
                     for (_, other) in syncs.values_mut() {
@@ -166,15 +166,15 @@ impl Recording {
             }
         }
         cut.at = self.log.len();
-        visit(&cut, Moment::Fullest);
+        visit(&cut, Moment::Peak);
     }
 }
 
 impl Cut {
     /// The state of the disk if it has only what is certainly durable.
-    pub fn least(&self) -> Image {
+    pub fn durable_image(&self) -> Image {
         let mut image = self.image.clone();
-        let durable = self.pending.iter().filter(|one| one.standing == Standing::Durable);
+        let durable = self.pending.iter().filter(|one| one.sync_state == SyncState::Durable);
         durable.for_each(|one| image.apply(&one.effect));
         image.prune();
         image
@@ -205,14 +205,14 @@ impl Cut {
     fn settle(&mut self, before: usize, covered: impl Fn(&Pending) -> bool) -> Vec<usize> {
         let mut settled = Vec::new();
         let mut index = 0;
-        let lost = |pending: &Pending| pending.standing == Standing::Lost;
+        let lost = |pending: &Pending| pending.sync_state == SyncState::Lost;
         let with_losses: Vec<_> =
             self.pending.iter().filter(|one| lost(one)).map(|one| one.effect.inode()).collect();
         let image = &mut self.image;
         self.pending.retain_mut(|pending| {
             let mut now = index < before && covered(pending);
             if now && with_losses.contains(&pending.effect.inode()) {
-                pending.standing = Standing::Durable;
+                pending.sync_state = SyncState::Durable;
                 now = false;
             }
             if now {

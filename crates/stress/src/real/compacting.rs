@@ -14,14 +14,14 @@ use tetralog_core::{
 
 use super::Findings;
 use super::kill::{KILLS, TIME_LIMIT, open};
-use super::life::{Life, Notes, close};
-use super::line::Line;
+use super::trial::{Trial, Recorder, close};
+use super::message::Message;
 use super::process::public_files;
 use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::promise::Promise;
 
-/// The entity whose events stay. The payload of each begins with its version.
+/// The entity whose events are never deleted. The payload of each begins with its version.
 const KEPT: &str = "kept";
 /// The entity whose events are deleted and removed.
 const SCRAP: &str = "scrap";
@@ -29,7 +29,7 @@ const SCRAP: &str = "scrap";
 const REPEATED: usize = 500;
 /// Events that are deleted at once.
 const DELETED: usize = 20;
-/// Most appends that a process reports before it is killed.
+/// The maximum number of appends that a process reports before it is killed.
 const APPENDS: u64 = 300;
 
 type Verdict<T = ()> = std::result::Result<T, String>;
@@ -37,14 +37,14 @@ type Verdict<T = ()> = std::result::Result<T, String>;
 /// Appends, deletes and compacts until the process is killed.
 pub(super) fn work(store: &Store) {
     std::thread::scope(|scope| {
-        scope.spawn(|| tell_failure(append_kept(store)));
-        tell_failure(compact(store));
+        scope.spawn(|| report_failure(append_kept(store)));
+        report_failure(compact(store));
     });
 }
 
-fn tell_failure(result: Result<()>) {
+fn report_failure(result: Result<()>) {
     if let Err(error) = result {
-        Line::Failed(error.to_string()).tell();
+        Message::Failed(error.to_string()).send();
     }
 }
 
@@ -66,7 +66,7 @@ fn append(store: &Store, entity: &str, number: u64) -> Result<u64> {
 fn append_kept(store: &Store) -> Result<()> {
     for number in store.version(KEPT)?.map_or(0, |last| last + 1).. {
         let position = append(store, KEPT, number)?;
-        Line::Promised(Promise::Acknowledged { append: number, position, durable: true }).tell();
+        Message::Promised(Promise::Acknowledged { append: number, position, durable: true }).send();
     }
     Ok(())
 }
@@ -82,19 +82,19 @@ fn compact(store: &Store) -> Result<()> {
 }
 
 /// Kills several processes, one after the other, that compact a store.
-pub(super) fn kill(life: &mut Life, directory: &Path, findings: &mut Findings) -> Verdict {
+pub(super) fn kill(trial: &mut Trial, directory: &Path, findings: &mut Findings) -> Verdict {
     let mut least = 0;
     for nth in 1..=KILLS {
         let stopped = Arc::new(AtomicBool::new(false));
         let (own, place) = (Arc::clone(&stopped), directory.to_owned());
         let reader = spawn(move || follow(&place, &own));
-        let (mut process, _) = life.start(directory)?;
-        process.hear(life.numbers.below(APPENDS), TIME_LIMIT);
-        sleep(Duration::from_micros(life.numbers.below(5000)));
+        let (mut process, _) = trial.start(directory)?;
+        process.wait_for_lines(trial.rng.below(APPENDS), TIME_LIMIT);
+        sleep(Duration::from_micros(trial.rng.below(5000)));
         for line in process.kill()? {
             match line {
-                Line::Promised(Promise::Acknowledged { append, .. }) => least = append + 1,
-                Line::Failed(message) => return Err(format!("compacting: {message}")),
+                Message::Promised(Promise::Acknowledged { append, .. }) => least = append + 1,
+                Message::Failed(message) => return Err(format!("compacting: {message}")),
                 _ => {}
             }
         }
@@ -103,22 +103,22 @@ pub(super) fn kill(life: &mut Life, directory: &Path, findings: &mut Findings) -
         least = least.max(seen);
         findings.count("kills of compacting processes", 1);
         // Sometimes the next process opens what the kill has left.
-        if nth == KILLS || life.numbers.percent(70) {
-            settle(life, directory, least)?;
+        if nth == KILLS || trial.rng.percent(70) {
+            recover_and_check(trial, directory, least)?;
         }
     }
     findings.count("events kept beside compactions", least);
     Ok(())
 }
 
-/// Reads the store again and again. Returns the number of events that stay.
+/// Reads the store again and again. Returns the number of events of `KEPT`.
 fn follow(directory: &Path, stopped: &AtomicBool) -> Verdict<u64> {
     let Some(store) = open(directory, stopped)? else { return Ok(0) };
     let mut seen = 0;
     loop {
         // One more read follows after the writer has ended.
         let is_last = stopped.load(Ordering::Acquire);
-        let now = look(&store).map_err(|message| format!("beside a writer: {message}"))?;
+        let now = count_kept(&store).map_err(|message| format!("beside a writer: {message}"))?;
         if now < seen {
             return Err(format!("a reader saw {seen} events, and then {now}"));
         }
@@ -129,10 +129,10 @@ fn follow(directory: &Path, stopped: &AtomicBool) -> Verdict<u64> {
     }
 }
 
-/// Checks everything that readers see. Returns the number of events that stay.
-fn look(store: &Store) -> Verdict<u64> {
+/// Checks everything that readers see. Returns the number of events of `KEPT`.
+fn count_kept(store: &Store) -> Verdict<u64> {
     let mut kept = 0;
-    for event in told(read(store, Subject::All))? {
+    for event in stringify(read(store, Subject::All))? {
         let (number, text) = event.payload.split_at_checked(8).unwrap_or_default();
         let is_whole = text == event.entity.repeat(REPEATED).as_bytes();
         if event.entity == KEPT {
@@ -147,36 +147,36 @@ fn look(store: &Store) -> Verdict<u64> {
     Ok(kept)
 }
 
-fn told<T>(result: Result<T>) -> Verdict<T> {
+fn stringify<T>(result: Result<T>) -> Verdict<T> {
     result.map_err(|error| error.to_string())
 }
 
 /// Opens the store after a kill, completes the compaction, and checks what is left.
-fn settle(life: &Life, directory: &Path, least: u64) -> Verdict {
-    let store = life.open(directory, &Notes::default())?;
-    let kept = look(&store)?;
+fn recover_and_check(trial: &Trial, directory: &Path, least: u64) -> Verdict {
+    let store = trial.open(directory, &Recorder::default())?;
+    let kept = count_kept(&store)?;
     if kept < least {
         return Err(format!("{kept} events are left of {least}"));
     }
-    told(delete(&store, SCRAP, &Removal::Delete))?;
-    told(store.compact(Compaction::All, false, &Unobserved))?;
+    stringify(delete(&store, SCRAP, &Removal::Delete))?;
+    stringify(store.compact(Compaction::All, false, &Unobserved))?;
     close(&store)?;
     drop(store);
-    let store = life.open(directory, &Notes::default())?;
-    let report = told(verify(&store))?;
-    if look(&store)? != kept || !report.ok {
+    let store = trial.open(directory, &Recorder::default())?;
+    let report = stringify(verify(&store))?;
+    if count_kept(&store)? != kept || !report.ok {
         return Err(format!("a compaction has changed more: {:?}", report.damage));
     }
     close(&store)?;
-    let mut numbers = Vec::new();
+    let mut segments = Vec::new();
     for (path, bytes) in public_files(directory)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if memmem::find(&bytes, SCRAP.repeat(2).as_bytes()).is_some() {
-            return Err(format!("{name} has what was deleted"));
+            return Err(format!("{name} still contains deleted data"));
         }
-        numbers.push(name.split('.').next().unwrap_or_default().to_owned());
+        segments.push(name.split('.').next().unwrap_or_default().to_owned());
     }
-    let count = numbers.len();
-    numbers.dedup();
-    if numbers.len() == count { Ok(()) } else { Err("a segment has two files".to_owned()) }
+    let count = segments.len();
+    segments.dedup();
+    if segments.len() == count { Ok(()) } else { Err("a segment has two files".to_owned()) }
 }

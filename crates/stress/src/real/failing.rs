@@ -1,7 +1,7 @@
-//! Makes a device fail that has accepted writes.
+//! Makes a device fail after it has accepted writes.
 //!
 //! A file system's image is on another file system that is too small for it. The kernel reports the
-//! failure once, in a sync, and takes the pages for clean.
+//! failure once, in a sync, and marks the pages as clean.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{Error, Store};
 
 use super::Findings;
-use super::life::{Life, Notes};
+use super::trial::{Trial, Recorder};
 use super::mounts::Mounts;
 use super::power::store;
 
@@ -29,17 +29,17 @@ const JOURNAL_SYNCS: u64 = 150;
 const REFUSED: usize = 40;
 
 /// Appends until the device fails, checks the store, repairs the device, and opens the store again.
-pub fn fail(life: &mut Life, mounts: &Mounts, findings: &mut Findings) -> Result<(), String> {
-    let device = mounts.memory("device", DEVICE_MIB.0 + life.numbers.below(DEVICE_MIB.1))?;
+pub fn fail(trial: &mut Trial, mounts: &Mounts, findings: &mut Findings) -> Result<(), String> {
+    let device = mounts.memory("device", DEVICE_MIB.0 + trial.rng.below(DEVICE_MIB.1))?;
     let image = mounts.image(device.path(), "failing", MIB)?;
     let mount = image.mount()?;
     image.write_pages_alone()?;
     fill_journal(mount.path())?;
     let directory = store(mount.path());
-    let notes = Arc::new(Notes::default());
-    let opened = life.open(&directory, &notes)?;
-    append_until_it_fails(life, &opened, &notes, findings)?;
-    still_reads(life, &opened)?;
+    let recorder = Arc::new(Recorder::default());
+    let opened = trial.open(&directory, &recorder)?;
+    append_until_it_fails(trial, &opened, &recorder, findings)?;
+    still_reads(trial, &opened)?;
     match opened.close() {
         Err(Error::Poisoned { .. }) => {}
         Ok(()) => findings.count("stores that were full before a sync failed", 1),
@@ -48,8 +48,8 @@ pub fn fail(life: &mut Life, mounts: &Mounts, findings: &mut Findings) -> Result
     drop(opened);
     device.resize(ENOUGH_MIB)?;
     // The system is still running, and shows pages that the device has lost.
-    let required = life.promised.clone();
-    match life.settle(&directory, &required) {
+    let required = trial.promised.clone();
+    match trial.recover_and_check(&directory, &required) {
         Ok(_) => findings.count("opened again beside lost pages", 1),
         Err(message) if message.contains("EROFS") || message.contains("EIO") => {
             findings.count("file systems that the kernel had made read-only", 1);
@@ -58,7 +58,7 @@ pub fn fail(life: &mut Life, mounts: &Mounts, findings: &mut Findings) -> Result
     }
     mount.unmount()?;
     let mount = image.mount()?;
-    life.settle_device(&store(mount.path()), findings)?;
+    trial.check_remounted(&store(mount.path()), findings)?;
     mount.unmount()?;
     device.unmount()
 }
@@ -78,21 +78,21 @@ fn fill_journal(mount: &Path) -> Result<(), String> {
 }
 
 fn append_until_it_fails(
-    life: &mut Life,
+    trial: &mut Trial,
     opened: &Store,
-    notes: &Arc<Notes>,
+    recorder: &Arc<Recorder>,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let mut full = 0;
     for _ in 0..STEPS {
-        life.go_on(opened, notes, 1);
-        let failures = std::mem::take(&mut *notes.failures.lock());
+        trial.run_steps(opened, recorder, 1);
+        let failures = std::mem::take(&mut *recorder.failures.lock());
         if failures.is_empty() {
             full = 0;
         }
         for (_, error) in failures {
             match error {
-                Error::Poisoned { .. } => return stays_poisoned(life, opened, notes, findings),
+                Error::Poisoned { .. } => return stays_poisoned(trial, opened, recorder, findings),
                 Error::DiskFull { .. } => full += 1,
                 error => return Err(format!("appending to a failing disk: {error}")),
             }
@@ -106,16 +106,16 @@ fn append_until_it_fails(
 
 /// Checks that nothing is acknowledged any more, although the kernel reports no further failure.
 fn stays_poisoned(
-    life: &mut Life,
+    trial: &mut Trial,
     opened: &Store,
-    notes: &Arc<Notes>,
+    recorder: &Arc<Recorder>,
     findings: &mut Findings,
 ) -> Result<(), String> {
     findings.count("stores poisoned by a failed sync", 1);
-    let before = life.promised.clone();
-    life.go_on(opened, notes, 3);
+    let before = trial.promised.clone();
+    trial.run_steps(opened, recorder, 3);
     let context = |error: Option<Error>| format!("after a failed sync: {error:?}");
-    for (_, error) in notes.failures.lock().drain(..) {
+    for (_, error) in recorder.failures.lock().drain(..) {
         if !matches!(error, Error::Poisoned { .. }) {
             return Err(context(Some(error)));
         }
@@ -124,19 +124,19 @@ fn stays_poisoned(
         Err(Error::Poisoned { .. }) => {}
         other => return Err(context(other.err())),
     }
-    let new = life.promised.acknowledged.len() - before.acknowledged.len();
-    if new > 0 || life.promised.below != before.below {
+    let new = trial.promised.acknowledged.len() - before.acknowledged.len();
+    if new > 0 || trial.promised.below != before.below {
         return Err(format!("{new} appends were acknowledged after a failed sync"));
     }
     Ok(())
 }
 
 /// Checks that reads return exactly the acknowledged appends.
-fn still_reads(life: &mut Life, opened: &Store) -> Result<(), String> {
-    let promised = life.promised.clone();
-    let (_, found) = life.check(opened, &promised.without_power_cut())?;
+fn still_reads(trial: &mut Trial, opened: &Store) -> Result<(), String> {
+    let promised = trial.promised.clone();
+    let (_, found) = trial.check(opened, &promised.without_power_cut())?;
     // These reads promise nothing, because the events may be gone when the store is opened again.
-    life.promised = promised;
-    let extra = found.keys().find(|number| !life.promised.acknowledged.contains_key(number));
+    trial.promised = promised;
+    let extra = found.keys().find(|number| !trial.promised.acknowledged.contains_key(number));
     extra.map_or(Ok(()), |number| Err(format!("append {number} is shown and was not acknowledged")))
 }

@@ -8,7 +8,7 @@ use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{Error, Store, Written};
 
 use super::Findings;
-use super::life::{Life, Notes, close};
+use super::trial::{Trial, Recorder, close};
 use super::mounts::Mounts;
 use super::power::store;
 
@@ -25,7 +25,7 @@ const STEPS: u64 = 2000;
 
 /// Fills a file system with appends several times.
 pub fn fill(
-    life: &mut Life,
+    trial: &mut Trial,
     mounts: &Mounts,
     ext4: bool,
     findings: &mut Findings,
@@ -41,30 +41,30 @@ pub fn fill(
         let file = DiskFs.open(&ballast(mount.path(), nth), OpenMode::Create).map_err(context)?;
         file.allocate(BALLAST).map_err(context)?;
     }
-    let mut filling = Filling { notes: Arc::default(), refused: Vec::new() };
-    let mut opened = life.open(&directory, &filling.notes)?;
+    let mut filling = FullDiskTest { recorder: Arc::default(), refused: Vec::new() };
+    let mut opened = trial.open(&directory, &filling.recorder)?;
     for nth in 0..TIMES {
-        filling.until_full(life, &opened)?;
-        filling.compare(life, &opened)?;
-        if life.numbers.percent(50) {
+        filling.until_full(trial, &opened)?;
+        filling.compare(trial, &opened)?;
+        if trial.rng.percent(50) {
             close(&opened)?;
             drop(opened);
-            opened = life.open(&directory, &filling.notes)?;
-            filling.compare(life, &opened)?;
+            opened = trial.open(&directory, &filling.recorder)?;
+            filling.compare(trial, &opened)?;
             findings.count("openings without space", 1);
         }
         DiskFs.remove(&ballast(mount.path(), nth)).map_err(context)?;
-        filling.goes_on(life, &opened)?;
+        filling.check_appends_resume(trial, &opened)?;
         findings.count("times the disk was full", 1);
     }
-    filling.compare(life, &opened)?;
+    filling.compare(trial, &opened)?;
     close(&opened)?;
     drop(opened);
     findings.count("appends refused", filling.refused.len() as u64);
-    findings.count("appends acknowledged", life.promised.acknowledged.len() as u64);
+    findings.count("appends acknowledged", trial.promised.acknowledged.len() as u64);
     DiskFs.remove(&ballast(mount.path(), TIMES)).map_err(context)?;
-    let required = life.promised.without_power_cut();
-    life.settle(&directory, &required)?;
+    let required = trial.promised.without_power_cut();
+    trial.recover_and_check(&directory, &required)?;
     mount.unmount()
 }
 
@@ -72,23 +72,23 @@ fn ballast(mount: &Path, nth: u64) -> PathBuf {
     mount.join(format!("ballast-{nth}"))
 }
 
-/// The state of the proof while the file system becomes full.
+/// The state of the test while the file system becomes full.
 #[derive(Debug)]
-struct Filling {
-    notes: Arc<Notes>,
+struct FullDiskTest {
+    recorder: Arc<Recorder>,
     /// Numbers of the appends that were refused.
     refused: Vec<u64>,
 }
 
-impl Filling {
+impl FullDiskTest {
     /// Appends until there is no space, and a few steps longer.
-    fn until_full(&mut self, life: &mut Life, opened: &Store) -> Result<(), String> {
+    fn until_full(&mut self, trial: &mut Trial, opened: &Store) -> Result<(), String> {
         let before = self.refused.len();
         for _ in 0..STEPS {
-            life.go_on(opened, &self.notes, 1);
+            trial.run_steps(opened, &self.recorder, 1);
             self.take_refusals()?;
             if self.refused.len() > before {
-                life.go_on(opened, &self.notes, 5);
+                trial.run_steps(opened, &self.recorder, 5);
                 return self.take_refusals();
             }
         }
@@ -96,7 +96,7 @@ impl Filling {
     }
 
     fn take_refusals(&mut self) -> Result<(), String> {
-        for (append, error) in self.notes.failures.lock().drain(..) {
+        for (append, error) in self.recorder.failures.lock().drain(..) {
             match (append, &error) {
                 (Some(number), Error::DiskFull { .. }) if error.written() == Written::No => {
                     self.refused.push(number);
@@ -108,9 +108,9 @@ impl Filling {
     }
 
     /// Checks that all acknowledged appends are there, and none of the refused ones.
-    fn compare(&self, life: &mut Life, opened: &Store) -> Result<(), String> {
-        let required = life.promised.without_power_cut();
-        let (_, found) = life.check(opened, &required)?;
+    fn compare(&self, trial: &mut Trial, opened: &Store) -> Result<(), String> {
+        let required = trial.promised.without_power_cut();
+        let (_, found) = trial.check(opened, &required)?;
         match self.refused.iter().find(|number| found.contains_key(number)) {
             Some(number) => Err(format!("append {number} was refused and is there")),
             None => Ok(()),
@@ -118,13 +118,13 @@ impl Filling {
     }
 
     /// Checks that appends succeed as soon as there is space again.
-    fn goes_on(&self, life: &mut Life, opened: &Store) -> Result<(), String> {
-        let before = life.promised.acknowledged.len();
-        life.append(opened, &self.notes, APPENDS);
-        if let Some((_, error)) = self.notes.failures.lock().first() {
+    fn check_appends_resume(&self, trial: &mut Trial, opened: &Store) -> Result<(), String> {
+        let before = trial.promised.acknowledged.len();
+        trial.append(opened, &self.recorder, APPENDS);
+        if let Some((_, error)) = self.recorder.failures.lock().first() {
             return Err(format!("with space again: {error}"));
         }
-        if life.promised.acknowledged.len() == before {
+        if trial.promised.acknowledged.len() == before {
             return Err("with space again nothing was appended".to_owned());
         }
         Ok(())

@@ -9,20 +9,20 @@ use std::time::Duration;
 use tetralog_core::{Batch, BatchEvent, ReadSpec, Store, StoreOptions, Subject};
 
 use super::Findings;
-use super::life::Life;
+use super::trial::Trial;
 
 /// Number of kills for each store.
 pub(super) const KILLS: u64 = 10;
-/// Most lines that a process writes before it is killed.
+/// The maximum number of lines that a process writes before it is killed.
 const LINES: u64 = 150;
 /// Time limit for writing these lines.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// Kills several processes, one after the other, that append to a store.
-pub fn kill(life: &mut Life, directory: &Path, findings: &mut Findings) -> Result<(), String> {
+pub fn kill(trial: &mut Trial, directory: &Path, findings: &mut Findings) -> Result<(), String> {
     let mut seen: Vec<BatchEvent> = Vec::new();
     for nth in 1..=KILLS {
-        let now = kill_once(life, directory, findings)?;
+        let now = kill_once(trial, directory, findings)?;
         findings.count("events seen by a reader beside it", now.len() as u64);
         let (longer, shorter) = if now.len() > seen.len() { (now, seen) } else { (seen, now) };
         if !longer.starts_with(&shorter) {
@@ -30,12 +30,12 @@ pub fn kill(life: &mut Life, directory: &Path, findings: &mut Findings) -> Resul
         }
         seen = longer;
         // Sometimes the next process opens what the kill has left, and its recovery is killed too.
-        if nth < KILLS && life.numbers.percent(30) {
+        if nth < KILLS && trial.rng.percent(30) {
             findings.count("kills of what a kill had left", 1);
             continue;
         }
-        let required = life.promised.without_power_cut();
-        let events = life.settle(directory, &required)?;
+        let required = trial.promised.without_power_cut();
+        let events = trial.recover_and_check(directory, &required)?;
         if !events.starts_with(&seen) {
             return Err(format!("a reader saw {} events, which are not all there", seen.len()));
         }
@@ -47,23 +47,23 @@ pub fn kill(life: &mut Life, directory: &Path, findings: &mut Findings) -> Resul
 
 /// Returns the events that a reader has seen.
 fn kill_once(
-    life: &mut Life,
+    trial: &mut Trial,
     directory: &Path,
     findings: &mut Findings,
 ) -> Result<Vec<BatchEvent>, String> {
-    let followed = life.numbers.percent(70);
+    let followed = trial.rng.percent(70);
     let reader = followed.then(|| Reader::start(directory));
-    let (mut process, task) = life.start(directory)?;
-    if life.numbers.percent(25) {
+    let (mut process, task) = trial.start(directory)?;
+    if trial.rng.percent(25) {
         // This may be while the store is created or opened.
-        sleep(Duration::from_micros(life.numbers.below(8000)));
+        sleep(Duration::from_micros(trial.rng.below(8000)));
     } else {
-        process.hear(1 + life.numbers.below(LINES), TIME_LIMIT);
-        sleep(Duration::from_micros(life.numbers.below(2000)));
+        process.wait_for_lines(1 + trial.rng.below(LINES), TIME_LIMIT);
+        sleep(Duration::from_micros(trial.rng.below(2000)));
     }
     let lines = process.kill()?;
     findings.count("kills", 1);
-    let failures = life.take(&task, lines);
+    let failures = trial.add_reports(&task, lines);
     let seen = reader.map_or(Ok(Vec::new()), Reader::stop)?;
     match failures.first() {
         Some(failure) => Err(format!("appending: {failure}")),

@@ -1,4 +1,4 @@
-//! Proofs on real disks and with real processes, through the engine's own file system.
+//! Stress tests on real disks and with real processes, through the engine's own file system.
 //!
 //! A *round* follows one store from its creation on. The case and the seed determine what happens
 //! to it, except for the timing of threads and the kernel.
@@ -7,8 +7,8 @@ mod compacting;
 mod failing;
 mod full;
 mod kill;
-mod life;
-pub mod line;
+mod trial;
+pub mod message;
 pub mod mounts;
 mod power;
 pub mod process;
@@ -19,15 +19,15 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use life::Life;
+use trial::Trial;
 use mounts::Mounts;
 
 use crate::power_cut::WORKLOADS;
-use crate::workload::Does;
+use crate::workload::Activity;
 
-/// An accident of a disk.
+/// What happens to the disk in a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Accident {
+enum DiskFault {
     PowerCut,
     Failing,
     FullMemory,
@@ -35,33 +35,33 @@ enum Accident {
     Snapshot,
 }
 
-/// A case of the proof on disks.
+/// A disk fault, and the workload that it interrupts.
 #[derive(Debug, Clone, Copy)]
 pub struct Case {
     /// Its name.
     pub name: &'static str,
-    accident: Accident,
+    fault: DiskFault,
     workload: &'static str,
 }
 
 /// The cases, which run in turn.
 pub const DISKS: [Case; 16] = [
-    case("power cut, sync", Accident::PowerCut, "sync, small appends"),
-    case("failing disk, sync", Accident::Failing, "sync, rotation"),
-    case("full tmpfs, sync", Accident::FullMemory, "sync, rotation"),
-    case("full ext4, sync", Accident::FullExt4, "sync, rotation"),
-    case("power cut, sync, rotation", Accident::PowerCut, "sync, rotation"),
-    case("power cut, interval", Accident::PowerCut, "interval, small appends"),
-    case("failing disk, interval", Accident::Failing, "interval, rotation"),
-    case("full tmpfs, interval", Accident::FullMemory, "interval, rotation"),
-    case("full ext4, interval", Accident::FullExt4, "interval, rotation"),
-    case("power cut, interval, rotation", Accident::PowerCut, "interval, rotation"),
-    case("power cut, none", Accident::PowerCut, "none, small appends"),
-    case("failing disk, none", Accident::Failing, "none, rotation"),
-    case("full tmpfs, none", Accident::FullMemory, "none, rotation"),
-    case("full ext4, none", Accident::FullExt4, "none, rotation"),
-    case("power cut, none, rotation", Accident::PowerCut, "none, rotation"),
-    case("snapshot in the place of its volume", Accident::Snapshot, "none, small appends"),
+    case("power cut, sync", DiskFault::PowerCut, "sync, small appends"),
+    case("failing disk, sync", DiskFault::Failing, "sync, rotation"),
+    case("full tmpfs, sync", DiskFault::FullMemory, "sync, rotation"),
+    case("full ext4, sync", DiskFault::FullExt4, "sync, rotation"),
+    case("power cut, sync, rotation", DiskFault::PowerCut, "sync, rotation"),
+    case("power cut, interval", DiskFault::PowerCut, "interval, small appends"),
+    case("failing disk, interval", DiskFault::Failing, "interval, rotation"),
+    case("full tmpfs, interval", DiskFault::FullMemory, "interval, rotation"),
+    case("full ext4, interval", DiskFault::FullExt4, "interval, rotation"),
+    case("power cut, interval, rotation", DiskFault::PowerCut, "interval, rotation"),
+    case("power cut, none", DiskFault::PowerCut, "none, small appends"),
+    case("failing disk, none", DiskFault::Failing, "none, rotation"),
+    case("full tmpfs, none", DiskFault::FullMemory, "none, rotation"),
+    case("full ext4, none", DiskFault::FullExt4, "none, rotation"),
+    case("power cut, none, rotation", DiskFault::PowerCut, "none, rotation"),
+    case("snapshot in the place of its volume", DiskFault::Snapshot, "none, small appends"),
 ];
 
 /// The workloads of processes that are killed, which run in turn.
@@ -75,11 +75,11 @@ pub const KILLED: [&str; 7] = [
     "compactions",
 ];
 
-const fn case(name: &'static str, accident: Accident, workload: &'static str) -> Case {
-    Case { name, accident, workload }
+const fn case(name: &'static str, fault: DiskFault, workload: &'static str) -> Case {
+    Case { name, fault, workload }
 }
 
-/// The counts and violations of a proof.
+/// The counts and violations of a run.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Number of stores.
@@ -111,37 +111,37 @@ impl Findings {
         case: &'static str,
         seed: u64,
         workload: &str,
-        happens: impl FnOnce(&mut Life, &mut Self) -> Result<(), String>,
+        scenario: impl FnOnce(&mut Trial, &mut Self) -> Result<(), String>,
     ) {
         self.rounds += 1;
         let Some(workload) = WORKLOADS.iter().find(|one| one.name == workload) else {
             return self.violations.push(Violation { case, seed, message: "no workload".into() });
         };
-        let mut life = Life::new(workload, seed);
-        let lived = catch_unwind(AssertUnwindSafe(|| happens(&mut life, self)));
-        if let Err(message) = lived.unwrap_or_else(|_| Err("a panic".to_owned())) {
+        let mut trial = Trial::new(workload, seed);
+        let result = catch_unwind(AssertUnwindSafe(|| scenario(&mut trial, self)));
+        if let Err(message) = result.unwrap_or_else(|_| Err("a panic".to_owned())) {
             self.violations.push(Violation { case, seed, message });
         }
     }
 }
 
 /// Runs one case on disks.
-pub fn prove_disk(case: &Case, seed: u64, mounts: &Mounts, findings: &mut Findings) {
-    findings.round(case.name, seed, case.workload, |life, findings| match case.accident {
-        Accident::PowerCut => power::cut(life, mounts, findings),
-        Accident::Failing => failing::fail(life, mounts, findings),
-        Accident::FullMemory => full::fill(life, mounts, false, findings),
-        Accident::FullExt4 => full::fill(life, mounts, true, findings),
-        Accident::Snapshot => snapshot::put_back(mounts, findings),
+pub fn run_disk_case(case: &Case, seed: u64, mounts: &Mounts, findings: &mut Findings) {
+    findings.round(case.name, seed, case.workload, |trial, findings| match case.fault {
+        DiskFault::PowerCut => power::cut(trial, mounts, findings),
+        DiskFault::Failing => failing::fail(trial, mounts, findings),
+        DiskFault::FullMemory => full::fill(trial, mounts, false, findings),
+        DiskFault::FullExt4 => full::fill(trial, mounts, true, findings),
+        DiskFault::Snapshot => snapshot::restore(mounts, findings),
     });
 }
 
 /// Kills processes that append to a store or compact it, in a new directory, which is removed afterwards.
-pub fn prove_kill(workload: &'static str, seed: u64, directory: &Path, findings: &mut Findings) {
+pub fn run_kill_case(workload: &'static str, seed: u64, directory: &Path, findings: &mut Findings) {
     let scratch = Scratch(directory.join(format!("round-{seed}")));
-    findings.round(workload, seed, workload, |life, findings| match life.workload.does {
-        Does::Compacts => compacting::kill(life, &scratch.0, findings),
-        _ => kill::kill(life, &scratch.0, findings),
+    findings.round(workload, seed, workload, |trial, findings| match trial.workload.activity {
+        Activity::Compacts => compacting::kill(trial, &scratch.0, findings),
+        _ => kill::kill(trial, &scratch.0, findings),
     });
 }
 

@@ -12,10 +12,10 @@ use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 
 /// The environment variable that is set within the namespace.
 const INSIDE: &str = "TETRALOG_STRESS_NAMESPACE";
-/// Most memory that all file systems take together.
+/// The maximum memory of all file systems together.
 const MEMORY_MIB: u64 = 2048;
 
-/// The place for all mounts, which is a file system in memory itself.
+/// The directory that holds all mounts. It is itself a file system in memory.
 #[derive(Debug)]
 pub struct Mounts {
     base: Mount,
@@ -52,7 +52,7 @@ pub fn in_namespace() -> Result<Option<Command>, String> {
 }
 
 impl Mounts {
-    /// Creates the place for mounts, and checks that everything needed works by mounting an image.
+    /// Creates the directory for mounts, and checks that everything needed works by mounting an image.
     pub fn new() -> Result<Self, String> {
         let path = std::env::temp_dir().join("tetralog-stress");
         let mounts = Self { base: tmpfs(path, MEMORY_MIB)? };
@@ -84,7 +84,7 @@ impl Mounts {
 }
 
 impl Image {
-    /// Mounts the file system through a loop device, which goes when it is unmounted.
+    /// Mounts the file system through a loop device, which is released when it is unmounted.
     pub fn mount(&self) -> Result<Mount, String> {
         mount(&["-t", "ext4", "-o", "loop", text(&self.file)?], self.mount_path.clone())
     }
@@ -96,7 +96,7 @@ impl Image {
         Ok(Self { file, mount_path: self.mount_path.clone() })
     }
 
-    /// Makes the loop device of a mounted image write every page alone. If its file has space for
+    /// Makes the loop device of a mounted image write each page separately. If its file has space for
     /// only a part of a larger write, the kernel's loop driver reports success.
     pub fn write_pages_alone(&self) -> Result<(), String> {
         let context = |error: std::io::Error| format!("the loop device: {error}");
@@ -160,7 +160,7 @@ fn mount(what: &[&str], path: PathBuf) -> Result<Mount, String> {
 }
 
 fn text(path: &Path) -> Result<&str, String> {
-    path.to_str().ok_or_else(|| format!("{} is no text", path.display()))
+    path.to_str().ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }
 
 /// Runs a tool of the system.

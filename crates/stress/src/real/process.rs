@@ -13,25 +13,25 @@ use tetralog_core::fs::DiskFs;
 use tetralog_core::{Error, Host, Store, SystemHost};
 
 use super::compacting;
-use super::line::Line;
+use super::message::Message;
 use crate::history::History;
-use crate::numbers::Numbers;
+use crate::rng::Rng;
 use crate::power_cut::WORKLOADS;
 use crate::promise::{Promise, Witness};
-use crate::workload::{Does, Session, Workload};
+use crate::workload::{Activity, Session, Workload};
 
 /// The subcommand that starts the process.
 pub const COMMAND: &str = "append";
 /// Steps after which the store is closed and opened again.
 const STEPS: u64 = 40;
-/// The first branch of numbers for sessions. Each session has a branch of its own.
+/// The first random branch for sessions. Each session has a branch of its own.
 const BRANCH: u64 = 1000;
 
-/// The real machine with a chosen boot, because a real power cut would start another one.
+/// The real host with a chosen boot id, because a real power cut would be followed by a reboot.
 #[derive(Debug)]
-pub struct Booted(pub u64);
+pub struct RebootedHost(pub u64);
 
-impl Host for Booted {
+impl Host for RebootedHost {
     fn unix_ns(&self) -> u64 {
         SystemHost.unix_ns()
     }
@@ -67,23 +67,23 @@ pub struct Task {
 }
 
 impl Task {
-    /// The numbers that determine its steps.
-    pub fn numbers(&self) -> Numbers {
-        Numbers::branch(self.seed, BRANCH + self.session)
+    /// Returns the generator that determines its steps.
+    pub fn rng(&self) -> Rng {
+        Rng::branch(self.seed, BRANCH + self.session)
     }
 
     fn arguments(&self) -> Option<[String; 6]> {
         let workload = WORKLOADS.iter().position(|one| one.name == self.workload.name)?;
-        let numbers = [workload as u64, self.seed, self.session, self.from, self.boot];
-        let [workload, seed, session, from, boot] = numbers.map(|number| number.to_string());
+        let values = [workload as u64, self.seed, self.session, self.from, self.boot];
+        let [workload, seed, session, from, boot] = values.map(|number| number.to_string());
         Some([self.directory.to_str()?.to_owned(), workload, seed, session, from, boot])
     }
 
     /// Reads the arguments of a process.
     pub fn read(arguments: &[String]) -> Option<Self> {
-        let (directory, numbers) = arguments.split_first()?;
-        let numbers: Vec<u64> = numbers.iter().map_while(|one| one.parse().ok()).collect();
-        let [workload, seed, session, from, boot] = numbers[..] else { return None };
+        let (directory, values) = arguments.split_first()?;
+        let values: Vec<u64> = values.iter().map_while(|one| one.parse().ok()).collect();
+        let [workload, seed, session, from, boot] = values[..] else { return None };
         let workload = WORKLOADS.get(workload as usize)?;
         Some(Self { directory: directory.into(), workload, seed, session, from, boot })
     }
@@ -91,16 +91,16 @@ impl Task {
     /// Carries out the task until something fails.
     pub fn run(&self) {
         let reporter = Arc::new(Reporter::default());
-        if self.workload.does == Does::Compacts {
+        if self.workload.activity == Activity::Compacts {
             return match self.open(&reporter) {
                 Ok(store) => compacting::work(&store),
                 Err(error) => reporter.failed(None, &error),
             };
         }
-        let mut numbers = self.numbers();
+        let mut rng = self.rng();
         let mut history = History::starting_at(self.from);
         while !reporter.failed.load(Ordering::Acquire) {
-            match self.session(&reporter, &mut numbers, history) {
+            match self.session(&reporter, &mut rng, history) {
                 Ok(next) => history = next,
                 Err(error) => return reporter.failed(None, &error),
             }
@@ -108,14 +108,14 @@ impl Task {
     }
 
     fn open(&self, reporter: &Reporter) -> tetralog_core::Result<Store> {
-        let (fs, host) = (Arc::new(DiskFs), Arc::new(Booted(self.boot)));
+        let (fs, host) = (Arc::new(DiskFs), Arc::new(RebootedHost(self.boot)));
         self.workload.open_at(fs, host, self.directory.clone(), reporter)
     }
 
     fn session(
         &self,
         reporter: &Arc<Reporter>,
-        numbers: &mut Numbers,
+        rng: &mut Rng,
         history: History,
     ) -> tetralog_core::Result<History> {
         let (workload, seed) = (self.workload, self.seed);
@@ -123,8 +123,8 @@ impl Task {
         let witness = Arc::<Reporter>::clone(reporter);
         let mut session = Session { workload, witness, store: &store, seed, history };
         for _ in 0..STEPS {
-            let step = session.history.plan(workload.styles, seed, numbers);
-            Line::Submitting(session.history.next_number()).tell();
+            let step = session.history.plan(workload.styles, seed, rng);
+            Message::Submitting(session.history.next_number()).send();
             session.carry_out(&step);
             if reporter.failed.load(Ordering::Acquire) {
                 return Ok(session.history);
@@ -145,12 +145,12 @@ struct Reporter {
 
 impl Witness for Reporter {
     fn promise(&self, promise: Promise) {
-        Line::Promised(promise).tell();
+        Message::Promised(promise).send();
     }
 
     fn failed(&self, _append: Option<u64>, error: &Error) {
         self.failed.store(true, Ordering::Release);
-        Line::Failed(error.to_string()).tell();
+        Message::Failed(error.to_string()).send();
     }
 }
 
@@ -158,8 +158,8 @@ impl Witness for Reporter {
 #[derive(Debug)]
 pub struct Process {
     child: Child,
-    lines: Receiver<Line>,
-    heard: Vec<Line>,
+    lines: Receiver<Message>,
+    received: Vec<Message>,
 }
 
 impl Process {
@@ -173,48 +173,48 @@ impl Process {
         let out = child.stdout.take().ok_or("a process without output")?;
         let (sender, lines) = channel();
         std::thread::spawn(move || {
-            // The process writes each line to the pipe in one piece, so its end cuts none short.
+            // The process writes each line to the pipe in one piece, so a kill cannot truncate one.
             let texts = BufReader::new(out).lines().map_while(Result::ok);
-            for line in texts.filter_map(|text| Line::decode(&text)) {
+            for line in texts.filter_map(|text| Message::decode(&text)) {
                 if sender.send(line).is_err() {
                     return;
                 }
             }
         });
-        Ok(Self { child, lines, heard: Vec::new() })
+        Ok(Self { child, lines, received: Vec::new() })
     }
 
     /// Waits until the process has written `lines` lines, but no longer than `at_most`.
-    pub fn hear(&mut self, lines: u64, at_most: Duration) {
+    pub fn wait_for_lines(&mut self, lines: u64, at_most: Duration) {
         let end = Instant::now() + at_most;
-        while (self.heard.len() as u64) < lines {
+        while (self.received.len() as u64) < lines {
             match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
-                Ok(line) => self.heard.push(line),
+                Ok(line) => self.received.push(line),
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
     /// All lines so far.
-    pub fn so_far(&mut self) -> &[Line] {
-        self.heard.extend(self.lines.try_iter());
-        &self.heard
+    pub fn lines_so_far(&mut self) -> &[Message] {
+        self.received.extend(self.lines.try_iter());
+        &self.received
     }
 
     /// The failure that the process has reported, if any.
     pub fn failure(&mut self) -> Option<&str> {
-        self.so_far().iter().find_map(|line| match line {
-            Line::Failed(message) => Some(message.as_str()),
+        self.lines_so_far().iter().find_map(|line| match line {
+            Message::Failed(message) => Some(message.as_str()),
             _ => None,
         })
     }
 
     /// Kills the process (SIGKILL). Returns all its lines.
-    pub fn kill(mut self) -> Result<Vec<Line>, String> {
+    pub fn kill(mut self) -> Result<Vec<Message>, String> {
         self.end().map_err(|error| error.to_string())?;
-        let mut heard = std::mem::take(&mut self.heard);
-        heard.extend(self.lines.iter());
-        Ok(heard)
+        let mut received = std::mem::take(&mut self.received);
+        received.extend(self.lines.iter());
+        Ok(received)
     }
 
     fn end(&mut self) -> std::io::Result<()> {

@@ -9,7 +9,7 @@ use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
 /// `EXT4_IOC_SHUTDOWN`, which the kernel's headers define as `_IOR('X', 125, __u32)`.
 const SHUTDOWN: Opcode = opcode::read::<u32>(b'X', 125);
 
-/// The last thing that the file system does.
+/// How much the file system still writes before it stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Cut {

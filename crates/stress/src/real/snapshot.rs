@@ -1,5 +1,5 @@
-//! Puts a snapshot of a volume in its place while the machine runs on. The store opens with what was
-//! synced, though HEAD says that more was published since the machine was started.
+//! Replaces a volume by its snapshot without a reboot. The store must open with the synced events,
+//! although its `HEAD` claims that more were published during this boot.
 
 use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{AppendOptions, Durability, NewEvent, Store, StoreOptions};
@@ -14,7 +14,7 @@ const MIB: u64 = 64;
 const UNSYNCED: usize = 50;
 
 /// Takes a snapshot of a store in use, and opens it in the place of the store.
-pub fn put_back(mounts: &Mounts, findings: &mut Findings) -> Result<(), String> {
+pub fn restore(mounts: &Mounts, findings: &mut Findings) -> Result<(), String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     let image = mounts.image(mounts.path(), "volume", MIB)?;
     let mount = image.mount()?;
@@ -38,7 +38,7 @@ pub fn put_back(mounts: &Mounts, findings: &mut Findings) -> Result<(), String> 
     for _ in 0..UNSYNCED {
         append(&opened)?;
     }
-    // The system writes files to the disk when it likes, here HEAD before the others.
+    // The kernel may write files back in any order. This forces the worst one, with HEAD first.
     let head = DiskFs.open(&directory.join("HEAD"), OpenMode::Write);
     head.and_then(|head| head.sync()).map_err(|error| failed(&error))?;
     let snapshot = image.copy()?;

@@ -1,8 +1,8 @@
-//! The parts that the proofs are made of. They are tested here, because unit tests would compile the engine again.
+//! Tests of the simulator's own parts. They are here, because unit tests would compile the engine again.
 
 use tetralog_stress::disk::{Bytes, Content};
 use tetralog_stress::promise::Promise;
-use tetralog_stress::real::line::Line;
+use tetralog_stress::real::message::Message;
 
 #[test]
 fn written_bytes_read_back_and_all_others_are_zeros() {
@@ -20,18 +20,18 @@ fn written_bytes_read_back_and_all_others_are_zeros() {
 #[test]
 fn every_line_reads_back_as_written() {
     let lines = [
-        Line::Submitting(7),
-        Line::Promised(Promise::Acknowledged { append: 1, position: 2, durable: true }),
-        Line::Promised(Promise::Acknowledged { append: 1, position: 2, durable: false }),
-        Line::Promised(Promise::Synced),
-        Line::Promised(Promise::SyncedBelow(9)),
-        Line::Promised(Promise::Reached { entity: "a b".to_owned(), version: 3 }),
-        Line::Promised(Promise::KeptAside(5)),
-        Line::Failed("no space left".to_owned()),
+        Message::Submitting(7),
+        Message::Promised(Promise::Acknowledged { append: 1, position: 2, durable: true }),
+        Message::Promised(Promise::Acknowledged { append: 1, position: 2, durable: false }),
+        Message::Promised(Promise::Synced),
+        Message::Promised(Promise::SyncedBelow(9)),
+        Message::Promised(Promise::Reached { entity: "a b".to_owned(), version: 3 }),
+        Message::Promised(Promise::KeptAside(5)),
+        Message::Failed("no space left".to_owned()),
     ];
     for line in lines {
         let text = line.encode().unwrap();
-        let read = Line::decode(text.strip_suffix('\n').unwrap());
+        let read = Message::decode(text.strip_suffix('\n').unwrap());
         assert_eq!(format!("{:?}", read.unwrap()), format!("{line:?}"));
     }
 }

@@ -1,50 +1,50 @@
-//! The proof of power cuts in its short form. It runs every workload and tries a few states of each
-//! cut. The long form is `cargo run --release -p tetralog-stress -- power-cut`.
+//! The short form of the power-cut simulation. It runs the workloads and tries a few states of each
+//! cut. The long form is `npm run stress power-cut`.
 
 use std::path::{Path, PathBuf};
 
 use tetralog_stress::disk::{Disk, Effect, Entry, Node, Pending};
 use tetralog_stress::fate::Effort;
-use tetralog_stress::power_cut::{Budget, Report, SHORT, WORKLOADS, prove};
+use tetralog_stress::power_cut::{Budget, Report, SHORT, WORKLOADS, simulate};
 
 /// Cuts the power of a workload. `TETRALOG_SEED` selects another seed than the usual one.
-fn holds(name: &str) {
-    holds_within(name, SHORT);
+fn assert_survives(name: &str) {
+    assert_survives_within(name, SHORT);
 }
 
 /// The same with fewer states of each cut, for protected stores. They order their writes like the others.
-fn holds_protected(name: &str) {
-    holds_within(
+fn assert_protected_survives(name: &str) {
+    assert_survives_within(
         name,
         Budget { effort: Effort { states: 3, exhaustive: false }, again_percent: 0, depth: 0 },
     );
 }
 
-fn holds_within(name: &str, budget: Budget) {
+fn assert_survives_within(name: &str, budget: Budget) {
     let seed = std::env::var("TETRALOG_SEED").ok().and_then(|seed| seed.parse().ok());
     let mut report = Report::default();
     let workload = WORKLOADS.iter().find(|workload| workload.name == name).unwrap();
-    prove(workload, seed.unwrap_or(1), budget, &mut report);
+    simulate(workload, seed.unwrap_or(1), budget, &mut report);
     let violation = report.violations.first().map(|one| (one.seed, &one.message, &one.history));
     assert_eq!(violation, None, "{} of {} states", report.violations.len(), report.states);
-    // Without further cuts, each moment gives a few states only.
+    // Without further cuts, each moment yields only a few states.
     let least = if budget.depth == 0 { 30 } else { 100 };
     assert!(report.cuts > 10 && report.states > least, "{} cuts", report.cuts);
 }
 
 #[test]
 fn synced_appends_survive_every_power_cut() {
-    holds("sync, small appends");
+    assert_survives("sync, small appends");
 }
 
 #[test]
 fn synced_appends_survive_power_cuts_while_segments_are_sealed_and_begun() {
-    holds("sync, rotation");
+    assert_survives("sync, rotation");
 }
 
 #[test]
 fn runs_and_their_merging_survive_power_cuts() {
-    holds("sync, runs");
+    assert_survives("sync, runs");
 }
 
 /// Checks that the workload of the test above does what its name says.
@@ -54,7 +54,7 @@ fn the_workload_with_runs_merges_runs_and_files_of_the_key_index() {
     WORKLOADS.iter().find(|one| one.name == "sync, runs").unwrap().run(1, &disk).unwrap();
     let log = disk.recording().log;
     let changes = log.iter().filter_map(|entry| match entry {
-        Entry::Did(Pending { effect: Effect::Names(changes), .. }) => Some(changes),
+        Entry::Changed(Pending { effect: Effect::Names(changes), .. }) => Some(changes),
         _ => None,
     });
     let changes: Vec<_> = changes.flatten().collect();
@@ -68,80 +68,80 @@ fn the_workload_with_runs_merges_runs_and_files_of_the_key_index() {
 
 #[test]
 fn events_synced_at_intervals_survive_every_power_cut() {
-    holds("interval, small appends");
+    assert_survives("interval, small appends");
 }
 
 #[test]
 fn events_synced_at_intervals_survive_power_cuts_while_segments_are_sealed_and_begun() {
-    holds("interval, rotation");
+    assert_survives("interval, rotation");
 }
 
 #[test]
 fn events_reported_as_synced_survive_every_power_cut() {
-    holds("none, small appends");
+    assert_survives("none, small appends");
 }
 
 #[test]
 fn events_reported_as_synced_survive_power_cuts_while_segments_are_sealed_and_begun() {
-    holds("none, rotation");
+    assert_survives("none, rotation");
 }
 
 #[test]
 fn appends_acknowledged_after_a_failed_sync_survive_power_cuts() {
-    holds("sync, a sync fails");
+    assert_survives("sync, a sync fails");
 }
 
 #[test]
 fn values_survive_power_cuts_while_the_state_log_is_made_and_replaced() {
-    holds("values");
+    assert_survives("values");
 }
 
 #[test]
 fn readers_see_a_deletion_with_its_event_or_neither_after_every_power_cut() {
-    holds("deletions");
+    assert_survives("deletions");
 }
 
 #[test]
 fn readers_see_the_same_after_a_power_cut_during_a_compaction_and_the_next_one_completes_it() {
-    holds("compactions");
+    assert_survives("compactions");
 }
 
 #[test]
 fn a_power_cut_at_any_step_of_compressing_a_segment_or_of_compacting_it_loses_nothing() {
-    holds("compression");
+    assert_survives("compression");
 }
 
 #[test]
 fn a_power_cut_at_any_step_of_offloading_a_segment_or_of_compacting_it_loses_nothing() {
-    holds("offloading");
+    assert_survives("offloading");
 }
 
 #[test]
 fn a_power_cut_leaves_the_backup_before_or_the_new_one() {
-    holds("backups");
+    assert_survives("backups");
 }
 
 #[test]
 fn synced_appends_to_a_protected_store_survive_every_power_cut() {
-    holds_protected("protected, small appends");
+    assert_protected_survives("protected, small appends");
 }
 
 #[test]
 fn a_protected_store_survives_power_cuts_while_segments_are_sealed_and_begun() {
-    holds_protected("protected, rotation");
+    assert_protected_survives("protected, rotation");
 }
 
 #[test]
 fn a_protected_store_survives_power_cuts_during_a_compaction() {
-    holds_protected("protected, compactions");
+    assert_protected_survives("protected, compactions");
 }
 
 #[test]
 fn the_values_of_a_protected_store_survive_every_power_cut() {
-    holds_protected("protected, values");
+    assert_protected_survives("protected, values");
 }
 
 #[test]
 fn protecting_and_changing_the_key_go_on_after_every_power_cut() {
-    holds_protected("protecting and a new key");
+    assert_protected_survives("protecting and a new key");
 }

@@ -1,4 +1,4 @@
-//! Everything that opening a store finds after a crash is durable before anybody sees it.
+//! Recovery must make everything that it finds durable (*settle* it) before any reader sees it.
 //!
 //! Each test cuts the power as soon as a store is open again, and leaves nothing on the disk that
 //! was not synced.
@@ -10,8 +10,8 @@ use tetralog_core::fs::{File, Fs, OpenMode};
 use tetralog_core::{AppendOptions, Durability, NewEvent, Result, Store, Subject};
 use tetralog_stress::check::read;
 use tetralog_stress::disk::{Bytes, Cut, Disk, Effect, Pending, Recording};
-use tetralog_stress::power_cut::{WORKLOADS, failed, killed};
-use tetralog_stress::promise::Promised;
+use tetralog_stress::power_cut::{WORKLOADS, after_failed_writeback, after_kill};
+use tetralog_stress::promise::Promises;
 use tetralog_stress::workload::{Machine, Workload, root};
 
 fn workload(name: &str) -> &'static Workload {
@@ -25,8 +25,8 @@ fn open(disk: &Disk, boot: u64) -> Result<Store> {
 /// The disk after a power cut at the end of the recording, without anything that was not synced.
 fn after_power_cut(recording: &Recording) -> Disk {
     let mut left = None;
-    recording.cuts(&Promised::default(), &mut || false, &mut |cut, _| left = Some(cut.least()));
-    Disk::holding(left.unwrap())
+    recording.cuts(&Promises::default(), &mut || false, &mut |cut, _| left = Some(cut.durable_image()));
+    Disk::from_image(left.unwrap())
 }
 
 /// The number of events that a reopened store shows, and the store after a power cut.
@@ -40,7 +40,7 @@ fn shown_and_left(disk: &Disk) -> (u64, Store) {
 fn every_cut(name: &str, seed: u64, visit: &mut dyn FnMut(&Cut)) {
     let disk = Disk::default();
     workload(name).run(seed, &disk).unwrap();
-    disk.recording().cuts(&Promised::default(), &mut || true, &mut |cut, _| visit(cut));
+    disk.recording().cuts(&Promises::default(), &mut || true, &mut |cut, _| visit(cut));
 }
 
 /// Two cases are dangerous: seals without a sync before the next segment, and new file names
@@ -49,7 +49,7 @@ fn every_cut(name: &str, seed: u64, visit: &mut dyn FnMut(&Cut)) {
 fn events_of_a_killed_process_are_durable_once_they_are_shown_again() {
     for name in ["sync, rotation", "none, rotation"] {
         every_cut(name, 3, &mut |cut| {
-            let (shown, store) = shown_and_left(&killed(cut));
+            let (shown, store) = shown_and_left(&after_kill(cut));
             assert!(store.damage().is_empty(), "{name} at {}: {:?}", cut.at, store.damage());
             assert!(store.stats().unwrap().events >= shown, "{name} at {}", cut.at);
         });
@@ -60,7 +60,7 @@ fn events_of_a_killed_process_are_durable_once_they_are_shown_again() {
 #[test]
 fn bytes_that_the_kernel_failed_to_write_are_written_again() {
     every_cut("none, rotation", 4, &mut |cut| {
-        let (shown, store) = shown_and_left(&failed(cut));
+        let (shown, store) = shown_and_left(&after_failed_writeback(cut));
         assert!(store.damage().is_empty(), "at {}: {:?}", cut.at, store.damage());
         assert!(store.stats().unwrap().events >= shown, "at {}", cut.at);
     });
@@ -73,7 +73,7 @@ fn is_segment(path: &Path) -> bool {
 /// The range of a segment to which a change writes frames.
 fn frames(pending: &Pending) -> Option<Range<u64>> {
     match &pending.effect {
-        Effect::Data { offset, bytes: Bytes::These(bytes), .. }
+        Effect::Data { offset, bytes: Bytes::Data(bytes), .. }
             if is_segment(&pending.path) && *offset >= 4096 =>
         {
             Some(*offset..offset + bytes.len() as u64)
@@ -87,8 +87,8 @@ fn segment(disk: &Disk, number: u64) -> std::sync::Arc<dyn File> {
     disk.open(&path, OpenMode::Write).unwrap()
 }
 
-/// Damage elsewhere in the log must not keep recovery from settling the active segment, which is
-/// shown all the same.
+/// Damage elsewhere in the log must not keep recovery from settling the active segment, because
+/// readers still see that segment.
 #[test]
 fn the_active_segment_is_settled_even_if_an_earlier_one_is_damaged() {
     let mut tried = 0;
@@ -98,7 +98,7 @@ fn the_active_segment_is_settled_even_if_an_earlier_one_is_damaged() {
             return;
         }
         tried += 1;
-        let disk = killed(cut);
+        let disk = after_kill(cut);
         let file = segment(&disk, 1);
         file.write_at(&[0xff; 64], 0).unwrap();
         file.sync().unwrap();
@@ -129,7 +129,7 @@ fn file_names_made_by_a_killed_process_are_durable_once_they_are_used() {
             return;
         }
         tried += 1;
-        let disk = killed(cut);
+        let disk = after_kill(cut);
         let store = open(&disk, 0).unwrap();
         let events = fill_a_segment(&store);
         let store = open(&after_power_cut(&disk.recording()), 1).unwrap();
@@ -166,12 +166,12 @@ fn killed_before_a_run() -> (Disk, PathBuf, Range<u64>) {
         store.append(&vec![event.clone(); 34_000], &AppendOptions::default()).unwrap();
     }
     let mut found = None;
-    disk.recording().cuts(&Promised::default(), &mut || true, &mut |cut, _| {
+    disk.recording().cuts(&Promises::default(), &mut || true, &mut |cut, _| {
         let large = |one: &&Pending| frames(one).is_some_and(|at| at.end - at.start > 1 << 20);
         if let [first, second] = cut.pending.iter().filter(large).collect::<Vec<_>>()[..]
             && first.path == second.path
         {
-            found = Some((killed(cut), first.path.clone(), frames(first).unwrap()));
+            found = Some((after_kill(cut), first.path.clone(), frames(first).unwrap()));
         }
     });
     found.unwrap()
@@ -189,7 +189,7 @@ fn no_run_outlasts_a_frame_that_it_covers() {
     let (disk, path, first) = killed_before_a_run();
     with_runs().open(&disk, &Machine::new(1, 0)).unwrap().close().unwrap();
     let mut tried = 0;
-    disk.recording().cuts(&Promised::default(), &mut || false, &mut |cut, _| {
+    disk.recording().cuts(&Promises::default(), &mut || false, &mut |cut, _| {
         tried += 1;
         let mut image = cut.image.clone();
         let lost = |one: &Pending| {
@@ -199,7 +199,7 @@ fn no_run_outlasts_a_frame_that_it_covers() {
             image.apply(&pending.effect);
         }
         image.prune();
-        let store = with_runs().open(&Disk::holding(image), &Machine::new(1, 1)).unwrap();
+        let store = with_runs().open(&Disk::from_image(image), &Machine::new(1, 1)).unwrap();
         assert!(store.damage().is_empty(), "cut at {}: {:?}", cut.at, store.damage());
         let events = read(&store, Subject::All);
         assert!(events.is_ok(), "cut at {}: {events:?}", cut.at);

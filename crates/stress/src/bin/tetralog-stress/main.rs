@@ -1,4 +1,4 @@
-//! Runs the long forms of the proofs: `tetralog-stress power-cut --seed 7 --rounds 100`.
+//! Runs the long forms of the stress tests: `tetralog-stress power-cut --seed 7 --rounds 100`.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "it reports to the terminal")]
 
 mod power_cut;
@@ -27,7 +27,7 @@ The seed determines the workload and what happens to it, but not the order in wh
 of the kernel. So a violation usually comes back with its seed, and always with the files from --keep.
 Exits with 1 after a violation, and with 77 if something needed is missing on this machine.";
 
-/// Exit code if something that the proof needs is missing on this machine.
+/// Exit code if something that the test needs is missing on this machine.
 const SKIPPED: u8 = 77;
 
 /// The options of the command line.
@@ -60,14 +60,14 @@ impl Options {
 }
 
 /// The result of a command.
-enum Ending {
+enum Outcome {
     /// No promise was broken.
-    Holds,
+    Passed,
     /// At least one promise was broken, and was reported.
-    Broken,
-    /// The proof could not run, for this reason.
+    Failed,
+    /// The test could not run, for this reason.
     Skipped(String),
-    /// The proof could not run, and a child process has reported the reason.
+    /// The test could not run, and a child process has reported the reason.
     ReportedSkipped,
 }
 
@@ -93,13 +93,13 @@ fn main() -> ExitCode {
         _ => return usage(),
     };
     match ended {
-        Ok(Ending::Holds) => ExitCode::SUCCESS,
-        Ok(Ending::Broken) => ExitCode::FAILURE,
-        Ok(Ending::Skipped(why)) => {
+        Ok(Outcome::Passed) => ExitCode::SUCCESS,
+        Ok(Outcome::Failed) => ExitCode::FAILURE,
+        Ok(Outcome::Skipped(why)) => {
             println!("SKIPPED: {why}");
             ExitCode::from(SKIPPED)
         }
-        Ok(Ending::ReportedSkipped) => ExitCode::from(SKIPPED),
+        Ok(Outcome::ReportedSkipped) => ExitCode::from(SKIPPED),
         Err(error) => {
             eprintln!("{error}");
             ExitCode::from(2)

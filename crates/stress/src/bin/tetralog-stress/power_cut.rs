@@ -1,16 +1,16 @@
-//! Runs the proof of power cuts on a recording disk, and reports.
+//! The command `power-cut`: runs the simulator, and reports its counts and violations.
 
 use std::path::Path;
 use std::time::Instant;
 
 use tetralog_stress::disk::Image;
-use tetralog_stress::power_cut::{LONG, Report, Violation, WORKLOADS, prove};
+use tetralog_stress::power_cut::{LONG, Report, Violation, WORKLOADS, simulate};
 
 use crate::report::{machine, violations, write};
-use crate::{Ending, Options};
+use crate::{Outcome, Options};
 
 /// Runs workloads and cuts their power.
-pub fn run(options: &Options) -> std::io::Result<Ending> {
+pub fn run(options: &Options) -> std::io::Result<Outcome> {
     let chosen: Vec<_> =
         WORKLOADS.iter().filter(|one| one.name.contains(&options.workload)).collect();
     let rounds = options.rounds.unwrap_or(chosen.len() as u64);
@@ -21,7 +21,7 @@ pub fn run(options: &Options) -> std::io::Result<Ending> {
             break;
         };
         let reported = report.violations.len();
-        prove(workload, seed, LONG, &mut report);
+        simulate(workload, seed, LONG, &mut report);
         let seconds = start.elapsed().as_secs();
         println!("{seconds:>6} s  seed {seed}, {}: {}", workload.name, counts(&report));
         for (nth, violation) in report.violations.iter().enumerate().skip(reported) {
@@ -36,7 +36,7 @@ pub fn run(options: &Options) -> std::io::Result<Ending> {
         }
     }
     println!("{}", counts(&report));
-    Ok(if report.violations.is_empty() { Ending::Holds } else { Ending::Broken })
+    Ok(if report.violations.is_empty() { Outcome::Passed } else { Outcome::Failed })
 }
 
 fn counts(report: &Report) -> String {
@@ -45,7 +45,7 @@ fn counts(report: &Report) -> String {
         report.cuts,
         report.exhaustive,
         report.states,
-        report.again,
+        report.after_second_cut,
         report.violations.len()
     )
 }
@@ -58,7 +58,7 @@ fn print(violation: &Violation) {
 fn json(options: &Options, report: &Report, seconds: u64) -> String {
     let list = violations(report.violations.iter().map(|one| one.message.as_str()));
     format!(
-        "{{\n  \"proof\": \"power-cut\",\n  \"version\": \"{}\",\n  \"machine\": {:?},\n  \"seed\": {},\n  \"rounds\": {},\n  \"cuts\": {},\n  \
+        "{{\n  \"test\": \"power-cut\",\n  \"version\": \"{}\",\n  \"machine\": {:?},\n  \"seed\": {},\n  \"rounds\": {},\n  \"cuts\": {},\n  \
          \"exhaustiveCuts\": {},\n  \"states\": {},\n  \"statesAfterASecondCut\": {},\n  \
          \"seconds\": {seconds},\n  \"violations\": {list}\n}}\n",
         env!("CARGO_PKG_VERSION"),
@@ -68,7 +68,7 @@ fn json(options: &Options, report: &Report, seconds: u64) -> String {
         report.cuts,
         report.exhaustive,
         report.states,
-        report.again
+        report.after_second_cut
     )
 }
 

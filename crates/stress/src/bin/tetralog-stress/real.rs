@@ -1,4 +1,4 @@
-//! Runs the proofs on real disks and with real processes, and reports.
+//! The commands `disk` and `kill`, which use real file systems and real processes.
 
 use std::fmt::Write;
 use std::io;
@@ -6,25 +6,25 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use tetralog_stress::real::mounts::{self, Mounts};
-use tetralog_stress::real::{DISKS, Findings, KILLED, prove_disk, prove_kill};
+use tetralog_stress::real::{DISKS, Findings, KILLED, run_disk_case, run_kill_case};
 
 use crate::report::{machine, violations, write};
-use crate::{Ending, Options, SKIPPED};
+use crate::{Outcome, Options, SKIPPED};
 
 /// The names of this program's directories begin with this text and end with a process id.
 const SCRATCH: &str = "tetralog-stress-kill-";
 
-/// Proves what happens to stores on failing disks, in a mount namespace of its own.
-pub fn disk(options: &Options) -> io::Result<Ending> {
+/// Tests stores on failing disks. The program first restarts itself in a private mount namespace.
+pub fn disk(options: &Options) -> io::Result<Outcome> {
     let missing =
-        |why: String| Ok(Ending::Skipped(format!("no file systems can be mounted ({why})")));
+        |why: String| Ok(Outcome::Skipped(format!("no file systems can be mounted ({why})")));
     match mounts::in_namespace() {
         Err(why) => return missing(why),
         Ok(Some(mut same)) => {
             return Ok(match same.status()?.code() {
-                Some(0) => Ending::Holds,
-                Some(code) if code == i32::from(SKIPPED) => Ending::ReportedSkipped,
-                _ => Ending::Broken,
+                Some(0) => Outcome::Passed,
+                Some(code) if code == i32::from(SKIPPED) => Outcome::ReportedSkipped,
+                _ => Outcome::Failed,
             });
         }
         Ok(None) => {}
@@ -35,15 +35,15 @@ pub fn disk(options: &Options) -> io::Result<Ending> {
     };
     let names = DISKS.map(|case| case.name);
     rounds("disk", &names, options, &mut |nth, seed, findings| {
-        prove_disk(&DISKS[nth], seed, &mounts, findings);
+        run_disk_case(&DISKS[nth], seed, &mounts, findings);
     })
 }
 
-/// Proves that nothing is lost when processes are killed.
-pub fn kill(options: &Options) -> io::Result<Ending> {
+/// Tests that nothing is lost when processes are killed.
+pub fn kill(options: &Options) -> io::Result<Outcome> {
     let directory = scratch()?;
     let ended = rounds("kill", &KILLED, options, &mut |nth, seed, findings| {
-        prove_kill(KILLED[nth], seed, &directory, findings);
+        run_kill_case(KILLED[nth], seed, &directory, findings);
     });
     std::fs::remove_dir_all(&directory)?;
     ended
@@ -68,11 +68,11 @@ fn scratch() -> io::Result<PathBuf> {
 
 /// Runs rounds, with the selected cases in turn.
 fn rounds(
-    proof: &str,
+    test: &str,
     names: &[&str],
     options: &Options,
-    prove: &mut dyn FnMut(usize, u64, &mut Findings),
-) -> io::Result<Ending> {
+    run_round: &mut dyn FnMut(usize, u64, &mut Findings),
+) -> io::Result<Outcome> {
     let chosen: Vec<usize> =
         (0..names.len()).filter(|nth| names[*nth].contains(&options.workload)).collect();
     let mut findings = Findings::default();
@@ -80,7 +80,7 @@ fn rounds(
     let count = options.rounds.unwrap_or(chosen.len() as u64);
     for (seed, nth) in (options.seed..).zip(chosen.iter().cycle()).take(count as usize) {
         let reported = findings.violations.len();
-        prove(*nth, seed, &mut findings);
+        run_round(*nth, seed, &mut findings);
         let seconds = start.elapsed().as_secs();
         println!("{seconds:>6} s  seed {seed}, {}: {}", names[*nth], counts(&findings));
         for violation in &findings.violations[reported..] {
@@ -91,9 +91,9 @@ fn rounds(
         }
     }
     if let Some(file) = &options.json {
-        write(file, json(proof, options, &findings, start.elapsed().as_secs()).as_bytes())?;
+        write(file, json(test, options, &findings, start.elapsed().as_secs()).as_bytes())?;
     }
-    Ok(if findings.violations.is_empty() { Ending::Holds } else { Ending::Broken })
+    Ok(if findings.violations.is_empty() { Outcome::Passed } else { Outcome::Failed })
 }
 
 fn counts(findings: &Findings) -> String {
@@ -104,12 +104,12 @@ fn counts(findings: &Findings) -> String {
     format!("{text}{} violations", findings.violations.len())
 }
 
-fn json(proof: &str, options: &Options, findings: &Findings, seconds: u64) -> String {
+fn json(test: &str, options: &Options, findings: &Findings, seconds: u64) -> String {
     let counts: Vec<String> =
         findings.counts.iter().map(|(what, count)| format!("    {what:?}: {count}")).collect();
     let messages = findings.violations.iter().map(|one| one.message.as_str());
     format!(
-        "{{\n  \"proof\": {proof:?},\n  \"machine\": {:?},\n  \"seed\": {},\n  \"rounds\": {},\n  \
+        "{{\n  \"test\": {test:?},\n  \"machine\": {:?},\n  \"seed\": {},\n  \"rounds\": {},\n  \
          \"counts\": {{\n{}\n  }},\n  \"seconds\": {seconds},\n  \"violations\": {}\n}}\n",
         machine(),
         options.seed,

@@ -1,23 +1,23 @@
-//! The lines by which an appending process reports to the one that started it.
+//! The protocol in which a child process reports its progress to its parent, one line at a time.
 
 use std::io::Write;
 
 use crate::promise::Promise;
 
-/// A line.
+/// A report from the child process.
 #[derive(Debug, Clone)]
-pub enum Line {
+pub enum Message {
     /// The process may be submitting the appends below this number.
     Submitting(u64),
     /// The process got a promise.
     Promised(Promise),
-    /// The process cannot go on.
+    /// The process cannot continue.
     Failed(String),
 }
 
-impl Line {
+impl Message {
     /// Writes the line. Ends the process if nobody reads the lines any more.
-    pub fn tell(&self) {
+    pub fn send(&self) {
         let Some(text) = self.encode() else { return };
         let mut out = std::io::stdout().lock();
         if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
