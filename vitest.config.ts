@@ -1,13 +1,10 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 
-// The copy in which `npm run stress mutants` runs has only some of these folders.
-const ALL = ['__test__', 'benchmark', 'examples', 'scripts']
-  .filter((folder) => existsSync(new URL(folder, import.meta.url)))
-  .flatMap(testsBelow)
+const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
 
 /** Mocks and open sockets belong to the whole process, and these warnings come only once in it. */
 const NEEDS_OWN_PROCESS =
@@ -26,14 +23,14 @@ function testsBelow(folder: string): string[] {
     .filter((path) => /\.test\.(ts|mjs)$/.test(path) && !path.includes('/node_modules/'))
 }
 
-/** The tests of the store that run again over RPC. The others are about files, opening, or parts of one process. */
-const OF_WRITING = `call-order checkpoints compacting compressing consumer-effects consumer-restarts consumer-signs consuming executing deleting
+/** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
+const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal searching erasing-subjects sql-projections`
 const OVER_RPC = {
-  shared: `${OF_WRITING} erasing waking`,
-  connected: `${OF_WRITING} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
+  shared: `${WRITING_TESTS} erasing waking`,
+  connected: `${WRITING_TESTS} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
     reading schemas transfer upcasting values`,
 }
 
@@ -44,8 +41,8 @@ const folderOf = (name: string): string =>
   fileURLToPath(new URL(name, import.meta.url)).replaceAll('\\', '/')
 
 /**
- * Lets Node.js load the sources from dist/, which is faster than Vitest's loader, and so is the code afterwards. Only
- * `npm test` asks for it, because it has just built dist/. The test kit and the adapter then use the bundle, as for users.
+ * Redirects imports of src/ to dist/, because Node.js loads and runs that faster than through Vitest's loader. Only
+ * `npm test` enables this, because it has just built dist/. The test kit and the adapter then use the bundle, as for users.
  */
 const FROM_DIST: ViteUserConfig = {
   plugins: [

@@ -1,5 +1,5 @@
-// Runs the engine's tests, and those of the store through the addon, under AddressSanitizer: whatever reads or
-// writes memory that is not its own ends the run. `npm run stress asan [-- engine | addon]`.
+// Runs the engine's tests, and the store's tests through the addon, under AddressSanitizer. Any invalid memory access
+// ends the run. Usage: `npm run stress asan [-- engine | addon]`.
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
@@ -14,13 +14,13 @@ const env = {
   RUSTC_BOOTSTRAP: '1',
   RUSTFLAGS: '-Zsanitizer=address',
   CARGO_TARGET_DIR: folder,
-  // Without it the checks make some tests miss the time that they allow.
+  // Unoptimised instrumented code is so slow that some tests would time out.
   CARGO_PROFILE_DEV_OPT_LEVEL: '1',
   CARGO_PROFILE_DEV_DEBUG: 'line-tables-only',
 }
-/** Has a millisecond for what takes the checks longer. */
+/** This test allows a millisecond for work that takes longer under the sanitizer. */
 const tooSlow = 'a_long_answer_begins_at_once_and_goes_on'
-/** Stores on disk: maps, unlinked files, files that are cut. */
+/** The tests that use real files, including mapped, unlinked and truncated ones. */
 const modules = [
   'opening',
   'reading',
@@ -41,7 +41,7 @@ async function testEngine() {
   return (await run('cargo', args, { env })) === 0 && unit === 0
 }
 
-/** The sanitizer's runtime for a process that was not built with it. */
+/** Finds the sanitizer's runtime library, which must be preloaded because Node.js was not built with it. */
 function runtime() {
   for (const compiler of ['clang', 'gcc', 'cc']) {
     const name = compiler === 'clang' ? 'libclang_rt.asan-x86_64.so' : 'libasan.so'
@@ -64,7 +64,7 @@ async function testAddon() {
     {
       env: {
         LD_PRELOAD: preloaded,
-        // Node frees little of its own when it ends.
+        // Node.js does not free its own memory at exit, which would be reported as leaks.
         ASAN_OPTIONS: 'detect_leaks=0:abort_on_error=1',
         TETRALOG_ADDON: addon,
       },

@@ -1,6 +1,6 @@
 // @ts-check
-// The program behind `npm run build:all`: builds and checks the addons of all systems that are missing or outdated, or of
-// those that are named, and dist/.
+// The program behind `npm run build:all`: builds the addons that are missing or outdated, checks every addon, and
+// compiles dist/. Arguments limit it to the named platforms.
 import { readFileSync } from 'node:fs'
 import { compileIfOutdated, installAddon } from './build.mjs'
 import { checkAddon } from './platforms/check.mjs'
@@ -23,20 +23,20 @@ let done = 0
 const faults = []
 
 /**
- * Checks the file of an addon, and says what came of it. Gives whether it can be used.
+ * Checks an addon's file and prints the result. Returns whether the addon can be used.
  *
  * @param {Platform} platform
  * @param {string} path
  */
 function check(platform, path) {
   const file = readFileSync(path)
-  const begin = `[${++done}/${wanted.length}] ${platform.name.padEnd(16)}`
+  const prefix = `[${++done}/${wanted.length}] ${platform.name.padEnd(16)}`
   try {
-    console.log(`${begin} ${(file.length / 1e6).toFixed(1)} MB, ${checkAddon(platform, file)}`)
+    console.log(`${prefix} ${(file.length / 1e6).toFixed(1)} MB, ${checkAddon(platform, file)}`)
     return true
   } catch (error) {
     const fault = /** @type {Error} */ (error).message
-    console.log(`${begin} ${fault}`)
+    console.log(`${prefix} ${fault}`)
     faults.push(`${path} ${fault}.`)
     return false
   }

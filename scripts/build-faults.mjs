@@ -1,5 +1,5 @@
-// Builds the addon whose disk fails on request, for tests of what an application sees then, and prints where it
-// is. It shares the engine with the clone's addon, so only the bindings are compiled.
+// Builds a variant of the addon in which tests can inject disk errors, and prints its path. It reuses the engine that was
+// compiled for the clone's addon, so only the bindings are compiled.
 import { installAddon } from './build.mjs'
 import { libraryOf } from './platforms/list.mjs'
 import { fail, run, targetFolder } from './run.mjs'

@@ -5,7 +5,7 @@ import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } fro
 import { basename, join } from 'node:path'
 import { isMain, root, run, targetFolder } from './run.mjs'
 
-/** The releases whose clients, processes and nodes have to work beside this one's. */
+/** The releases whose clients, processes and nodes must interoperate with this one's. */
 export const UPGRADED_FROM = ['57575247', 'c4ead1f1']
 
 /** @param {string} commit */
@@ -15,7 +15,7 @@ export const folderOf = (commit) => join(targetFolder, 'releases', commit)
 export const isBuilt = (commit) => existsSync(join(folderOf(commit), 'dist/built-from'))
 
 /**
- * Gives a release the dependencies that this clone has compiled, and leaves its own crates unoptimised.
+ * Speeds up a release's build: copies the dependencies that this clone has compiled, and leaves its own crates unoptimised.
  *
  * @param {string} folder
  * @param {string} target

@@ -1,13 +1,14 @@
 // @ts-check
-// Builds the addon for this machine and compiles TypeScript into dist/, as far as they are outdated.
+// Builds the addon for this machine and compiles TypeScript into dist/. Whatever is up to date is skipped.
 //
-// The addon is built quickly, without the last tenth of its speed. `--release` builds it as for packages and benchmarks,
-// and `--symbols` does that with the names of functions, for a profiler.
+// By default the addon compiles quickly and runs about a tenth slower. `--release` optimises it fully, as for packages and
+// benchmarks. `--symbols` does the same, but keeps function names for a profiler.
 //
 // `npm ci` and an install from git run this as `postprepare`. With `prepare`, npm would ask users of a package file to approve it.
 import { copyFileSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { writeCommonJsTypes } from './commonjs-types.mjs'
 import { addonOf, libraryOf, ownPlatform } from './platforms/list.mjs'
 import { isMain, localCommand, root, run, targetFolder } from './run.mjs'
 import { addonMark, isAddonCurrent, isDistCurrent, markDist } from './sources.mjs'
@@ -16,8 +17,8 @@ import { checkToolchain } from './toolchain.mjs'
 /** @import { Profile } from './sources.mjs' */
 
 /**
- * Copies a library to where it is loaded from. Processes that have loaded the old one keep it, because its file is replaced
- * and not written to.
+ * Copies a library to the path from which it is loaded. The file is replaced by a rename, because overwriting it would crash
+ * processes that have the old one loaded.
  *
  * @param {string} library
  * @param {string} addon
@@ -28,7 +29,7 @@ export function installAddon(library, addon) {
 }
 
 /**
- * Resolves with whether this machine has its addon.
+ * Resolves with false if the build fails.
  *
  * @param {Profile} profile
  */
@@ -60,13 +61,14 @@ async function bundle() {
   return (await run(localCommand('rolldown'), args, { showsOnlyFailure: true })) === 0
 }
 
-/** Resolves with whether dist/ is compiled. */
+/** Resolves with false if the compilation fails. */
 export async function compileIfOutdated() {
   if (isDistCurrent()) return true
   const compiler = localCommand('tsc')
-  // The compiler would leave what sources have become that are gone.
+  // The compiler does not remove the output of deleted source files.
   rmSync(`${root}dist`, { recursive: true, force: true })
   if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0 && (await bundle())) {
+    writeCommonJsTypes()
     markDist()
     return true
   }
@@ -88,9 +90,9 @@ if (isMain(import.meta.url)) {
     options: { release: { type: 'boolean' }, symbols: { type: 'boolean' } },
   })
   // npm sets this variable while it builds a package that is installed from git.
-  const isForUse =
+  const isGitInstall =
     process.env._PACOTE_NO_PREPARE_ !== undefined &&
     !existsSync(`${root}${addonOf({ name: ownPlatform() })}`)
-  const profile = values.symbols ? 'symbols' : values.release || isForUse ? 'release' : 'quick'
+  const profile = values.symbols ? 'symbols' : values.release || isGitInstall ? 'release' : 'quick'
   process.exitCode = (await build(profile)) ? 0 : 1
 }

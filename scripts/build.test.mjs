@@ -1,4 +1,4 @@
-// What is built and packed is of the sources that are here. The compilers are stand-ins: they note that they were called.
+// Builds and packages must match the current sources. The compilers are replaced by stubs that record their calls.
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,7 +11,7 @@ let clone
 
 const put = (name, text) => writeFileSync(join(clone, name), text)
 
-/** Runs a script, and gives the compilers that ran. */
+/** Runs a script, and returns its exit status and the compilers that ran. */
 function run(script, ...args) {
   rmSync(join(clone, 'ran'), { force: true, recursive: true })
   mkdirSync(join(clone, 'ran'))
@@ -33,6 +33,7 @@ beforeEach(() => {
   for (const folder of ['src', 'crates/core/src', 'node_modules/.bin']) {
     mkdirSync(join(clone, folder), { recursive: true })
   }
+  put('package.json', '{ "exports": {} }')
   put('src/store.ts', '1')
   put('crates/core/src/lib.rs', '1')
   const tool = (name, script) =>
@@ -48,7 +49,7 @@ beforeEach(() => {
 
 afterEach(() => rmSync(clone, { recursive: true }))
 
-test('what is of the present sources is left alone, and all else is built again', () => {
+test('only what is out of date is built again', () => {
   expect(run('build')).toEqual({ status: 0, ran: ['quick', 'tsc'] })
   expect(run('build')).toEqual({ status: 0, ran: [] })
   put('src/store.ts', '2')
@@ -59,7 +60,7 @@ test('what is of the present sources is left alone, and all else is built again'
   expect(run('build')).toEqual({ status: 0, ran: ['quick'] })
 })
 
-test('a package gets an addon that is built for speed, which serves the clone too', () => {
+test('a package gets an optimised addon, which the clone then uses too', () => {
   run('build')
   expect(run('prepack')).toEqual({ status: 0, ran: ['release'] })
   expect(run('build')).toEqual({ status: 0, ran: [] })
@@ -76,7 +77,7 @@ test('an old addon of another system is not packed, and does not keep the clone 
   expect(run('prepack')).toEqual({ status: 1, ran: [], stderr })
 })
 
-test('a platform that is none is refused with the list of those that there are', () => {
+test('an unknown platform is refused with the list of known ones', () => {
   const stderr = expect.stringMatching(/^There is no platform mac, only linux-x64-gnu, .*\.\n$/)
   expect(run('build-all', 'mac')).toEqual({ status: 1, ran: [], stderr })
 })

@@ -3,9 +3,9 @@
 
     python3 scripts/check-format.py [--events] [--keys=FILE] [--bucket=FOLDER] STORE
 
-Written from docs/format.md alone, so that the document is proved by it: it shares no code with the
-engine. Prints counts; with --events, the events as JSON instead. Ends with exit code 1 if anything is
-damaged, 2 if this is no store of a format that it knows. Needs Python 3.9 and `pip install blake3`.
+It was written from docs/format.md alone and shares no code with the engine, so it also tests that
+document. Prints counts; with --events, the events as JSON instead. Exits with 1 if anything is
+damaged, and with 2 if the format is unknown. Needs Python 3.9 and `pip install blake3`.
 
 With --keys, a file with keys in base64, it checks every MAC of a protected store and of its state log too.
 That needs `pip install "cryptography>=45"`. Compressed segments need `pip install zstandard`.
@@ -42,11 +42,11 @@ class Unknown(Exception):
 
 
 class Tampered(Exception):
-    """A MAC does not hold, which is never a torn write."""
+    """A MAC is invalid. A torn write never causes this."""
 
 
 class Damage(Exception):
-    """Something does not hold."""
+    """The files violate the format."""
 
 
 def check(condition, reason):
@@ -275,7 +275,7 @@ class Segment:
             raise Damage("a string is not UTF-8") from None
 
     def frame(self, offset):
-        """The frame at an offset; None where the frames end. Raises Damage if it is none."""
+        """Returns the frame at an offset, or None where the frames end. Raises Damage if it is invalid."""
         head = self.data[offset : offset + HEADER]
         if len(head) < HEADER or not any(head):
             return None
@@ -334,7 +334,7 @@ class Segment:
         return Frame(offset, kind, base, count, synced, recorded, *fields)
 
     def remains(self, frame, at, last, count, macs):
-        """What remains of events without a record: for each its place, whether it ends an append, and its link."""
+        """What remains of events without a record: for each its index, whether it ends an append, and its link."""
         check(at + 12 <= last, "remains do not fit their frame")
         length, distance = struct.unpack_from("<II", self.data, at + 4)
         check(12 <= length <= last - at - self.mac_length and distance == at - frame, "the length of remains")
@@ -436,8 +436,8 @@ class Store:
         self.expired = set()
         # Positions of stubs. Readers leave them out too.
         self.lost = set()
-        # By position: version, entity and link of events that none of their entity follows yet. Of events without
-        # a record only the link is known.
+        # By position: the version, entity and link of each event that has no successor in its entity yet. For
+        # events without a record, only the link is known.
         self.heads = {}
         self.counts = dict.fromkeys(
             ("segments", "spares", "seals", "frames", "appends", "events", "entities", "hidden events", "payload bytes", "torn bytes"), 0

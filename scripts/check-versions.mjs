@@ -1,4 +1,4 @@
-// Every place that states the version must state the same one.
+// Lists every file that states the package's version, and fails if they disagree.
 import { readdirSync, readFileSync } from 'node:fs'
 import { root } from './run.mjs'
 
@@ -28,6 +28,6 @@ for (const platform of readdirSync(`${root}npm`)) {
 
 for (const [file, version] of stated) console.log(`${String(version).padEnd(12)} ${file}`)
 if (new Set(stated.values()).size !== 1) {
-  console.error('The versions differ: set all of them to the same.')
+  console.error('The versions differ: set all of them to the same value.')
   process.exitCode = 1
 }

@@ -1,7 +1,8 @@
-// Run after `npm install` has changed package-lock.json, here or in the folder that is given. A
-// registry that mirrors only some packages may not know the binaries for other platforms; npm then
-// leaves them out of the lockfile, and `npm ci` refuses it afterwards. Their versions are known from
-// the packages that want them, and their platforms from their names, so they are filled in here.
+// Usage: node scripts/complete-lockfile.mjs [FOLDER], after `npm install` has changed a package-lock.json.
+//
+// A registry mirror may lack the binary packages of other platforms. npm then leaves them out of the lockfile, and `npm ci`
+// refuses it afterwards. This script adds them, taking each version from the package that depends on it, and each platform
+// from the name.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { root } from './run.mjs'

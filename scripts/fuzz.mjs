@@ -1,9 +1,9 @@
 // Runs the fuzz targets one after another, each from its corpus, and fails if one finds something.
 //   node scripts/fuzz.mjs [--seconds 60] [--seed 1] [--only segment] [--keep] [--json FILE]
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { fail, root } from './run.mjs'
+import { fail, resultsFile, root, writeResults } from './run.mjs'
 
 const options = parseArgs({
   options: {
@@ -11,13 +11,13 @@ const options = parseArgs({
     seed: { type: 'string', default: String(Math.trunc(Math.random() * 2 ** 31)) },
     only: { type: 'string' },
     keep: { type: 'boolean', default: false },
-    json: { type: 'string' },
+    json: { type: 'string', default: resultsFile('fuzz') },
   },
 }).values
 
 /** Sanitizers and coverage are unstable options of the compiler. */
 const env = { ...process.env, RUSTC_BOOTSTRAP: '1' }
-/** MiB that a target may take in all and at once, and seconds for one input. */
+/** A target fails if it exceeds this total memory, this single allocation, or this many seconds for one input. */
 const limits = ['-rss_limit_mb=2048', '-malloc_limit_mb=512', '-timeout=30']
 
 function cargoFuzz(...args) {
@@ -48,7 +48,7 @@ function coverage(output) {
 }
 
 function fuzz(target) {
-  // Without --keep what is found stays out of the repository: its corpus is small.
+  // New inputs go to an ignored folder unless --keep is passed, so that the committed corpus stays small.
   const corpus = options.keep ? [] : [`fuzz/target/corpus/${target}`, `fuzz/corpus/${target}`]
   for (const folder of corpus) mkdirSync(`${root}${folder}`, { recursive: true })
   const flags = [`-max_total_time=${options.seconds}`, `-seed=${options.seed}`, ...limits]
@@ -73,9 +73,6 @@ console.log(`Seed ${options.seed}; each target has ${options.seconds} s. Buildin
 const build = cargoFuzz('build')
 if (build.status !== 0) fail(`The fuzz targets could not be built.\n${build.stderr}`)
 const results = targets().map(fuzz)
-if (options.json !== undefined) {
-  const measured = { proof: 'fuzz', seed: Number(options.seed), targets: results }
-  writeFileSync(options.json, `${JSON.stringify(measured, null, 2)}\n`)
-}
+writeResults(options.json, { test: 'fuzz', seed: Number(options.seed), targets: results })
 const found = results.filter((result) => result.found)
 if (found.length > 0) fail(`Found something: ${found.map(({ target }) => target).join(', ')}.`)

@@ -1,7 +1,7 @@
-// Makes a large synthetic git repository to try the main job on:
+// Creates a large synthetic git repository, as input for `npm start`:
 //   node scripts/make-repository.mjs FOLDER [COMMITS]
-// About three files a commit among some thousands in nested directories, with renames, deletions,
-// merges and disordered times; always the same for the same number of commits.
+// Each commit changes about three of some thousand files in nested directories. The history has renames,
+// deletions, merges and out-of-order times, and is always the same for the same number of commits.
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { fail } from './run.mjs'

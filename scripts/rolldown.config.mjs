@@ -51,7 +51,7 @@ const bundleOf = (entries, groups = []) => ({
   },
   plugins: [
     {
-      // The command loads another entry when it needs it, as any program would.
+      // The command imports the other entries by their public names, so that they are not bundled twice.
       name: 'entries',
       resolveId(path) {
         const [, journal, proof] =
@@ -105,5 +105,5 @@ const CLIENT = {
   output: { file: 'dist/src/client/index.js', comments: false, minify: true },
 }
 
-// biome-ignore lint/style/noDefaultExport: rolldown asks for one.
+// biome-ignore lint/style/noDefaultExport: rolldown requires one.
 export default [bundleOf(['index']), bundleOf(PROGRAMS, WRITER_CHUNKS), PROOF, CLIENT]

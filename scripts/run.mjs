@@ -1,8 +1,9 @@
 // @ts-check
+// Paths and helpers for starting commands, shared by all scripts.
 import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { constants, setPriority } from 'node:os'
-import { resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
 export const root = fileURLToPath(new URL('..', import.meta.url))
@@ -11,17 +12,30 @@ export const root = fileURLToPath(new URL('..', import.meta.url))
 export const targetFolder = resolve(root, process.env.CARGO_TARGET_DIR ?? 'target')
 
 /**
+ * Returns the path of a stress test's results, in a folder that git ignores.
+ *
+ * @param {string} name
+ */
+export const resultsFile = (name) => resolve(root, 'stress-results', `${name}.json`)
+
+/** @type {(path: string, results: unknown) => void} */
+export function writeResults(path, results) {
+  mkdirSync(dirname(path), { recursive: true })
+  writeFileSync(path, `${JSON.stringify(results, null, 2)}\n`)
+}
+
+/**
  * Whether a module is the program that was started.
  *
  * @param {string} url
  */
 export const isMain = (url) => url === pathToFileURL(process.argv[1] ?? '').href
 
-/** There, the commands of packages are batch files, which only a shell starts. */
+/** On Windows, the commands of npm packages are batch files, which only a shell can start. */
 const isWindows = process.platform === 'win32'
 
 /**
- * Prints one sentence and ends the process as failed.
+ * Prints a message and exits with code 1.
  *
  * @param {string} sentence
  * @returns {never}
@@ -32,7 +46,7 @@ export function fail(sentence) {
 }
 
 /**
- * The path of a command that a development dependency brings along.
+ * The path of a command that a development dependency provides.
  *
  * @param {string} name
  */
@@ -43,9 +57,10 @@ export function localCommand(name) {
 }
 
 /**
- * Runs a command at the root of the project, and resolves with its exit code. Its output is shown, unless `isQuiet` leaves
- * it to `onLine` alone. With `showsOnlyFailure` all of it is held back, and shown if the command fails. One that `isInBackground`
- * gets only the processor time that others leave.
+ * Runs a command at the root of the project, and resolves with its exit code.
+ *
+ * `onLine` receives each line of its standard output, and `isQuiet` keeps those lines off the terminal. `showsOnlyFailure`
+ * holds all output back, and prints it only if the command fails. `isInBackground` runs it at the lowest priority.
  *
  * @param {string} command
  * @param {readonly string[]} args

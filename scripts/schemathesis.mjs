@@ -1,5 +1,5 @@
-// Tries the HTTP API against its OpenAPI document, on a store and a port of its own. Needs the built package, and
-// schemathesis (pip install schemathesis) on the PATH. Further words go to it, as in `--max-examples 1000`.
+// Tests the HTTP API against its OpenAPI document, on a store and a port of its own. Needs the built package, and
+// schemathesis (pip install schemathesis) on the PATH. Arguments are passed on, as in `--max-examples 1000`.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -34,7 +34,7 @@ writeFileSync(
 
 @schemathesis.serializer("application/x-ndjson")
 def write(context, value):
-    # Values that are no list, or have lists, would be right again as lines.
+    # Only a flat list is written as lines. Any other value is meant to be invalid, and could become valid as lines.
     is_lines = isinstance(value, list) and not any(isinstance(item, list) for item in value)
     return "".join(json.dumps(item) + "\\n" for item in value).encode() if is_lines else b"no lines"
 
@@ -56,7 +56,7 @@ def read(context, response):
     return [json.loads(line) for line in response.content.splitlines()]
 `,
 )
-// 412 and 413 refuse a request too.
+// Any 4xx status counts as a refusal, including 412 and 413.
 writeFileSync(
   join(folder, 'schemathesis.toml'),
   '[checks.negative_data_rejection]\nexpected-statuses = ["4xx"]\n',
@@ -65,9 +65,10 @@ const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks' }
 
 const words = [
   ...['run', `${url}/openapi.json`, '--header', `Authorization: Bearer ${token}`],
-  // That check wants all taken that fits a schema. But schemas cannot count bytes, or say that all events have an id or none.
+  // The excluded check expects every request that matches a schema to succeed.
+  // But schemas cannot count bytes, or say that all events have an id or none.
   ...['--checks', 'all', '--exclude-checks', 'positive_data_acceptance'],
-  // Its answer never ends.
+  // The response of this operation never ends.
   ...['--exclude-operation-id', 'subscribe'],
   ...process.argv.slice(2),
 ]

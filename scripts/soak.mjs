@@ -1,4 +1,5 @@
-// The proof behind `npm run stress soak`: a server under subscribers, writers and clients that misbehave, for minutes.
+// The program behind `npm run stress soak`. It loads a server with subscribers, writers and misbehaving clients for some
+// minutes, then checks that no event was lost or duplicated, and that no memory or connection has leaked.
 // It needs the built package, and a limit of 12,000 open files.
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -13,18 +14,28 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { CYCLE_MS, exceedLimits } from './soak/limits.mjs'
 import { startRelay } from './soak/relay.mjs'
-import { built, calmDown, counts, fault, faults, finish, over, pause, until } from './soak/run.mjs'
+import {
+  counts,
+  fault,
+  faults,
+  finish,
+  importBuilt,
+  pause,
+  stopLoad,
+  testEnded,
+  until,
+} from './soak/run.mjs'
 import { checkSubscribers, delivered, SUBSCRIBERS, subscribe } from './soak/subscribers.mjs'
 import { sendVisitors } from './soak/visitors.mjs'
 import { checkAppends, connectWriters, WRITERS } from './soak/writers.mjs'
 
-const { Store } = await built('index.js')
+const { Store } = await importBuilt('index.js')
 
 const SAMPLE_MS = 2000
 const SAMPLES_IN_A_LINE = 15
-/** What the memory of the last third of a run may be, in times that of the second. In the first the heap finds its size. */
+/** The factor by which memory may grow from the second third of a run to the last. The first third is a warm-up. */
 const MAX_GROWTH = 1.15
-/** Events that are there from the start: more bytes than the system buffers for a client that does not read. */
+/** The store's initial events. They exceed the socket buffers, so that a client that does not read causes backpressure. */
 const BULK = { events: 2000, bytes: 8000 }
 
 function minutesToRun() {
@@ -62,17 +73,17 @@ async function startServer(path) {
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
   createInterface(server.stderr).on('line', (line) => fault(`The server says: ${line}`))
   const ended = once(server, 'close').then(([code, signal]) => {
-    if (code !== 0 || !over.aborted) fault(`The server has ended with ${signal ?? code}.`)
-    if (!over.aborted) conclude()
+    if (code !== 0 || !testEnded.aborted) fault(`The server has ended with ${signal ?? code}.`)
+    if (!testEnded.aborted) conclude()
   })
   const [line] = await once(createInterface(server.stdout), 'line')
   return { url: new URL(JSON.parse(line).url), stop: () => server.kill() && ended }
 }
 
-/** One connection is kept for the figures, so that they come while the server takes no more. */
+/** One connection stays open for metrics, so that they can be read while the server refuses new connections. */
 const agent = new Agent({ keepAlive: true })
 
-async function figuresOf(url) {
+async function metricsOf(url) {
   const [answer] = await once(get(new URL('/metrics', url), { agent }), 'response')
   const page = await text(answer)
   const figure = (name) => Number(new RegExp(`^tetralog_${name} (.*)$`, 'm').exec(page)?.[1])
@@ -87,7 +98,7 @@ async function figuresOf(url) {
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1]
 const printRow = (...cells) => console.log(cells.map((cell) => `${cell}`.padStart(12)).join(''))
 
-/** Prints the server's figures until the time is over, and gives all samples. */
+/** Prints the server's metrics until the time is over, and returns all samples. */
 async function watch(url, ms) {
   printRow(
     'seconds',
@@ -102,7 +113,7 @@ async function watch(url, ms) {
   const samples = []
   for (const start = Date.now(); Date.now() - start < ms; ) {
     await pause(SAMPLE_MS)
-    const sample = { ...(await figuresOf(url)), ms: Date.now() - start }
+    const sample = { ...(await metricsOf(url)), ms: Date.now() - start }
     if (samples.push(sample) % SAMPLES_IN_A_LINE !== 0) continue
     const last = (name) => samples.slice(-SAMPLES_IN_A_LINE).map((one) => one[name])
     const memory = [Math.min(...last('mib')), median(last('mib')), Math.max(...last('mib'))]
@@ -112,7 +123,7 @@ async function watch(url, ms) {
   return samples
 }
 
-/** Judges by the lower quartile. The garbage of each crowd lifts the samples for a while, and a leak lifts the low ones too. */
+/** Compares lower quartiles. Garbage from a burst of clients raises samples only briefly, but a leak raises the lowest too. */
 function checkMemory(samples) {
   if (minutes * 60_000 < 9 * CYCLE_MS) return 'not judged in so short a run'
   const third = Math.floor(samples.length / 3)
@@ -123,7 +134,7 @@ function checkMemory(samples) {
   return `${before} MiB in the second third, ${after} MiB in the last`
 }
 
-/** Reads the log from its files, past the server. */
+/** Reads the log directly from its files, not through the server. */
 async function readLog(path) {
   const store = await Store.open(path, { readOnly: true })
   const log = []
@@ -150,9 +161,9 @@ await subscribe(url, relay.url)
 const write = await connectWriters(url, relay.url)
 console.log(`${SUBSCRIBERS} subscribers and ${WRITERS} writers, for ${minutes} minutes.`)
 
-const load = Promise.all([write(), relay.makeTrouble(), sendVisitors(url), exceedLimits(url)])
+const load = Promise.all([write(), relay.injectFaults(), sendVisitors(url), exceedLimits(url)])
 const samples = await watch(url, minutes * 60_000)
-calmDown()
+stopLoad()
 await load
 
 const log = await readLog(folder)
@@ -161,12 +172,12 @@ await checkSubscribers(log)
 finish()
 let left
 const isEmpty = await until(30_000, async () => {
-  left = await figuresOf(url)
+  left = await metricsOf(url)
   return left.connections === 1 && left.calls === 0
 })
 if (!isEmpty)
   fault(
-    `All have left, and the server has ${left.connections - 1} connections and ${left.calls} calls.`,
+    `After all clients left, the server still had ${left.connections - 1} connections and ${left.calls} calls.`,
   )
 await stop()
 

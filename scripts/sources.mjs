@@ -1,6 +1,6 @@
 // @ts-check
-// Tells what the addon and dist/ were built from. Both have a mark with the hash of their sources: a package must not be
-// made of what an older state of the code has left.
+// Detects outdated builds. The addon and dist/ each contain a mark with the hash of their sources, so that tests and
+// packages never use a build of older code.
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { root } from './run.mjs'
@@ -11,6 +11,7 @@ const ADDON = [
 ]
 const DIST = [
   'tsconfig.json',
+  'scripts/commonjs-types.mjs',
   'scripts/rolldown.config.mjs',
   'index.ts',
   'src',
@@ -20,7 +21,7 @@ const DIST = [
   '__test__/helpers/relay.ts',
   '__test__/cluster/real',
 ]
-/** Folders among these that have no sources. */
+/** Subfolders that contain no sources. */
 const NO_SOURCES = /\/(node_modules|target|results)$/
 const DIST_MARK = `${root}dist/built-from`
 
@@ -45,17 +46,17 @@ function markOf(sources) {
 /** @typedef {'quick' | 'release' | 'symbols'} Profile */
 
 /**
- * Gives the mark that an addon of the sources that are here has.
+ * Returns the mark of an addon that is built from the current sources.
  *
  * @param {Profile} profile
  */
 export const addonMark = (profile) => `${markOf(ADDON)}-${profile}`
 
-/** Gives the names of the addons that lie here. */
+/** Returns the file names of the addons in the project's root. */
 export const addons = () => readdirSync(root).filter((name) => /^tetralog\..+\.node$/.test(name))
 
 /**
- * Whether an addon is there, of the sources that are here, and built in one of these ways.
+ * Whether an addon exists, and was built from the current sources with one of these profiles.
  *
  * @param {string} name
  * @param {readonly Profile[]} profiles
@@ -66,7 +67,7 @@ export function isAddonCurrent(name, profiles) {
   return profiles.some((profile) => file.includes(addonMark(profile)))
 }
 
-/** Whether dist/ is of the sources that are here. */
+/** Whether dist/ was built from the current sources. */
 export function isDistCurrent() {
   return existsSync(DIST_MARK) && readFileSync(DIST_MARK, 'utf8') === markOf(DIST)
 }

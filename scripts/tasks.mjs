@@ -12,7 +12,7 @@ import { run } from './run.mjs'
  */
 
 /**
- * Runs the task that the first word names, and passes the other words on. Resolves with the exit code.
+ * Runs the task that the first argument names, and passes the other arguments on. Resolves with the exit code.
  *
  * @param {string} usage
  * @param {Readonly<Record<string, Task>>} tasks

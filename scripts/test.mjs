@@ -40,7 +40,7 @@ async function compileRustTests() {
   return true
 }
 
-/** Resolves with whether the addon with faults was built, and gives its path to the tests. */
+/** Builds the addon with injectable disk errors, and passes its path to the tests. Resolves with false if that fails. */
 async function buildFaults() {
   const onLine = (path) => {
     process.env.TETRALOG_FAULTS_ADDON = path
@@ -59,7 +59,7 @@ async function runCargo(args, { isInBackground = false } = {}) {
       totals.addCargoLine(line)
       const [, name] = line.split(' ')
       clearTimeout(slow.get(name))
-      // This names a test that hangs. In the background, a minute is no sign of that yet.
+      // Cargo's warning identifies a hanging test. A background test may just be slow, so its warning waits ten minutes.
       if (line.includes('has been running for over'))
         slow.set(name, setTimeout(console.log, isInBackground ? 600_000 : 0, line).unref())
     },
@@ -109,7 +109,7 @@ async function checkPlatform() {
   return totals.settle('The platform check', code)
 }
 
-/** A file of type tests passes if the compiler has nothing to say about it. */
+/** A file of type tests passes if the compiler reports no error in it. */
 async function testTypes() {
   const totals = new Totals()
   const complaints = new Set()

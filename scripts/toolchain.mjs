@@ -1,4 +1,4 @@
-// Checks that what the build needs is there and new enough, and says in one sentence what is not.
+// Checks that the build's tools are installed and new enough, and exits with advice if one is not.
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { fail, isMain, root } from './run.mjs'

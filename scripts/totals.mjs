@@ -1,4 +1,4 @@
-// Totals of passed, failed and skipped tests, read from what the runners say. A runner that failed
+// Totals of passed, failed and skipped tests, parsed from the output of the test runners. A runner that failed
 // without naming a failed test, or that ran none, counts as one failure.
 
 const cargoTotals = /^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;/
@@ -8,7 +8,7 @@ export class Totals {
   failed = 0
   skipped = 0
 
-  /** Takes one line of the output of `cargo test`. */
+  /** Adds the totals in a line of `cargo test`, if it has any. */
   addCargoLine(line) {
     const found = cargoTotals.exec(line)
     if (!found) return
@@ -17,7 +17,7 @@ export class Totals {
     this.skipped += Number(found[3])
   }
 
-  /** Takes one line of the output of the drill. */
+  /** Adds the totals in a line of the platform check, if it has any. */
   addDrillLine(line) {
     const found = /^(\d+) passed, (\d+) failed$/.exec(line)
     if (!found) return
@@ -25,7 +25,7 @@ export class Totals {
     this.failed += Number(found[2])
   }
 
-  /** Takes the report of vitest's JSON reporter. */
+  /** Adds the report of vitest's JSON reporter. */
   addVitestReport(report) {
     this.passed += report.numPassedTests
     this.failed += report.numFailedTests
@@ -42,7 +42,7 @@ export class Totals {
     this.skipped += totals.skipped
   }
 
-  /** Settles a runner that has ended: what it said must agree with its exit code. */
+  /** Counts one failure if a finished runner printed no totals, or if its exit code contradicts them. */
   settle(name, exitCode) {
     if (this.passed + this.failed === 0) {
       console.error(`${name} printed no totals (exit code ${exitCode}).`)
@@ -60,7 +60,7 @@ export class Totals {
   }
 }
 
-/** Says which programs the skipped tests in a report of vitest need. Their titles name them, as in "(needs weed)". */
+/** Summarises which programs the skipped tests of a vitest report need. Their titles name them, as in "(needs weed)". */
 export function leftOutOf(report) {
   const counts = new Map()
   for (const { status, fullName } of report.testResults.flatMap((file) => file.assertionResults)) {

@@ -9,7 +9,7 @@ function vitestReport(passed, failed, testResults = []) {
 }
 
 describe('totals', () => {
-  test('take the last line of the drill, and none of its checks', () => {
+  test('count only the last line of the platform check', () => {
     const totals = new Totals()
     for (const line of [
       'ok    a check (1 ms)',
@@ -21,7 +21,7 @@ describe('totals', () => {
     expect(`${totals}`).toBe('18 passed, 1 failed')
   })
 
-  test('add up what all runs of cargo test say', () => {
+  test('add up all runs of cargo test', () => {
     const totals = new Totals()
     for (const line of [
       'running 12 tests',

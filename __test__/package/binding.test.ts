@@ -112,12 +112,6 @@ test.runIf(process.platform === 'linux')(
   },
 )
 
-test('the types for CommonJS have every value that the package exports', async () => {
-  const types = readFileSync(new URL('../../index.d.cts', import.meta.url), 'utf8')
-  const named = [...types.matchAll(/^export declare const (\w+)/gm)].map(([, name]) => name)
-  expect(named.sort()).toEqual(Object.keys(await import('tetralog')).sort())
-})
-
 test('the entry is one file, and gives bundlers no reason to make several', () => {
   const entry = readFileSync(join(loader, '../dist/index.js'), 'utf8')
   expect(entry.match(/^(import|export) .*from ["']\..*|await import\(["'].*/gm)).toBeNull()

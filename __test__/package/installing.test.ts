@@ -99,6 +99,31 @@ test('the packed file brings the command tetralog', async () => {
   expect(help).toMatch(/^ {2}info +shows? what a store holds/m)
 })
 
+test('the types for CommonJS have every value that an entry exports, and no other', async () => {
+  const folder = project()
+  const modules = join(folder, 'node_modules')
+  cpSync(join(packed, 'node_modules/tetralog'), join(modules, 'tetralog'), { recursive: true })
+  for (const name of ['@types', 'pg', '@nats-io'])
+    symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  const { exports } = JSON.parse(readFileSync(`${root}package.json`, 'utf8'))
+  const entries = Object.keys(exports).filter((path) => exports[path].types !== undefined)
+  const checks = entries.map(async (path, nth) => {
+    const entry = `tetralog${path.slice(1)}`
+    const values = `Object.keys(require('${entry}')).map((name) => name + ': 0').join()`
+    const members = await run(folder, process.execPath, '--print', values)
+    return `import entry${nth} = require('${entry}')
+      export const names${nth}: Record<keyof typeof entry${nth}, 0> = { ${members} }`
+  })
+  writeFileSync(join(folder, 'main.cts'), (await Promise.all(checks)).join('\n'))
+  const flags = ['--strict', '--module', 'node16', '--target', 'esnext', '--types', 'node']
+  await run(folder, `${root}node_modules/.bin/tsc`, ...flags, 'main.cts')
+})
+
+test('the packed file has the licence notices of the libraries in it', () => {
+  const notices = join(packed, 'node_modules/tetralog/THIRD-PARTY-NOTICES.txt')
+  expect(readFileSync(notices, 'utf8')).toContain('zstd-sys')
+})
+
 test('a journal needs its client, which is not installed with the package', async () => {
   const load = (entry: string) =>
     run(packed, process.execPath, '-e', `require('tetralog/${entry}')`)

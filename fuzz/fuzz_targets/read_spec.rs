@@ -1,4 +1,4 @@
-//! Fuzzes the packed descriptions of reads.
+//! Fuzzes the packed read requests that JavaScript hands over.
 #![no_main]
 
 use std::sync::OnceLock;

@@ -1,5 +1,5 @@
-//! Fuzzes the frames of a sealed segment and of the active one. There is no HEAD that tells how
-//! much of the active one was synced.
+//! Fuzzes the frames of a sealed segment and of the active one. For the active one, HEAD is
+//! emptied, so that recovery does not know how much of it was synced.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,9 +1,9 @@
-//! Shared by the fuzz targets: a small store in memory, whose files can be replaced before it is
-//! opened.
+//! The engine must survive any bytes in its files. Most fuzz targets test that with the *example*,
+//! a small store in memory: they replace one of its files by the fuzzer's input, and then use it.
 //!
-//! Under `cfg(fuzzing)` every CRC is 0, so that the fuzzer reaches the code after the checksums. It
-//! then finds faults that somebody could cause with hostile files. A wrong event is no fault there.
-//! A panic, a hang, a large allocation, a read out of bounds or an error without a code is one.
+//! Under `cfg(fuzzing)` every CRC is 0, so that the fuzzer reaches the code behind the checksums, as
+//! a crafted file would. Wrong events and errors are acceptable results of such a file. A panic, a
+//! hang, a large allocation or an out-of-bounds read is a bug.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,9 +12,8 @@ use std::sync::{Arc, OnceLock};
 
 use tetralog_core::fs::{Fs, Kind, MemoryFs, ObjectStore, OpenMode, Reply};
 use tetralog_core::{
-    Coordinate,
-    AppendOptions, Batch, Filter, NewEvent, Read, ReadSpec, Result, Store, StoreOptions, Subject,
-    SystemHost, Unobserved,
+    AppendOptions, Batch, Coordinate, Filter, NewEvent, Read, ReadSpec, Result, Store,
+    StoreOptions, Subject, SystemHost, Unobserved,
 };
 
 /// The files of a store, by their path below its directory.
@@ -24,15 +23,15 @@ const ROOT: &str = "/store";
 
 /// Options with small segments, so that a small store has sealed ones.
 pub fn options() -> StoreOptions {
-    let objects = Some(Arc::new(FirstSegment) as _);
+    let objects = Some(Arc::new(FirstSegmentBucket) as _);
     StoreOptions { segment_max_bytes: 64 << 10, objects, ..StoreOptions::default() }
 }
 
-/// A bucket whose every key has the first segment of the example.
+/// A bucket that returns the example's first segment for every key.
 #[derive(Debug)]
-struct FirstSegment;
+struct FirstSegmentBucket;
 
-impl ObjectStore for FirstSegment {
+impl ObjectStore for FirstSegmentBucket {
     fn get(&self, _: &str, range: Range<u64>, reply: Reply) {
         static OBJECT: OnceLock<Vec<u8>> = OnceLock::new();
         let object = OBJECT.get_or_init(compressed_segment);
@@ -86,8 +85,8 @@ pub fn last_path_of(ending: &str) -> &'static str {
     found.unwrap_or_else(|| panic!("no file of the example ends with {ending}"))
 }
 
-/// Opens the example with some files replaced and uses the store, twice, so that the second opening
-/// meets the files that the first one leaves.
+/// Opens the example with some files replaced and uses the store, twice, so that the files that the
+/// first opening writes are read too.
 pub fn try_example(replaced: &[(&str, Vec<u8>)]) {
     let mut files = example().clone();
     for (path, bytes) in replaced {
@@ -98,7 +97,7 @@ pub fn try_example(replaced: &[(&str, Vec<u8>)]) {
 
 /// The first segment of the example in its compressed form.
 pub fn compressed_segment() -> Vec<u8> {
-    let fs = holding(example());
+    let fs = fs_with(example());
     let store = open(&fs).expect("the example is whole");
     store.compress_next(0, &Unobserved).expect("memory does not fail");
     store.close().expect("memory does not fail");
@@ -107,9 +106,9 @@ pub fn compressed_segment() -> Vec<u8> {
     files.remove(&format!("{}.zst", path_of(".seg"))).expect("the first segment is sealed")
 }
 
-/// The cold file of the example's first segment.
+/// The local file that stands in for the example's first segment once that is in a bucket.
 pub fn cold_file() -> Vec<u8> {
-    let store = open(&holding(example())).expect("the example is whole");
+    let store = open(&fs_with(example())).expect("the example is whole");
     let pin = store.pin().expect("memory does not fail");
     pin.cold_file(path_of(".seg"), "key", compressed_segment()).expect("the object is whole").bytes
 }
@@ -122,7 +121,7 @@ pub fn try_form(ending: &str, bytes: &[u8]) {
     try_files(&files);
 }
 
-fn holding(files: &Files) -> Arc<MemoryFs> {
+fn fs_with(files: &Files) -> Arc<MemoryFs> {
     let fs = Arc::new(MemoryFs::default());
     for (path, bytes) in files {
         put(&*fs, &Path::new(ROOT).join(path), bytes);
@@ -131,7 +130,7 @@ fn holding(files: &Files) -> Arc<MemoryFs> {
 }
 
 fn try_files(files: &Files) {
-    let fs = holding(files);
+    let fs = fs_with(files);
     for _ in 0..2 {
         if let Ok(store) = open(&fs) {
             use_store(&store);
@@ -149,7 +148,7 @@ pub fn try_overwritten(path: &str, at: usize, bytes: &[u8]) {
     try_example(&[(path, content)]);
 }
 
-/// Does every kind of read, a verification and an append. Errors are valid answers.
+/// Does every kind of read, a verification and an append. Errors are acceptable.
 pub fn use_store(store: &Store) {
     let filter = Filter { fact: Some(vec!["happened".into()]), ..Filter::default() };
     let subjects = [Subject::All, Subject::Stream("entity:1".into()), Subject::Query(vec![filter])];

@@ -1,10 +1,11 @@
-// Bugs of the engine that cost something after a crash, which the proofs have to find.
+// Bugs that lose or corrupt data after a crash, which the power-cut simulator must find. Each names the test in
+// crates/stress/tests/simulated that must fail. An edit is a file below crates/core/src, a text that occurs there exactly
+// once, and its replacement.
 
-const simulated = (test) => ({ crate: 'tetralog-stress', target: 'simulated', test })
-const cut = (test) => simulated(`power_cut::${test}`)
-const settling = (test) => simulated(`settling::${test}`)
+const cut = (test) => ({ test: `power_cut::${test}` })
+const settling = (test) => ({ test: `settling::${test}` })
 
-export const crashMutants = [
+export const mutants = [
   {
     name: 'a sync is skipped',
     ...cut('synced_appends_survive_every_power_cut'),

@@ -1,5 +1,6 @@
 // @ts-check
-// Reads what an addon asks of its system, and says why it would not load there.
+// Cross-compiled addons cannot be loaded on the machine that builds them. This module parses their ELF, Mach-O or PE
+// headers instead, and checks that they need nothing that the target system may lack.
 import { createHash } from 'node:crypto'
 import { isOlder } from '../toolchain.mjs'
 import { GLIBC, MACOS } from './list.mjs'
@@ -7,14 +8,14 @@ import { GLIBC, MACOS } from './list.mjs'
 /** @import { Platform } from './list.mjs' */
 
 /**
- * Checks an addon, and says in a few words what it has found. Throws at the first fault.
+ * Checks an addon, and returns a short description of its requirements. Throws at the first problem.
  *
  * @param {Platform} platform
  * @param {Buffer} file
  */
 export function checkAddon(platform, file) {
   const found = { linux: checkElf, darwin: checkMachO, win32: checkPe }[platform.os](platform, file)
-  must(file.includes('napi_register_module_v1'), 'is no addon of Node.js')
+  must(file.includes('napi_register_module_v1'), 'is not a Node.js addon')
   return found
 }
 
@@ -38,7 +39,7 @@ const GLIBC_PARTS = /^(lib(c|m|dl|rt|util|pthread|gcc_s)|ld-linux-[\w-]+)\.so\.\
 
 /** @type {(platform: Platform, file: Buffer) => string} */
 function checkElf({ cpu, libc }, file) {
-  must(file.toString('latin1', 0, 4) === '\x7fELF', 'is no library of Linux')
+  must(file.toString('latin1', 0, 4) === '\x7fELF', 'is not a Linux library')
   must(file.readUInt16LE(18) === ELF.machines[cpu], `is not for ${cpu}`)
   const sections = offsets(file.readUInt16LE(60), u64(file, 40), 64).map((at) => ({
     type: file.readUInt32LE(at + 4),
@@ -76,7 +77,7 @@ const MACH_O = {
 
 /** @type {(platform: Platform, file: Buffer) => string} */
 function checkMachO({ cpu }, file) {
-  must(file.readUInt32LE(0) === MACH_O.magic, 'is no library of macOS')
+  must(file.readUInt32LE(0) === MACH_O.magic, 'is not a macOS library')
   must(file.readUInt32LE(4) === MACH_O.processors[cpu], `is not for ${cpu}`)
   /** @type {Map<number, number[]>} */
   const commands = new Map()
@@ -98,7 +99,7 @@ function checkMachO({ cpu }, file) {
   must(!isOlder(MACOS, oldest), `needs macOS ${oldest}, and Node.js only ${MACOS}`)
   const [signature] = commands.get(MACH_O.signature) ?? []
   if (signature === undefined) {
-    must(cpu === 'x64', 'has no signature, which Macs with arm64 ask for')
+    must(cpu === 'x64', 'has no signature, which Macs with arm64 require')
     return `needs macOS ${oldest}`
   }
   const pages = checkSignature(file, file.readUInt32LE(signature + 8))
@@ -106,7 +107,7 @@ function checkMachO({ cpu }, file) {
 }
 
 /**
- * Compares each page with its hash in the signature, which stands at an offset. Gives the number of pages.
+ * Compares each page with its hash in the code signature that begins at `start`. Returns the number of pages.
  *
  * @type {(file: Buffer, start: number) => number}
  */
@@ -136,7 +137,7 @@ const WINDOWS_PARTS =
 
 /** @type {(platform: Platform, file: Buffer) => string} */
 function checkPe({ cpu }, file) {
-  must(file.toString('latin1', 0, 2) === 'MZ', 'is no library of Windows')
+  must(file.toString('latin1', 0, 2) === 'MZ', 'is not a Windows library')
   const header = file.readUInt32LE(60)
   must(file.readUInt16LE(header + 4) === 0x8664, `is not for ${cpu}`)
   must(file.readUInt32LE(header + 16) === 0, 'is not stripped')

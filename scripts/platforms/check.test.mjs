@@ -1,4 +1,4 @@
-// Addons that would not load on their system are refused. The files are made up, but for the addon of this machine.
+// Addons that would not load on their system are refused. The files are synthetic, except this machine's addon.
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
@@ -14,7 +14,7 @@ const check = (name, file) =>
     file,
   )
 
-/** Gives a copy of a file with another text of the same length in each place of one. */
+/** Returns a copy of a file in which every occurrence of a text is replaced by another of the same length. */
 function changed(file, text, other) {
   expect(file.includes(text)).toBe(true)
   return Buffer.from(file.toString('latin1').replaceAll(text, other), 'latin1')
@@ -22,7 +22,7 @@ function changed(file, text, other) {
 
 describe.runIf(ownPlatform() === 'linux-x64-gnu')('Linux', () => {
   const name = 'linux-x64-gnu'
-  /** Gives this machine's addon, whose table of symbols, if it has one, is of no type. */
+  /** Returns this machine's addon as if it were stripped, by clearing the section type of its symbol table. */
   function addon() {
     const file = readFileSync(`${root}${addonOf({ name })}`)
     for (let nth = 0; nth < file.readUInt16LE(60); nth++) {
@@ -40,8 +40,8 @@ describe.runIf(ownPlatform() === 'linux-x64-gnu')('Linux', () => {
   test.each([
     ['needs glibc 2.34, and Node.js only 2.28', 'GLIBC_2.2.5', 'GLIBC_2.34\0'],
     ['needs libz.so.6', 'libc.so.6', 'libz.so.6'],
-    ['is no addon of Node.js', ENTRY, ENTRY.toUpperCase()],
-    ['is no library of Linux', '\x7fELF', '\x7fFLE'],
+    ['is not a Node.js addon', ENTRY, ENTRY.toUpperCase()],
+    ['is not a Linux library', '\x7fELF', '\x7fFLE'],
   ])('an addon that %s is refused', (fault, text, other) => {
     expect(() => check(name, changed(addon(), text, other))).toThrow(fault)
   })

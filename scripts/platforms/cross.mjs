@@ -10,10 +10,10 @@ import { GLIBC, libraryOf, MACOS } from './list.mjs'
 
 /** @import { Platform } from './list.mjs' */
 
-/** The makers of both publish them for Python, which is the one way to get them that every Linux has. */
+/** Both projects publish official Python packages, which install the same way on every Linux. */
 const PYTHON_PACKAGES = ['ziglang==0.17.1', 'cargo-zigbuild==0.24.1']
 
-/** Installs zig into Cargo's folder, if it is not there. Gives the folder of its commands. */
+/** Installs zig into Cargo's folder, unless it is there already. Returns the folder of its commands. */
 async function installZig() {
   const folder = join(targetFolder, 'tools', PYTHON_PACKAGES.join('-').replaceAll('==', '-'))
   const commands = join(folder, 'bin')
@@ -27,7 +27,7 @@ async function installZig() {
   const install = ['install', '--quiet', '--disable-pip-version-check', ...PYTHON_PACKAGES]
   if ((await run(join(commands, 'pip'), install)) !== 0) {
     fail(
-      `pip could not install ${PYTHON_PACKAGES.join(' and ')}: run this again when the reason is gone.`,
+      `pip could not install ${PYTHON_PACKAGES.join(' and ')}: fix the cause and run this again.`,
     )
   }
   return commands
@@ -45,7 +45,7 @@ async function installTargets(platforms) {
   )
 }
 
-/** Makes an empty library of Node.js, which napi asks for on Windows although nothing is linked with it. Gives its folder. */
+/** Creates an empty libnode, which napi requires for Windows although nothing is linked with it. Returns its folder. */
 function makeLibnode() {
   const folder = join(targetFolder, 'tools', 'libnode')
   mkdirSync(folder, { recursive: true })
@@ -55,13 +55,13 @@ function makeLibnode() {
 }
 
 /**
- * Gives the variables of Cargo for a platform.
+ * Returns the name and value of the environment variable with a platform's compiler flags.
  *
  * @param {Platform} platform
  * @returns {[string, string]}
  */
 function flagsOf({ target, libc }) {
-  // Messages of panics would name folders of the machine that has built the addon.
+  // Otherwise panic messages would contain paths of the build machine.
   const cargoHome = process.env.CARGO_HOME ?? join(homedir(), '.cargo')
   const flags = /\s/.test(cargoHome) ? [] : [`--remap-path-prefix=${cargoHome}=cargo`]
   // An addon shares the C library of Node.js.
@@ -70,8 +70,8 @@ function flagsOf({ target, libc }) {
 }
 
 /**
- * Builds addons side by side, and calls back with the file of each when it is finished. Ends the process with one sentence
- * if something is missing or a build fails.
+ * Builds addons in parallel, and calls `onBuilt` as each one finishes. Exits with a message if a tool is missing or a build
+ * fails.
  *
  * @param {readonly Platform[]} platforms
  * @param {'quick' | 'release'} profile

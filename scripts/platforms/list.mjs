@@ -1,5 +1,5 @@
 // @ts-check
-// The systems that there are addons for.
+// The platforms for which addons are built.
 
 /**
  * @typedef {object} Platform
@@ -46,7 +46,7 @@ export const platforms = [
   },
   { name: 'darwin-arm64', target: 'aarch64-apple-darwin', os: 'darwin', cpu: 'arm64' },
   { name: 'darwin-x64', target: 'x86_64-apple-darwin', os: 'darwin', cpu: 'x64' },
-  // Named after the Node.js that loads it. Microsoft's own linker and libraries are not to be had on Linux.
+  // Named after the Node.js that loads it. Microsoft's own linker and libraries are not available on Linux.
   { name: 'win32-x64-msvc', target: 'x86_64-pc-windows-gnu', os: 'win32', cpu: 'x64' },
 ]
 
@@ -54,7 +54,7 @@ export const platforms = [
 export const addonOf = ({ name }) => `tetralog.${name}.node`
 
 /**
- * Gives the name of the library that Cargo makes for a system.
+ * Returns the file name of the library that Cargo builds for a system.
  *
  * @param {string} os
  */
@@ -63,7 +63,7 @@ export function libraryOf(os) {
   return `libtetralog_node.${os === 'darwin' ? 'dylib' : 'so'}`
 }
 
-/** Gives the name of this machine's platform, which need not be on the list. */
+/** Returns the name of this machine's platform, which need not be on the list. */
 export function ownPlatform() {
   const name = `${process.platform}-${process.arch}`
   if (process.platform === 'win32') return `${name}-msvc`

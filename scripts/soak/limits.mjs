@@ -1,22 +1,22 @@
-// Clients that go beyond the limits of docs/server.md, one after the other. Each has to be told so.
+// Clients that go beyond the limits of docs/server.md, one after the other. Each must get the right error.
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { connect } from 'node:http2'
 import { text } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
-import { built, calm, count, fault, pause } from './run.mjs'
+import { count, fault, importBuilt, loadEnded, pause } from './run.mjs'
 import { grpcClient } from './subscribers.mjs'
 import { sendText } from './visitors.mjs'
 
-const { Store } = await built('index.js')
-const { LIMITS } = await built('src/server/core/limits.js')
+const { Store } = await importBuilt('index.js')
+const { LIMITS } = await importBuilt('src/server/core/limits.js')
 
-/** The time in which each limit has its turn, if the machine is fast enough. */
+/** Every limit is exceeded once in this time, if the machine is fast enough. */
 export const CYCLE_MS = 60_000
 const ANSWER_MS = 180_000
-/** A crowd comes in waves of so many. */
+/** Connections and calls are opened in batches of this size. */
 const WAVE = 100
-/** The time for a crowd to gather. After it the server may end the first ones for being idle. */
+/** The time allowed for reaching a limit. After that, the server may close the first connections as idle. */
 const GATHER_MS = 50_000
 const TOO_SLOW = Symbol()
 
@@ -24,7 +24,7 @@ const get = (path, more = '') => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${m
 const post = (length) =>
   `POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${length}\r\n\r\n`
 
-/** Gives the status and the code of an answer of HTTP/1. */
+/** Resolves with the status and the error code of an HTTP/1 response. */
 function answerOf(socket) {
   return new Promise((resolve) => {
     let all = ''
@@ -44,7 +44,7 @@ async function ask(url, request) {
   return await answerOf(socket).finally(() => socket.destroy())
 }
 
-async function crowdOfConnections(url) {
+async function tooManyConnections(url) {
   const sockets = []
   try {
     for (const end = Date.now() + GATHER_MS; sockets.length <= LIMITS.connections; ) {
@@ -56,12 +56,12 @@ async function crowdOfConnections(url) {
     }
     return 'no refusal'
   } finally {
-    // A reset leaves no port of this machine waiting.
+    // A reset, unlike a close, leaves no local port in TIME_WAIT.
     for (const socket of sockets) if (!socket.destroyed) socket.resetAndDestroy()
   }
 }
 
-async function crowdOfCalls(url, limit, headers) {
+async function tooManyCalls(url, limit, headers) {
   const sessions = []
   let refusal
   try {
@@ -89,7 +89,7 @@ async function crowdOfCalls(url, limit, headers) {
   }
 }
 
-async function largeOverLink(url) {
+async function largeOverRpc(url) {
   const store = await Store.connect(url)
   const event = { entity: 'large', fact: 'large', payload: new Uint8Array(17 << 20) }
   return await store
@@ -109,28 +109,28 @@ async function largeOverGrpc(url) {
 
 const FOLLOW = { ':path': '/events?entity=nobody&after=now', accept: 'text/event-stream' }
 
-/** What goes beyond a limit, and the answer that is due. */
+/** Each way to exceed a limit: its description, the expected response, and the function that tries it. */
 const EXCESSES = [
-  ['too many connections', '503 ERR_OVERLOADED', crowdOfConnections],
+  ['too many connections', '503 ERR_OVERLOADED', tooManyConnections],
   [
     'too large a header',
     '431 ERR_LIMIT_EXCEEDED',
     (url) => ask(url, get('/stats', `X-Note: ${'x'.repeat(LIMITS.headerBytes)}\r\n`)),
   ],
-  ['too many streams', '503 ERR_OVERLOADED', (url) => crowdOfCalls(url, LIMITS.streams, FOLLOW)],
+  ['too many streams', '503 ERR_OVERLOADED', (url) => tooManyCalls(url, LIMITS.streams, FOLLOW)],
   ['too large a body', '413 ERR_LIMIT_EXCEEDED', (url) => ask(url, post(LIMITS.bodyBytes + 1))],
   [
     'too many requests',
     '503 ERR_OVERLOADED',
-    (url) => crowdOfCalls(url, LIMITS.requests, { ':method': 'POST', ':path': '/events' }),
+    (url) => tooManyCalls(url, LIMITS.requests, { ':method': 'POST', ':path': '/events' }),
   ],
-  ['too large an event over the link', 'ERR_LIMIT_EXCEEDED', largeOverLink],
+  ['too large an event over RPC', 'ERR_LIMIT_EXCEEDED', largeOverRpc],
   ['too large a request of gRPC', '8 RESOURCE_EXHAUSTED', largeOverGrpc],
   ['too slow a body', '408 ERR_TIMEOUT', (url) => ask(url, `${post(100)}{`)],
 ]
 
 export async function exceedLimits(url) {
-  while (!calm.aborted) {
+  while (!loadEnded.aborted) {
     const cycle = pause(CYCLE_MS)
     for (const [what, due, exceed] of EXCESSES) {
       const timer = setTimeout(fault, ANSWER_MS, `There is no answer to ${what}.`)

@@ -1,13 +1,13 @@
-// A bad network between some clients and the server. It knows no protocol, so it treats all of them alike.
+// A TCP proxy that simulates an unreliable network between some clients and the server, whatever their protocol.
 import { once } from 'node:events'
 import { connect, createServer } from 'node:net'
-import { anyOf, between, calm, count, over, pause } from './run.mjs'
+import { between, count, loadEnded, pause, randomOf, testEnded } from './run.mjs'
 
-const TROUBLE_EVERY_MS = 200
+const FAULT_EVERY_MS = 200
 /** Longer than a server waits for any silent client. */
 const VANISHED_MS = 100_000
 
-/** Passes bytes on. After `halve(then)` it passes half of the next ones, and no more. */
+/** Forwards bytes. The function that it returns makes it forward half of the next chunk, and then nothing more. */
 function pass(from, to) {
   let onHalf
   let isMute = false
@@ -23,7 +23,7 @@ function pass(from, to) {
   }
 }
 
-class Line {
+class RelayedConnection {
   #isVanished = false
 
   constructor(client, server, onEnd) {
@@ -57,7 +57,7 @@ class Line {
     this.server.resume()
   }
 
-  /** The server is told nothing, as when a machine loses its power. The client starts anew. */
+  /** Drops the client without notifying the server, as when a machine loses power. The client reconnects. */
   async vanish() {
     count('connections that vanished')
     this.#isVanished = true
@@ -68,32 +68,34 @@ class Line {
   }
 }
 
-const TROUBLES = [
-  (line) => line.stall(),
-  (line) => line.vanish(),
-  (line) => line.cutLater('connections that were cut'),
-  (line) => line.halveRequest(() => line.cutLater('connections with half a request')),
-  (line) => line.halveAnswer(() => line.cutLater('connections with half an answer')),
+const NETWORK_FAULTS = [
+  (connection) => connection.stall(),
+  (connection) => connection.vanish(),
+  (connection) => connection.cutLater('connections that were cut'),
+  (connection) =>
+    connection.halveRequest(() => connection.cutLater('connections with half a request')),
+  (connection) =>
+    connection.halveAnswer(() => connection.cutLater('connections with half an answer')),
 ]
 
 /** Starts the relay, and gives its address. */
 export async function startRelay(url) {
-  const lines = new Set()
+  const connections = new Set()
   const listener = createServer({ noDelay: true }, (client) => {
     const server = connect({ host: url.hostname, port: url.port, noDelay: true })
-    const line = new Line(client, server, () => lines.delete(line))
-    lines.add(line)
+    const connection = new RelayedConnection(client, server, () => connections.delete(connection))
+    connections.add(connection)
   })
   await once(listener.listen(0, url.hostname), 'listening')
-  over.addEventListener('abort', () => {
+  testEnded.addEventListener('abort', () => {
     listener.close()
-    for (const line of lines) line.cut()
+    for (const connection of connections) connection.cut()
   })
   return {
     url: new URL(`http://${url.hostname}:${listener.address().port}`),
-    async makeTrouble() {
-      for (; !calm.aborted; await pause(TROUBLE_EVERY_MS)) {
-        if (lines.size > 0) anyOf(TROUBLES)(anyOf([...lines]))
+    async injectFaults() {
+      for (; !loadEnded.aborted; await pause(FAULT_EVERY_MS)) {
+        if (connections.size > 0) randomOf(NETWORK_FAULTS)(randomOf([...connections]))
       }
     },
   }

@@ -1,17 +1,17 @@
-// What all parts of a soak share: its end, what has happened, and what has gone wrong.
+// State shared by all parts of the soak test: its stop signals, its counters and its failures.
 import { setMaxListeners } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 
-export const built = (path) => import(new URL(`../../dist/${path}`, import.meta.url).href)
+export const importBuilt = (path) => import(new URL(`../../dist/${path}`, import.meta.url).href)
 
 const loading = new AbortController()
 const following = new AbortController()
 setMaxListeners(0, loading.signal, following.signal)
 
-/** Aborted when writers and troubles end. Subscribers go on until `over`, to catch up. */
-export const calm = loading.signal
-export const over = following.signal
-export const calmDown = () => loading.abort()
+/** Aborted when the writers and the network faults stop. Subscribers continue until `testEnded`, to catch up. */
+export const loadEnded = loading.signal
+export const testEnded = following.signal
+export const stopLoad = () => loading.abort()
 export const finish = () => following.abort()
 
 export const counts = new Map()
@@ -27,12 +27,13 @@ export function fault(what) {
 }
 
 export const between = (least, most) => least + Math.random() * (most - least)
-export const anyOf = (list) => list[Math.floor(Math.random() * list.length)]
+export const randomOf = (list) => list[Math.floor(Math.random() * list.length)]
 
-/** Waits, but not beyond the signal. */
-export const pause = (ms, signal = calm) => setTimeout(ms, undefined, { signal }).catch(() => {})
+/** Sleeps, and wakes early if the signal is aborted. */
+export const pause = (ms, signal = loadEnded) =>
+  setTimeout(ms, undefined, { signal }).catch(() => {})
 
-/** Waits until something holds, and gives false if it does not in time. */
+/** Polls a condition. Resolves with false if it is not met in time. */
 export async function until(ms, holds) {
   for (const end = Date.now() + ms; !(await holds()); await setTimeout(200)) {
     if (Date.now() > end) return false

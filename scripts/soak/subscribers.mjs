@@ -1,25 +1,25 @@
-// The subscribers, and the check that each has had the events of its filter, once and in order. They go on after a break
-// as the documents tell their users to.
+// The subscribers, and the check that each received the events of its filter once and in order. After a disconnect they
+// resume as the manual recommends.
 import { get } from 'node:http'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import grpc from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
-import { anyOf, between, built, count, fault, over, pause, until } from './run.mjs'
+import { between, count, fault, importBuilt, pause, randomOf, testEnded, until } from './run.mjs'
 import { entities, facts } from './writers.mjs'
 
-const { Store } = await built('index.js')
+const { Store } = await importBuilt('index.js')
 const proto = fileURLToPath(new URL('../../docs/eventfold.proto', import.meta.url))
 const { EventStore } = grpc.loadPackageDefinition(loadSync(proto, { longs: Number })).eventfold
 
-/** Subscribers that share a connection, where the protocol lets them. */
-const TOGETHER = 5
+/** The number of subscribers that share a connection, if the protocol allows it. */
+const GROUP_SIZE = 5
 const GROUPS = 200
-export const SUBSCRIBERS = TOGETHER * GROUPS
+export const SUBSCRIBERS = GROUP_SIZE * GROUPS
 const CATCH_UP_MS = 120_000
 
-/** A sequence of events, in three numbers. */
-class Seen {
+/** Summarises a sequence of events by its length, its last position and a checksum. */
+class EventDigest {
   events = 0
   last = -1
   sum = 0
@@ -31,7 +31,7 @@ class Seen {
   }
 }
 
-class Subscriber extends Seen {
+class Subscriber extends EventDigest {
   constructor(way, filter) {
     super()
     Object.assign(this, { way, filter })
@@ -45,25 +45,25 @@ class Subscriber extends Seen {
 
 const all = []
 
-async function again(way, follow) {
-  for (await follow(); !over.aborted; await follow()) {
+async function keepSubscribed(way, follow) {
+  for (await follow(); !testEnded.aborted; await follow()) {
     count(`subscriptions over ${way} that were made again`)
-    await pause(between(200, 1000), over)
-    if (over.aborted) return
+    await pause(between(200, 1000), testEnded)
+    if (testEnded.aborted) return
   }
 }
 
 async function overRpc(url, group) {
   const store = await Store.connect(url)
-  over.addEventListener('abort', () => store.close())
+  testEnded.addEventListener('abort', () => store.close())
   const follow = async (one) => {
     for await (const event of store.subscribe(one.filter))
       one.add(event.position, event.payload.mark)
   }
   for (const one of group) {
     follow(one).then(
-      () => over.aborted || fault('A subscription over the link has ended.'),
-      (error) => fault(`A subscription over the link has failed: ${error.code}, ${error.message}`),
+      () => testEnded.aborted || fault('A subscription over RPC has ended.'),
+      (error) => fault(`A subscription over RPC has failed: ${error.code}, ${error.message}`),
     )
   }
 }
@@ -82,7 +82,7 @@ function overEventStream(url, group) {
     const follow = (resolve) => {
       const headers = { accept: 'text/event-stream', 'last-event-id': place }
       const address = new URL(`/events?${new URLSearchParams(one.filter)}`, url)
-      const request = get(address, { headers, agent: false, signal: over }, (answer) => {
+      const request = get(address, { headers, agent: false, signal: testEnded }, (answer) => {
         const { statusCode } = answer
         if (![200, 408, 503].includes(statusCode)) fault(`A stream of events got ${statusCode}.`)
         let rest = ''
@@ -94,7 +94,7 @@ function overEventStream(url, group) {
       })
       request.on('error', () => {}).on('close', resolve)
     }
-    again(one.way, () => new Promise(follow))
+    keepSubscribed(one.way, () => new Promise(follow))
   }
 }
 
@@ -105,7 +105,7 @@ export function grpcClient(url) {
 
 function overGrpc(url, group) {
   const client = grpcClient(url)
-  over.addEventListener('abort', () => client.close())
+  testEnded.addEventListener('abort', () => client.close())
   for (const one of group) {
     const follow = (resolve) => {
       const call = one.filter.entity
@@ -114,14 +114,14 @@ function overGrpc(url, group) {
       const cancel = () => call.cancel()
       const take = ({ event }) =>
         event && one.add(event.globalPosition, JSON.parse(event.payload).mark)
-      over.addEventListener('abort', cancel)
+      testEnded.addEventListener('abort', cancel)
       call.on('data', take).on('error', () => {
         call.off('data', take)
-        over.removeEventListener('abort', cancel)
+        testEnded.removeEventListener('abort', cancel)
         resolve()
       })
     }
-    again(one.way, () => new Promise(follow))
+    keepSubscribed(one.way, () => new Promise(follow))
   }
 }
 
@@ -131,10 +131,12 @@ const WAYS = [
   ['gRPC', overGrpc],
 ]
 
-/** Most follow one entity, because an event for everybody is a thousand messages. */
+/** Most follow one entity, because an event that all of them receive costs a thousand messages. */
 function filterOf(number, way) {
   if (number % 83 === 0) return {}
-  return number % 20 === 1 && way !== 'gRPC' ? { fact: anyOf(facts) } : { entity: anyOf(entities) }
+  return number % 20 === 1 && way !== 'gRPC'
+    ? { fact: randomOf(facts) }
+    : { entity: randomOf(entities) }
 }
 
 /** Starts the subscribers, a quarter of each kind through the relay. */
@@ -142,7 +144,7 @@ export async function subscribe(direct, relayed) {
   for (let nth = 0; nth < GROUPS; nth++) {
     const [way, follow] = WAYS[nth % WAYS.length]
     const make = (_, index) => new Subscriber(way, filterOf(all.length + index, way))
-    const group = Array.from({ length: TOGETHER }, make)
+    const group = Array.from({ length: GROUP_SIZE }, make)
     all.push(...group)
     await follow(nth % 4 === 0 ? relayed : direct, group)
   }
@@ -152,7 +154,7 @@ export const delivered = () => all.reduce((sum, { events }) => sum + events, 0)
 
 export async function checkSubscribers(log) {
   const due = all.map(({ filter: { entity, fact } }) => {
-    const seen = new Seen()
+    const seen = new EventDigest()
     for (const event of log) {
       const isMatch =
         (entity ?? event.entity) === event.entity && (fact ?? event.fact) === event.fact

@@ -1,11 +1,11 @@
-// Clients that come all the time, begin something, and never finish it.
+// A steady stream of clients that begin a request and never finish it.
 import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { WebSocket } from 'ws'
-import { between, built, calm, count, fault, pause } from './run.mjs'
+import { between, count, fault, importBuilt, loadEnded, pause } from './run.mjs'
 
-const { Store } = await built('index.js')
-const { encode, KIND, VERSION } = await built('src/rpc/messages.js')
+const { Store } = await importBuilt('index.js')
+const { encode, KIND, VERSION } = await importBuilt('src/rpc/messages.js')
 
 const VISIT_EVERY_MS = 2000
 /** The longest stay, which is longer than the server's timeout. */
@@ -32,7 +32,7 @@ function overGrpc(url, name, send) {
   return () => session.destroy()
 }
 
-/** Each gives the function by which it leaves. */
+/** Each opens a connection, and returns the function that closes it. */
 const VISITORS = {
   'half a header': (url) => overSocket(url, 'GET /events HTTP/1.1\r\nHost: loc'),
   'half a body': (url) =>
@@ -44,7 +44,7 @@ const VISITORS = {
     overGrpc(url, 'Append', (call) =>
       call.write(Buffer.concat([Buffer.of(0, 0, 2, 0, 0), Buffer.alloc(1 << 16)])),
     ),
-  'half a message of the link': (url) => {
+  'half a message of RPC': (url) => {
     const socket = new WebSocket(`ws://${url.host}/link`, 'tetralog.1').on('error', ignore)
     socket.once('open', () => socket.send(encode(KIND.call, 0, ['hello', { version: VERSION }])))
     socket.once('message', () => {
@@ -58,7 +58,7 @@ const VISITORS = {
     overSocket(url, 'GET /events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n'),
   'an unread subscription of gRPC': (url) =>
     overGrpc(url, 'SubscribeAll', (call) => call.end(Buffer.alloc(5))),
-  'an unfinished read of the link': async (url) => {
+  'an unfinished read over RPC': async (url) => {
     const store = await Store.connect(url)
     await store.all().batches()[Symbol.asyncIterator]().next()
     return () => store.close()
@@ -79,6 +79,6 @@ async function visit(url, what, come) {
 
 export async function sendVisitors(url) {
   const kinds = Object.entries(VISITORS)
-  for (let nth = 0; !calm.aborted; await pause(VISIT_EVERY_MS))
+  for (let nth = 0; !loadEnded.aborted; await pause(VISIT_EVERY_MS))
     visit(url, ...kinds[nth++ % kinds.length])
 }

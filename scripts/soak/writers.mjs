@@ -1,21 +1,21 @@
-// The writers, and the check that the log has what they were told. Their appends have neither ids nor expected versions,
+// The writers, and the check that the log matches their receipts. Their appends have neither ids nor expected versions,
 // which would hide a second copy.
 import { randomUUID } from 'node:crypto'
 import { Agent, request } from 'node:http'
 import { json } from 'node:stream/consumers'
-import { anyOf, between, built, calm, count, fault, pause } from './run.mjs'
+import { between, count, fault, importBuilt, loadEnded, pause, randomOf } from './run.mjs'
 
-const { Store } = await built('index.js')
+const { Store } = await importBuilt('index.js')
 
 export const WRITERS = 64
 const PAUSE_MS = 2000
-/** gRPC knows only entities that are UUIDs. */
+/** EventfoldDB's gRPC API accepts only entities that are UUIDs. */
 export const entities = Array.from({ length: 256 }, () => randomUUID())
 export const facts = Array.from({ length: 16 }, (_, nth) => `fact_${nth}`)
 
 /** The position of each acknowledged event, by its mark. */
 const acknowledged = new Map()
-/** Marks of events whose writer was told that they may be stored. */
+/** Marks of events whose append failed with an unknown outcome, so that they may be stored. */
 const unknown = new Set()
 
 async function overRpc(url) {
@@ -46,10 +46,10 @@ function overHttp(url) {
 }
 
 async function write(number, way, { append, close }) {
-  for (let made = 0; !calm.aborted; await pause(between(0, 2 * PAUSE_MS))) {
+  for (let made = 0; !loadEnded.aborted; await pause(between(0, 2 * PAUSE_MS))) {
     const events = Array.from({ length: Math.random() < 0.1 ? 3 : 1 }, () => ({
-      entity: anyOf(entities),
-      fact: anyOf(facts),
+      entity: randomOf(entities),
+      fact: randomOf(facts),
       payload: { mark: `${number}:${made++}`, note: 'x'.repeat(200) },
     }))
     try {
@@ -67,7 +67,7 @@ async function write(number, way, { append, close }) {
   await close()
 }
 
-/** Connects the writers, half of each kind through the relay. Gives the function that runs them. */
+/** Connects the writers, half of each kind through the relay. Returns the function that runs them. */
 export async function connectWriters(direct, relayed) {
   const all = []
   for (let number = 0; number < WRITERS; number++) {

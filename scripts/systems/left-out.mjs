@@ -8,7 +8,7 @@ export const LEFT_OUT = [
   {
     test: 'names the process that holds the lock, not the last writer',
     systems: ['portable', ...WINDOWS],
-    reason: 'It locks with the command flock, and only Linux tells the pid of such a program.',
+    reason: 'It locks with the command flock, and only Linux reports the pid of such a program.',
   },
   {
     test: 'if it is a pipe with a name',
@@ -18,12 +18,12 @@ export const LEFT_OUT = [
   {
     test: 'ends with an error when the store is repaired',
     systems: WINDOWS,
-    reason: 'It writes a mapped file anew, which Windows refuses.',
+    reason: 'It overwrites a mapped file, which Windows refuses.',
   },
   {
     test: 'neither keep the files nor lose their place',
     systems: WINDOWS,
-    reason: 'Readers do keep files on Windows: the drill checks that compact() says so.',
+    reason: 'Readers do keep files on Windows: the platform check tests that compact() reports it.',
   },
   {
     test: 'a folder that is taken away',
@@ -33,7 +33,7 @@ export const LEFT_OUT = [
   {
     test: 'followers say so when',
     systems: WINDOWS,
-    reason: 'They take the folder of an open store away too, and wine makes no symbolic links.',
+    reason: 'They too remove the folder of an open store, and wine cannot create symbolic links.',
   },
   {
     test: 'events whose files were cut after closing',

@@ -12,10 +12,10 @@ import { wineNode } from './wine.mjs'
  *
  * @typedef {object} System
  * @property {string} name
- * @property {string} platform Whose Node.js it runs.
- * @property {string} how
+ * @property {string} platform The platform of its Node.js and its addon.
+ * @property {string} how How it runs, for the summary.
  * @property {() => Node} prepare Fetches what it needs, or throws `Missing`.
- * @property {boolean} [isEmulated] Whether its processor is, which is slow.
+ * @property {boolean} [isEmulated] Whether its processor is emulated, which is slow.
  */
 
 /** Where Debian's libraries for arm64 are. */
@@ -25,8 +25,8 @@ const ARM_GLIBC = '/usr/aarch64-linux-gnu'
 const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`
 
 /**
- * Gives a Node.js that the kernel cannot start by itself. A script starts it, and is its `process.execPath`, so that it can
- * start further processes.
+ * Wraps a Node.js that needs an emulator or a loader in a shell script. The script becomes its `process.execPath`, so that
+ * child processes start the same way.
  *
  * @param {string} name
  * @param {readonly string[]} command

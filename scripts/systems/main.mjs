@@ -1,11 +1,11 @@
 // @ts-check
 // The program behind `npm run test:systems`: installs the package file in an empty project, and runs the README's example and
-// the drill on each system that can run here, or on those that are named. Ends with the line "N passed, N failed".
+// the platform check on each system that can run here, or on the named ones. Ends with the line "N passed, N failed".
 //
-//   --package FILE   takes this package file, and makes none
-//   --quick          builds the addons that are outdated quickly, not as for a package
+//   --package FILE   tests this package file instead of packing the clone
+//   --quick          builds outdated addons with the quick profile
 //   --tests          runs the project's own tests too
-//   --test PART      runs those of them whose files have this in their path; may be given several times
+//   --test PART      runs only the test files with this text in their path; may be repeated
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -42,11 +42,11 @@ const names = systems.map(({ name }) => name)
 const unknown = named.find((name) => !names.includes(name))
 if (unknown !== undefined) fail(`There is no system ${unknown}, only ${names.join(', ')}.`)
 if (ownPlatform() !== 'linux-x64-gnu') {
-  fail('Other systems run on Linux with glibc on x64: "node drill/main.mjs" tries this machine.')
+  fail('Other systems run on Linux with glibc on x64: "node drill/main.mjs" tests this machine.')
 }
 // npm starts scripts at the root of the project.
-const given = values.package && resolve(process.env.INIT_CWD ?? '.', values.package)
-if (given && !existsSync(given)) fail(`There is no package file ${given}.`)
+const packageFile = values.package && resolve(process.env.INIT_CWD ?? '.', values.package)
+if (packageFile && !existsSync(packageFile)) fail(`There is no package file ${packageFile}.`)
 const testFiles = values.test ?? (values.tests ? TEST_FOLDERS : [])
 
 const totals = new Totals()
@@ -82,14 +82,14 @@ async function runDrill(node, project) {
   const { code, output } = await start(node, ['node_modules/tetralog/drill/main.mjs'], project)
   const result = new Totals()
   for (const line of output.split('\n')) result.addDrillLine(line)
-  return result.settle('The drill', code)
+  return result.settle('The platform check', code)
 }
 
 /** @type {(system: System, plain: Node, project: string, installed: string) => Promise<void>} */
 async function trySystem(system, plain, project, installed) {
   console.log(`\n== ${system.name}, ${system.how}`)
   const portable = system.name === 'portable' ? await portableAddon() : undefined
-  /** @param {string | undefined} addon Without one, the package chooses. */
+  /** @param {string | undefined} addon If undefined, the package selects its own. */
   const nodeWith = (addon) => ({ ...plain, env: { ...plain.env, TETRALOG_ADDON: addon } })
   /** @type {string[]} */
   const parts = []
@@ -99,7 +99,7 @@ async function trySystem(system, plain, project, installed) {
     parts.push(`${part} ${result}`)
   }
   note('example', await runExample(nodeWith(portable), project, installed))
-  note('drill', await runDrill(nodeWith(portable), project))
+  note('platform check', await runDrill(nodeWith(portable), project))
   try {
     const addon = portable ?? join(installed, addonOf(system))
     if (testFiles.length > 0) note('tests', await runTests(system, nodeWith(addon), testFiles))
@@ -122,8 +122,11 @@ if (ready.size > 0) {
   const project = mkdtempSync(join(tmpdir(), 'tetralog-systems-'))
   process.on('exit', () => rmSync(project, { recursive: true, force: true }))
   const platforms = [...new Set([...ready.keys()].map(({ platform }) => platform))]
-  const installed = await install(project, given || (await pack(project, platforms, values.quick)))
-  if (values.quick && !given) await addQuickAddons(installed, platforms)
+  const installed = await install(
+    project,
+    packageFile || (await pack(project, platforms, values.quick)),
+  )
+  if (values.quick && !packageFile) await addQuickAddons(installed, platforms)
   for (const [system, node] of ready) {
     await trySystem(system, node, project, installed).catch((error) => leaveOut(system, error))
   }

@@ -17,10 +17,10 @@ import { addonMark, isAddonCurrent } from '../sources.mjs'
 import { cache } from './fetch.mjs'
 
 /**
- * Packs the clone into a folder, and gives the file. A quick package has the addons that lie in the clone.
+ * Packs the clone into a folder, and returns the file's path. A quick package contains the clone's addons as they are.
  *
  * @param {string} folder
- * @param {readonly string[]} names Of the platforms that it is for.
+ * @param {readonly string[]} names The platforms that it must support.
  * @param {boolean} isQuick
  */
 export async function pack(folder, names, isQuick) {
@@ -35,7 +35,7 @@ export async function pack(folder, names, isQuick) {
 }
 
 /**
- * Installs a package file as a user does, but without scripts and a registry. Gives the folder of the package.
+ * Installs a package file as a user does, but without scripts and a registry. Returns the package's folder.
  *
  * @param {string} project
  * @param {string} file
@@ -48,8 +48,8 @@ export async function install(project, file) {
 }
 
 /**
- * Puts quickly built addons into an installed package, for the platforms of which the clone has no current one. They stay out
- * of the clone, whose packages take only optimised addons.
+ * Adds quick builds to an installed package, for the platforms that have no current addon in the clone. They are kept out of
+ * the clone, because `npm pack` accepts only optimised addons.
  *
  * @param {string} installed
  * @param {readonly string[]} names
@@ -66,7 +66,7 @@ export async function addQuickAddons(installed, names) {
   })
 }
 
-/** Gives the addon for this machine that has the code of macOS in the place of that of Linux. It is built if it is outdated. */
+/** Returns the path of an addon for this machine that uses the engine's macOS code. Builds it if it is outdated. */
 export async function portableAddon() {
   const addon = join(cache, 'tetralog.portable.node')
   const mark = `${addonMark('quick')}-portable`
@@ -81,7 +81,7 @@ export async function portableAddon() {
 }
 
 /**
- * Gives the first example of a package's README, and what it prints.
+ * Returns the first example of a package's README, and what it prints.
  *
  * @param {string} installed
  */

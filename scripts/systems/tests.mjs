@@ -1,5 +1,5 @@
 // @ts-check
-// Runs the project's own tests on a system: vitest itself runs there, in the clone, with the addon of the package.
+// Runs the project's own tests on another system. vitest itself runs on that system, in the clone, with the package's addon.
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../run.mjs'
@@ -8,11 +8,11 @@ import { cache, npmPackage } from './fetch.mjs'
 import { LEFT_OUT } from './left-out.mjs'
 import { start } from './start.mjs'
 
-/** The others start compilers, or look into Linux. */
+/** The tests in other folders start compilers or depend on Linux. */
 export const TEST_FOLDERS = ['__test__/store', '__test__/unit']
 
 /**
- * Gives the addon of rolldown, with which vitest compiles the tests.
+ * Returns the path of rolldown's addon for a platform, with which vitest compiles the tests.
  *
  * @param {string} platform
  */
@@ -23,27 +23,34 @@ function compilerFor(platform) {
 }
 
 /**
+ * Returns the arguments with which Node.js runs test files on a system, and prints the tests that are excluded there.
+ *
+ * @param {string} systemName
+ * @param {readonly string[]} files Parts of the paths of test files.
+ */
+export function vitestArguments(systemName, files) {
+  const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(systemName))
+  for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
+  const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
+  return [
+    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=isolated'],
+    ...files,
+    ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
+  ]
+}
+
+/**
  * @param {import('./list.mjs').System} system
- * @param {import('./list.mjs').Node} node Its variables name the addon.
+ * @param {import('./list.mjs').Node} node Its environment selects the addon.
  * @param {readonly string[]} files Parts of the paths of test files.
  */
 export async function runTests(system, node, files) {
-  const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(system.name))
-  for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
-  const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
   const report = join(cache, `report-${system.name}.json`)
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const args = [
-    ...[
-      'node_modules/vitest/vitest.mjs',
-      'run',
-      '--project=default',
-      '--project=isolated',
-      ...files,
-    ],
+    ...vitestArguments(system.name, files),
     ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-    ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
   ]
   const env = {
     ...node.env,

@@ -1,5 +1,5 @@
 // @ts-check
-// Node.js for Windows, in a Windows of wine that lies in the cache.
+// Runs Node.js for Windows under wine, with a wine prefix in the cache.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { cached, need, officialNode } from './fetch.mjs'
@@ -11,7 +11,7 @@ __declspec(dllexport) int ProcessPrng(void *to, unsigned long long n) { return S
 `
 
 /**
- * Gives the variables of wine: no messages, and no offers to download .NET and a browser.
+ * Returns the environment for wine: no messages, and no offers to download .NET and a browser.
  *
  * @param {string} folder
  */
@@ -26,7 +26,7 @@ const variables = (folder) => ({
 /** @param {string} folder */
 function installWindows(folder) {
   const env = { ...process.env, ...variables(folder) }
-  const sentence = 'wine could not set up its Windows'
+  const sentence = 'wine could not set up its prefix'
   need(sentence, ['wine', 'winecfg', '-v', 'win10'], { env, stdio: 'ignore' })
   need(sentence, ['wineserver', '--wait'], { env })
   const library = join(folder, 'drive_c/windows/system32/bcryptprimitives.dll')

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { copyFileSync, cpSync, readdirSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { printed, project, removeProjects, root, run, tool } from '../projects.js'
 
@@ -76,23 +76,19 @@ function releaseFolder() {
     'scripts',
   ]
   const files = [
-    'index.d.cts',
-    'nats.d.cts',
-    'postgres.d.cts',
-    'proof.d.cts',
-    'emmett.d.cts',
-    'testing.d.cts',
-    'sql.d.cts',
-    'client.d.cts',
     'binding.mjs',
     'no-addon.mjs',
     'package.json',
     'README.md',
+    'CHANGELOG.md',
+    'SECURITY.md',
     'LICENSE',
+    'THIRD-PARTY-NOTICES.txt',
   ]
   const built = readdirSync(root).filter((name) => /^tetralog\..*\.node$/.test(name))
+  const filter = (path: string) => basename(path) !== 'node_modules'
   for (const name of [...folders, ...files, ...built])
-    cpSync(join(root, name), join(folder, name), { recursive: true })
+    cpSync(join(root, name), join(folder, name), { recursive: true, filter })
   return folder
 }
 
@@ -128,6 +124,8 @@ test('a release is installed with the addon for this platform, and without Rust'
   copyFileSync(settings, join(withNpm, '.npmrc'))
   await run(withNpm, 'npm', 'install', 'tetralog')
   expect(installed(withNpm)).toHaveLength(2)
+  for (const name of installed(withNpm))
+    expect(readdirSync(join(withNpm, 'node_modules', name))).toContain('THIRD-PARTY-NOTICES.txt')
   expect(readdirSync(join(withNpm, 'node_modules/tetralog'))).not.toContain('scripts')
   expect(await run(withNpm, process.execPath, 'example.mjs')).toBe(printed)
   const drill = ['node_modules/tetralog/drill/main.mjs', 'renamed']

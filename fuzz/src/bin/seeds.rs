@@ -1,5 +1,5 @@
-//! Writes the seeds of every target into `corpus`, which are whole files of a small store. Build it
-//! with `--cfg fuzzing`, so that the checksums are those of the fuzzer.
+//! Writes every target's initial inputs into `corpus`. Most are files of the example store. Run it in
+//! `fuzz` as `RUSTFLAGS='--cfg fuzzing' cargo run --bin seeds`, so that its checksums are the fuzzer's.
 
 use std::error::Error;
 use std::fs;
@@ -11,8 +11,8 @@ use tetralog_core::{
 };
 use tetralog_fuzz::{cold_file, compressed_segment, example, last_path_of, path_of};
 
-/// Bytes of the longest seed. Longer ones would slow the fuzzer down.
-const LONGEST: usize = 16 << 10;
+/// Longer seeds would slow the fuzzer down.
+const MAX_SEED_BYTES: usize = 16 << 10;
 const FRAMES_AT: usize = 4096;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -51,13 +51,13 @@ fn file(path: &str) -> &'static [u8] {
 /// The change of one append, without its checksum.
 fn change() -> Vec<u8> {
     #[derive(Debug)]
-    struct Nobody;
-    impl OutcomeSink for Nobody {
+    struct IgnoreOutcomes;
+    impl OutcomeSink for IgnoreOutcomes {
         fn deliver(&self, _: Vec<(u32, Outcome)>) {}
     }
     let store = Store::memory(StoreOptions { is_node: true, ..StoreOptions::default() })
         .expect("memory does not fail");
-    store.submit(submission(), std::sync::Arc::new(Nobody), false).expect("it is whole");
+    store.submit(submission(), std::sync::Arc::new(IgnoreOutcomes), false).expect("it is whole");
     let proposal = store.node().and_then(|node| node.propose(Lanes { appends: 1, commands: 0 }));
     let mut change = proposal.expect("memory does not fail").change;
     change.truncate(change.len() - 4);
@@ -89,6 +89,6 @@ fn write(target: &str, name: &str, bytes: &[u8]) -> Result<(), Box<dyn Error>> {
     let directory = Path::new("corpus").join(target);
     fs::create_dir_all(&directory)?;
     let name = name.trim_start_matches('.').to_lowercase();
-    fs::write(directory.join(name), &bytes[..used.min(LONGEST)])?;
+    fs::write(directory.join(name), &bytes[..used.min(MAX_SEED_BYTES)])?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-// The proof behind `npm run stress cluster`: nodes under load on real servers, while one thing after the other fails.
-import { writeFileSync } from 'node:fs'
+// The program behind `npm run stress cluster`: it puts nodes on real journal servers under load, and injects one fault per case.
+import { mkdirSync, writeFileSync } from 'node:fs'
 import os from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,10 +11,11 @@ import { root } from './member.js'
 
 const USAGE = `Usage: npm run stress cluster [-- WORDS]
 
-Runs the cases that have all the words in their name. A run of all takes ten minutes, and keeps its result.
+Runs the cases that have all the words in their name. A run of all takes ten minutes.
+The results are written to stress-results/cluster.json.
 It needs Linux, PostgreSQL and nats-server; three NATS servers run with version 2.15 or newer.`
 
-/** The load runs for this long before a fault, and after all have written again. */
+/** The load runs for this long before a fault, and again once every caller has recovered from it. */
 const CALM_MS = 1500
 /** The callers in each process. */
 const CALLERS = 16
@@ -23,7 +24,7 @@ const versions: Record<string, unknown> = { node: process.version, nats: natsVer
 
 async function runCase({ linked, start }: Case) {
   const { servers, fault } = await start()
-  const name = 'proof'
+  const name = 'stress'
   const cluster = new Cluster(
     'query' in servers
       ? { name, connectionString: servers.connectionString }
@@ -100,20 +101,16 @@ for (const one of chosen) {
 }
 const skipped = chosen.length - results.length
 const failed = results.filter(({ violations }) => violations.length > 0).length
-if (results.length === cases.length) {
-  const data = {
-    proof: 'cluster',
-    machine: `${os.type()} ${os.release()} ${os.machine()}, ${os.cpus().length} processors`,
-    versions,
-    faultMs: FAULT_MS,
-    seconds: Math.round((Date.now() - began) / 1000),
-    cases: results,
-  }
-  writeFileSync(
-    join(root, '__test__/cluster/real/results/proof.json'),
-    `${JSON.stringify(data, null, 2)}\n`,
-  )
+const data = {
+  test: 'cluster',
+  machine: `${os.type()} ${os.release()} ${os.machine()}, ${os.cpus().length} processors`,
+  versions,
+  faultMs: FAULT_MS,
+  seconds: Math.round((Date.now() - began) / 1000),
+  cases: results,
 }
+mkdirSync(join(root, 'stress-results'), { recursive: true })
+writeFileSync(join(root, 'stress-results/cluster.json'), `${JSON.stringify(data, null, 2)}\n`)
 console.log(
   `\n${results.length - failed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`,
 )
