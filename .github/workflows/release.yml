@@ -1,10 +1,10 @@
-# Builds the addons of all systems on Linux, tries the package file on each system itself, and publishes all packages: on a
-# tag such as v1.2.3. CONTRIBUTING.md says what has to be done before the first time.
+# Runs for a tag such as v1.2.3. It builds the addons of all systems on Linux, tests the package file on each system, and
+# publishes all packages. CONTRIBUTING.md says what to do before the first release.
 name: Release
 on:
   push:
     tags: ['v*']
-  # Builds and tries everything, and publishes nothing.
+  # A manual run builds and tests everything, but publishes nothing.
   workflow_dispatch:
 
 permissions:
@@ -26,7 +26,7 @@ jobs:
       - run: node scripts/check-versions.mjs
       - run: npm run build:all
       - run: npm pack
-      # The README's example, as a test makes sure.
+      # A test checks that this file is the README's example.
       - run: cp examples/quickstart.ts example.mjs
       - uses: actions/upload-artifact@v7
         with:
@@ -84,11 +84,11 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v6
-      # Its npm is the first that can publish without a secret.
+      # Node.js 24 is the first whose npm can publish without a secret.
       - uses: actions/setup-node@v6
         with: { node-version: 24 }
       - run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      # npm compares it with the repository that this runs in.
+      # npm requires each package to name the repository in which this workflow runs.
       - run: |
           for folder in . npm/*; do
             (cd "$folder" && npm pkg set "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git")

@@ -1,0 +1,90 @@
+# Tests every push to main and every pull request.
+name: CI
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+# A new push to a pull request cancels its previous run.
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  linux:
+    name: All checks on Linux
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      # Pinned, so that a new Clippy lint does not fail unrelated pull requests.
+      RUSTUP_TOOLCHAIN: 1.95.0
+    steps:
+      # The upgrade tests build earlier releases from the history, and skip themselves without it.
+      - uses: actions/checkout@v6
+        with: { fetch-depth: 0 }
+      - uses: actions/setup-node@v6
+        with: { node-version: 20 }
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      # .ci/run installs SeaweedFS, actionlint and cargo-deny with it.
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run
+
+  systems:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: macOS, runner: macos-15, rust: stable, node: '22' }
+          - { name: Windows, runner: windows-2025, rust: stable, node: '22' }
+          - { name: Linux on arm64, runner: ubuntu-24.04-arm, rust: stable, node: '22' }
+          # These versions match rust-version in Cargo.toml, and engines in package.json.
+          - { name: Oldest Rust and Node.js, runner: ubuntu-24.04, rust: 1.89.0, node: 20.19.0 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: ${{ matrix.rust }}
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: ${{ matrix.node }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - name: Install and build
+        id: build
+        run: npm ci
+      - name: Platform check
+        run: node drill/main.mjs
+      - name: Store tests
+        if: ${{ !cancelled() && steps.build.outcome == 'success' }}
+        run: npm run test:store
+      - name: Engine tests
+        if: ${{ !cancelled() && steps.build.outcome == 'success' }}
+        run: cargo test --locked -p tetralog-core --no-fail-fast
+
+  dependencies:
+    name: Advisories and licences
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+      # Unlike .ci/run, this also downloads and checks the security advisories.
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with: { command: check }
+
+  site:
+    name: The site builds
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with: { node-version: 22 }
+      - run: npm ci --prefix docs && npm run --prefix docs site
