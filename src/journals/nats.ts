@@ -433,7 +433,7 @@ function serversOf(value: unknown, options: object): Server[] {
  *
  * @param settings The servers, the name of the journal, and options for the client.
  * @returns The journal, for the option `journal` of `Store.open()`.
- * @throws `ERR_INVALID_ARGUMENT` if a setting is missing, unknown or malformed.
+ * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if a setting is missing, unknown or malformed.
  *
  * @example
  * ```ts
