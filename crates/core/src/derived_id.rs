@@ -1,8 +1,7 @@
-//! Ids of events that are derived from what an append is for, so that it is made once.
+//! Derives event ids from an idempotency key, so that a repeated append is stored only once.
 //!
-//! They are UUIDs of version 8. An idempotent append derives the ids of its events from its
-//! idempotency key. When the first of them is stored already, the append that holds it wins, whatever
-//! the later one wants to append, and wherever.
+//! The ids are UUIDs of version 8. If the first id is already stored, the earlier append wins,
+//! whatever events and entities the later one has.
 
 /// Context string of the key derivation (BLAKE3's derive-key mode).
 const CONTEXT: &str = "tetralog 2026-12-22 derived event id, version 8";

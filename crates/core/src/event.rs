@@ -82,7 +82,7 @@ impl NewEvent<'_> {
             return Err(Error::invalid(named(EventField::ContentType), reason));
         }
         if self.metadata_kind == MetadataKind::None && !self.metadata.is_empty() {
-            let reason = "is given, but its kind says that there is none";
+            let reason = "is set, but its kind says that there is none";
             return Err(Error::invalid(named(EventField::Metadata), reason));
         }
         let bytes = self.payload.len() as u64;

@@ -1,4 +1,4 @@
-//! The keys of a protected store, and what one opening accepts without a MAC.
+//! The keys of a protected store, and the rules for which data may be read without a MAC.
 
 use std::fmt;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl Legacy {
     pub(crate) const EVERYTHING: Self = Self { last_segment: u64::MAX, from: u64::MAX };
 }
 
-/// Says that a store is protected, and has its keys.
+/// The keys and settings with which a protected store is opened.
 #[derive(Debug, Clone)]
 
 pub struct Integrity {
@@ -116,9 +116,10 @@ pub struct Integrity {
     pub(crate) allows_legacy: bool,
     /// Whether a log without any protected segment is accepted, in order to protect it.
     pub(crate) adopts: bool,
-    /// Whether reads go on around damage, as those of a repair do.
+    /// Whether reads skip damage instead of failing, as during a repair.
     pub(crate) is_lenient: bool,
-    /// What is accepted without MACs. Nothing is, until an opening has verified the header pages.
+    /// The segments that are accepted without MACs. Empty until opening has verified the header
+    /// pages.
     pub(crate) legacy: Legacy,
     /// For a state log, the id of the store that it belongs to.
     outer: Option<[u8; 16]>,
@@ -167,8 +168,9 @@ impl Integrity {
         self.with_role(key, store_id, 0)
     }
 
-    /// The keys of files that are derived from the whole log. The first one writes. What an opening has
-    /// derived from legacy segments is never accepted by one that refuses them.
+    /// The keys of files derived from the whole log. The first is used for writing. Files derived
+    /// from legacy segments get separate keys, so they are rejected when the store is opened
+    /// without legacy data.
     pub(crate) fn derived_keys(&self, store_id: [u8; 16]) -> Vec<FileKey> {
         let of = |role| self.keys.iter().map(move |key| self.with_role(key, store_id, role));
         of(FROM_LEGACY).filter(|_| self.legacy != Legacy::NOTHING).chain(of(0)).collect()

@@ -1,4 +1,4 @@
-//! Every limit of the store. Stored data stays readable whatever the options of today say.
+//! The limits of the store. Stored data stays readable regardless of the current options.
 
 /// Bytes of an entity's name, at least 1.
 pub const ENTITY_MAX_BYTES: usize = 1024;
@@ -41,7 +41,8 @@ pub const FILTER_MAX_ITEMS: usize = 65_536;
 pub const FILTER_MAX_DEPTH: usize = 100;
 /// Bytes of a glob.
 pub const GLOB_MAX_BYTES: usize = 4096;
-/// Characters between two stars of a glob, if a `?` is among them. They are compared at every place of a name.
+/// Characters between two stars of a glob, if they include a `?`. Such a piece is compared at every
+/// offset of a name.
 pub const GLOB_PIECE_MAX_CHARS: usize = 64;
 /// Default memory for decompressed blocks.
 pub const CACHE_DEFAULT_BYTES: u64 = 64 << 20;

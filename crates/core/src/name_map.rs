@@ -10,7 +10,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 #[derive(Debug)]
 pub(crate) struct NameMap<T> {
     hasher: DefaultHashBuilder,
-    numbers: HashTable<Numbered>,
+    numbers: HashTable<NameEntry>,
     /// All names, one after another, so that they take fewer lines of the processor's cache.
     text: String,
     /// End of each name in `text`, and its value.
@@ -20,14 +20,14 @@ pub(crate) struct NameMap<T> {
 /// A name's number. The hash is stored beside it, so that growing touches no name, and the name's
 /// range in the text, so that finding touches no row.
 #[derive(Debug, Clone, Copy)]
-struct Numbered {
+struct NameEntry {
     hash: u64,
     start: usize,
     length: u32,
     number: u32,
 }
 
-impl Numbered {
+impl NameEntry {
     fn range(&self) -> Range<usize> {
         self.start..self.start + self.length as usize
     }
@@ -53,7 +53,7 @@ impl<T> NameMap<T> {
     pub(crate) fn find(&self, name: &str) -> Option<u32> {
         let hash = self.hasher.hash_one(name);
         let same =
-            |other: &Numbered| other.hash == hash && self.text.get(other.range()) == Some(name);
+            |other: &NameEntry| other.hash == hash && self.text.get(other.range()) == Some(name);
         self.numbers.find(hash, same).map(|found| found.number)
     }
 
@@ -63,7 +63,7 @@ impl<T> NameMap<T> {
         self.text.push_str(name);
         self.rows.push((self.text.len(), value));
         let hash = self.hasher.hash_one(name);
-        let numbered = Numbered { hash, start, length, number };
+        let numbered = NameEntry { hash, start, length, number };
         self.numbers.insert_unique(hash, numbered, |other| other.hash);
         number
     }

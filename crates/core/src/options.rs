@@ -18,7 +18,7 @@ pub enum Durability {
     Sync,
 }
 
-/// Options of a store. They hold for one opening, and none is stored.
+/// Options of a store. They apply until it is closed, and are never stored.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 pub struct StoreOptions {
@@ -47,9 +47,10 @@ pub struct StoreOptions {
     pub cache_bytes: u64,
     /// The bucket that has the cold segments. Default: `None`.
     pub objects: Option<Arc<dyn ObjectStore>>,
-    /// Keeps damage of one frame from concerning others, at the cost of some space. Each frame defines all
-    /// of its strings, and closing always leaves an index, which records whose events are lost. With
-    /// `read_only`, an index counts even if the last of its frames is damaged. Default: false.
+    /// Confines damage to the frame that it hits, at the cost of some space. Each frame defines all
+    /// of its strings, and closing always writes an index, which identifies the entities of lost
+    /// events. With `read_only`, an index is used even if its last frame is damaged. Default:
+    /// false.
     pub isolates_damage: bool,
     /// Allows a directory on a network file system. Default: false.
     pub network_file_system: bool,
@@ -86,13 +87,13 @@ impl Default for StoreOptions {
 }
 
 impl StoreOptions {
-    /// Least events after the newest index at which closing writes another one. Reading fewer again
-    /// costs the next opening a fifth of a millisecond.
+    /// Minimum number of unindexed events for which closing writes an index. Rescanning fewer costs
+    /// the next opening about a fifth of a millisecond.
     pub(crate) fn closing_run_events(&self) -> u32 {
         if self.isolates_damage { 1 } else { 256 }
     }
 
-    /// Whether an index is taken for one of the log although the last of its frames is not there.
+    /// Whether an index is accepted even if its last frame is missing from the log.
     pub(crate) fn trusts_indexes(&self) -> bool {
         self.isolates_damage && self.read_only
     }

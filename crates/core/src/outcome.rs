@@ -13,7 +13,7 @@ pub struct Receipt {
     pub count: u32,
     /// Nothing was written: an earlier append had the same ids.
     pub duplicate: bool,
-    /// Readers do not see all events of that append any more.
+    /// Some events of that earlier append are now hidden.
     pub deleted: bool,
     /// The version of every event, if they are of several entities.
     pub each_version: Vec<u64>,
@@ -24,7 +24,7 @@ pub struct Receipt {
 /// The outcome of an append.
 pub type Outcome = Result<Receipt>;
 
-/// Takes outcomes, in log order. A thread of the writer calls it, so it must not block.
+/// Receives outcomes in log order. It is called on a writer thread, so it must not block.
 pub trait OutcomeSink: Send + Sync + std::fmt::Debug {
     /// Takes the outcomes of a group, each with the sequence number that came with the append.
     fn deliver(&self, outcomes: Vec<(u32, Outcome)>);
@@ -32,8 +32,8 @@ pub trait OutcomeSink: Send + Sync + std::fmt::Debug {
     /// Called when all sinks have had the outcomes of a group.
     fn wake(&self) {}
 
-    /// Whether a submission answers each delivery, if only an empty one. A group that is to be
-    /// synced then waits a moment for it.
+    /// Whether the sink responds to every delivery with a submission, possibly empty. The writer
+    /// then briefly delays its next sync to include it.
     fn answers(&self) -> bool {
         false
     }

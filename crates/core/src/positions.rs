@@ -58,7 +58,8 @@ impl Positions {
         self.pieces(range).map(|(_, chunk, locals)| chunk.range_cardinality(locals)).sum()
     }
 
-    /// The first positions of a range that are consecutive. The next row may go on where it ends.
+    /// The first run of consecutive positions within `range`. Runs end at chunk boundaries, so the
+    /// next may be adjacent.
     pub(crate) fn next_row(&self, range: Range<u64>) -> Option<Range<u64>> {
         self.pieces(range).find_map(|(base, chunk, locals)| {
             let run = chunk.range(locals).next_range()?;
@@ -124,8 +125,8 @@ impl Positions {
         chunks.find_map(|(nth, chunk)| Some(nth as u64 * CHUNK + u64::from(chunk.max()?)))
     }
 
-    /// Appends the set as rows of positions: their number, and for each the distance from the end of
-    /// the row before it, and its length minus 1.
+    /// Encodes the set as runs: their number, then for each run its distance from the end of the
+    /// previous one, and its length minus 1.
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let (mut rows, mut count, mut end) = (Vec::new(), 0, 0);
         for (base, chunk, locals) in self.pieces(0..u64::MAX) {

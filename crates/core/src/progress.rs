@@ -97,7 +97,7 @@ impl<'a> WorkCounter<'a> {
         Self { observer, total: zero(), events: zero(), bytes: zero(), reported: zero(), share }
     }
 
-    /// A count that is reported to nobody.
+    /// Creates a counter without an observer.
     pub(crate) fn unobserved() -> Self {
         Self::new(&Unobserved)
     }
@@ -122,7 +122,7 @@ impl<'a> WorkCounter<'a> {
         let (events, bytes) = (self.events.get(), self.bytes.get());
         self.reported.set(bytes);
         let total = self.total.get().max(bytes).max(1);
-        // More work may be declared later.
+        // The total may grow later, but the reported share must never decrease.
         let share = (bytes as f64 / total as f64).max(self.share.get());
         self.share.set(share);
         match self.observer.progress(OpenProgress { events, bytes, share }) {

@@ -46,9 +46,9 @@ pub struct AppendOptions {
     pub unless: Vec<Condition>,
     /// Durability, at least that of the store; `None` is the store's.
     pub durability: Option<Durability>,
-    /// Whether the append is made once. The events then have ids of [`crate::derive_ids`]. If the
-    /// first of them is stored, the append that holds it wins, and its receipt is the answer,
-    /// whatever this append contains.
+    /// Whether the append is idempotent. Its events must then have ids from [`crate::derive_ids`].
+    /// If the first id is already stored, the earlier append's receipt is returned, whatever this
+    /// append contains.
     pub once: bool,
 }
 
@@ -66,7 +66,8 @@ pub(crate) struct Append<'a> {
     pub(crate) retry_header: Option<RetryHeader>,
 }
 
-/// Follows an append that came by RPC. Its sender may have to retry it, and has options of its own.
+/// The trailer of an append that arrived by RPC. It lets the sender retry safely, and carries the
+/// sender's options.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RetryHeader {
     /// The deduplication token. It becomes the last 48 bits of the id that the store makes for the first
@@ -76,7 +77,7 @@ pub(crate) struct RetryHeader {
     pub(crate) from: u64,
     /// Whether it was sent before.
     pub(crate) is_repeated: bool,
-    /// The options of the sender's opening; `None` leaves them to the writer's.
+    /// The sender's store options; `None` uses the writer's.
     payload_max: Option<u64>,
     pub(crate) durability: Option<Durability>,
 }
@@ -246,7 +247,7 @@ impl<'a> Append<'a> {
             let index = self.events.iter().position(|event| event.id.is_none()).unwrap_or(0);
             return Err(Error::invalid(
                 Argument::Event { index, field: EventField::Id },
-                "is missing: give an id to all events of an append or to none",
+                "is missing: set an id on all events of an append, or on none",
             ));
         }
         let mut seen = hashbrown::HashSet::with_capacity(given);
@@ -266,21 +267,21 @@ impl<'a> Append<'a> {
         if whole && self.events.iter().any(|event| event.expected.is_some()) {
             return Err(Error::invalid(
                 Argument::Expect { entity: None },
-                "is given together with an event's own expect; choose one of them",
+                "cannot be set together with an event's own expect: use one of them",
             ));
         }
         let first = self.events.first().map(|event| event.entity);
         if self.expected.is_some() && self.events.iter().any(|event| Some(event.entity) != first) {
             return Err(Error::invalid(
                 Argument::Expect { entity: None },
-                "is one version, but the append writes to several entities: give it by entity, or on the events",
+                "is one version, but the append writes to several entities: pass it by entity, or set it on the events",
             ));
         }
         let is_demanding = self.expected.is_some_and(|expected| expected != Expected::Any);
         if is_demanding && self.events.is_empty() {
             return Err(Error::invalid(
                 Argument::Expect { entity: None },
-                "is one version, but no event says of which entity: give it by entity",
+                "is one version, but the append has no events to name the entity: pass it by entity",
             ));
         }
         for (entity, _) in &self.expected_by_entity {

@@ -41,7 +41,7 @@ struct TailerState {
     adopted_generation: u64,
     /// Damage was met, and nothing after it is read.
     is_stopped: bool,
-    /// Deletions in the frames before this one are in force.
+    /// The tombstones before this frame have been applied.
     tombstones_upto: FrameAddress,
     /// Tails were finished since index files were last adopted, so the writer may have made files
     /// for them.
@@ -158,8 +158,9 @@ impl Tailer {
     }
 }
 
-/// First and longest wait for the writer. It wakes who waits, but not for what it publishes right
-/// afterwards. After the longest wait the place of the store's files is checked.
+/// The initial and the maximum wait for the writer. The writer wakes waiters, but not for what it
+/// publishes immediately afterwards. After the maximum wait, the tailer checks that the store's
+/// files have not moved.
 const WAITS: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
 /// Longest pause between two checks of HEAD where the system offers no waiting.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
@@ -188,16 +189,16 @@ impl Tailer {
         shared.layout().parts.iter().any(|part| is_finished_run(part, active))
     }
 
-    /// Takes the writer's present index files in the place of older ones.
+    /// Replaces older index files with the writer's current ones.
     pub(crate) fn adopt_all(&self, shared: &Shared) {
         let mut state = self.state.lock();
         adopt_files(shared, state.end.tail());
         state.adopted_generation = state.manifest_generation;
     }
 
-    /// Waits until HEAD says something that was not `told` before, until reads fail because the store's
-    /// files were moved or replaced, or until the store closes. It does not matter whether a read has seen
-    /// the events, because followers that wait were not checked then.
+    /// Waits until HEAD differs from `told`, the store's files are moved or replaced, or the store
+    /// closes. It returns even if a read has already seen the new events, because that read did not
+    /// wake waiting followers.
     pub(crate) fn wait_for_news(
         &self,
         shared: &Shared,
@@ -263,7 +264,7 @@ impl TailerState {
         self.check_not_stopped(shared)
     }
 
-    /// Lets reads see all events below `next`, but for those that frames up to there hide.
+    /// Makes the events below `next` visible, together with the tombstones read so far.
     fn publish(&mut self, shared: &Shared, next: u64) -> Result<()> {
         let upto = self.end.next_frame();
         if upto == self.tombstones_upto {
@@ -287,7 +288,7 @@ impl TailerState {
         Ok(())
     }
 
-    /// Reads anew what is hidden, because frames that say so may be in files that were written again.
+    /// Reloads all tombstones, because their frames may be in files that were rewritten.
     fn read_tombstones(&mut self, shared: &Shared) -> Result<()> {
         loop {
             let mut damage = Vec::new();
@@ -351,8 +352,8 @@ impl TailerState {
         if number == own.number { is_later } else { joined() }
     }
 
-    /// Changes to the file that has HEAD's path, if a writer has gone on there: HEAD was removed, or
-    /// the file that is open is an old copy, as on overlayfs.
+    /// Reopens HEAD by its path if the writer has moved on to another file. That happens if HEAD
+    /// was removed, or if the open file is a stale copy, as on overlayfs.
     fn look_by_path(&mut self, shared: &Shared) {
         let Some(page) = PublishedPage::open(&*shared.fs, &shared.directory) else { return };
         let Some(there) = page.read() else { return };
@@ -398,7 +399,8 @@ impl TailerState {
                 }
                 let header = &self.end.segment().header;
                 if header.is_compacted && header.number == published.segment {
-                    // It was sealed and written again since HEAD was read, whose offset is one in the old file.
+                    // The segment was sealed and rewritten since HEAD was read, so that offset
+                    // refers to the old file.
                     *published = self.published(shared).unwrap_or(*published);
                 }
                 continue;
@@ -441,7 +443,7 @@ impl TailerState {
         scanned
     }
 
-    /// Lets reads see the new tail. From now on an index file may answer for the one before.
+    /// Publishes the new tail to reads. The previous one may now be replaced by an index file.
     fn add_tail(&mut self, shared: &Shared) {
         let tail = Arc::clone(self.end.tail());
         self.has_finished_tails = true;
@@ -467,7 +469,7 @@ impl TailerState {
         }]);
     }
 
-    /// Goes on in the next segment, which the writer has begun.
+    /// Continues in the next segment, which the writer has started.
     fn next_segment(&mut self, shared: &Shared, published: &Published) -> Result<()> {
         let own = self.end.segment().header.number;
         // A compaction may have written it again by now, and may do so once more.
@@ -489,7 +491,8 @@ impl TailerState {
                     self.last_crc = Some(index.extent().last_frame_crc);
                     self.read_tombstones(shared)?;
                 } else if listed_after(shared, own)? == (number, generation) {
-                    // It was not written once more meanwhile.
+                    // The segment was not rewritten again meanwhile, so its index really is
+                    // missing.
                     self.stop(shared, number, NO_INDEX, published);
                 }
                 return Ok(());

@@ -1,5 +1,5 @@
-//! Copies of single files. Each is written under a temporary name, so that a file with its own name
-//! is intact.
+//! Copies single files. Each is written under a temporary name, so a file with its final name is
+//! always complete.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,8 +15,9 @@ const PIECE: u64 = 1 << 20;
 /// Pieces that are in memory at once.
 const BUFFERS: usize = 3;
 
-/// Whether a file is the copy of a segment up to its part's end. The seal of a sealed one has a hash
-/// over all frames, and the last frame of another one its place in this file.
+/// Whether a file is a copy of `part`, judging by its length, header and last bytes. A sealed
+/// segment ends with a hash of all frames, and an unsealed one with a checksum tied to its offset
+/// in this file.
 pub(super) fn is_copy(fs: &dyn Fs, path: &Path, part: &Part) -> bool {
     let last = |file: &dyn File| {
         let length = part.source.checksum.seal_len();
@@ -138,8 +139,9 @@ fn copy_frames(
     })
 }
 
-/// Copies the index of a sealed segment, if there is one and the copy does not have the same. Without
-/// it, the first opening reads the segment. An index has checksums of its own, and a damaged one is built again.
+/// Copies a sealed segment's index, unless it is missing or already copied. This spares the first
+/// opening a scan of the segment. The index is not verified here, because it has its own checksums
+/// and is rebuilt if damaged.
 pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path) -> Result<()> {
     let index = match from.open(source, OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -160,7 +162,7 @@ pub(super) fn copy_index(from: &dyn Fs, source: &Path, fs: &dyn Fs, path: &Path)
     })
 }
 
-/// Writes a file beside its place, syncs it, and renames it.
+/// Writes a temporary file, syncs it, and renames it to `path`.
 fn write_whole(
     fs: &dyn Fs,
     path: &Path,

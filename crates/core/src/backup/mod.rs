@@ -1,11 +1,13 @@
-//! Copies a store in use to a directory, which opens as a store.
+//! Online backups. Copying a live store's files one by one would mix different moments, so this
+//! module copies a consistent state to a directory, which can be opened as a store.
 //!
 //! Sealed segments never change, so each is copied once. The newest segment is copied up to the
-//! point at which the backup begins, into a file with a generation of its own.
+//! point at which the backup started, into a file with its own generation.
 //!
-//! Invariants: the log and the state log are copied as they were at one moment. The manifest of the target is replaced
-//! last, which switches both in one step. Until then no file of the backup before is touched, except to replace a damaged
-//! one. Only verified bytes get a file's name.
+//! Invariants: the log and the state log are copied as of the same moment. The target's manifest is
+//! replaced last, which switches both atomically. Until then, no file of the previous backup is
+//! touched, except to replace a damaged one. A file gets its final name only after its bytes are
+//! verified.
 
 mod files;
 mod moment;
@@ -32,8 +34,8 @@ pub use pin::{CompressedRange, Lineage, LogEnd, Pin, PinnedFile, RestorePoint};
 pub use restore::{finish_restore, restore_range};
 use target::Target;
 
-/// Added to the generation of the newest segment, once or twice, so that its copy has another name
-/// than the file before and than any segment of the store.
+/// Added once or twice to the newest segment's generation, so that the name of its copy differs
+/// from the previous copy and from every segment of the store.
 const PARTIAL: u64 = 1 << 32;
 
 /// The result of a backup.
@@ -112,7 +114,8 @@ struct Copy<'a> {
 }
 
 impl<'a> Copy<'a> {
-    /// Finds out which files the copy has. Fails if it must not replace what the target has.
+    /// Determines the files of the copy. Fails if it would overwrite events that only the target
+    /// has.
     fn plan(store: &RawStore, log: &SyncedLog, target: &'a Target) -> Result<Self> {
         let shared = store.shared();
         if shared.is_damaged() {
@@ -132,7 +135,7 @@ impl<'a> Copy<'a> {
         Ok(Self { target, manifest, parts, next_position: log.end.next_position, copied: 0 })
     }
 
-    /// Writes the files, which are not yet the backup.
+    /// Writes the files. They become the backup only with `commit`.
     fn write(&mut self, store: &RawStore, log: &SyncedLog, watch: &WorkCounter<'_>) -> Result<()> {
         let (shared, target) = (store.shared(), self.target);
         self.copied = target.copy(&*shared.fs, &self.parts, watch)?;
@@ -176,12 +179,12 @@ fn newest(end: &Reached, target: &Target) -> Result<Part> {
     let (one, other) = (generation + PARTIAL, generation + 2 * PARTIAL);
     let is_listed = target.listed().contains(&(number, one));
     let (before, next) = if is_listed { (one, other) } else { (other, one) };
-    // If nothing was appended since, the copy of the backup before is this one.
+    // If nothing was appended since, reuse the previous backup's copy.
     Ok(Some(part(before)).filter(|before| target.has(before)).unwrap_or_else(|| part(next)))
 }
 
-/// A point of the log, or the offset of the seal that ends there. Without a successor a seal says nothing, and it
-/// covers the header page, which a copy may change.
+/// The offset of `end`, excluding a seal that ends there. A seal means nothing without a next
+/// segment, and it covers the header page, which the copy may change.
 fn end_before_seal(end: &Reached) -> Result<u64> {
     let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
     let is_sealed = seal >= HEADER_PAGE && end.segment.has_seal_at(seal)?;

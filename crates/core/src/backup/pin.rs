@@ -1,5 +1,5 @@
-//! The files of a store at one moment, for a backup that is kept elsewhere. The caller decides which bytes it needs,
-//! and gets them verified and compressed.
+//! Pins a store's files at one moment, for a backup to a remote location. The caller chooses the
+//! byte ranges that it needs, and receives them verified and compressed.
 
 use std::collections::{HashMap, HashSet};
 use std::io::ErrorKind;
@@ -39,7 +39,8 @@ pub struct RestorePoint {
     pub state: Option<(LogEnd, Vec<u8>)>,
 }
 
-/// Identifies a log up to a number of events and of tombstones. Two logs with the same one have the same beginning.
+/// Identifies a prefix of a log, measured in events and tombstones. Logs with equal lineage share
+/// that prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lineage {
     /// The beginning of the last event's link.
@@ -160,7 +161,7 @@ impl Pin {
         }
     }
 
-    /// How a file is stored.
+    /// Whether a file is plain, compressed or cold.
     pub fn form_of(&self, file: &PinnedFile) -> SegmentForm {
         match file.segment.known_form() {
             // A compaction may have removed its file since.

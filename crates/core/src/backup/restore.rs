@@ -1,4 +1,5 @@
-//! Makes a store of the bytes that were read from a [`Pin`](super::Pin). The caller verifies it before it is used.
+//! Builds a store from bytes that were read from a [`Pin`](super::Pin). The caller must verify it
+//! before use.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The directory of a backup.
+//! The target directory of a backup, with the checks that keep a backup from overwriting the only
+//! copy of events.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use crate::progress::WorkCounter;
 use crate::recovery::{self, Lock, UNFINISHED, find_foreign};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
 
-/// The directory that a backup goes to, locked while it lasts.
+/// The target directory, which is locked for the duration of the backup.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) fs: Arc<dyn Fs>,
     pub(super) directory: PathBuf,
-    /// The manifest of the backup before.
+    /// The manifest of the previous backup.
     before: Option<Manifest>,
     /// Another directory that may have copies of the same segments.
     earlier: Option<PathBuf>,
@@ -40,7 +41,7 @@ impl Target {
         let fs = make_directory(shared, fs, directory)?;
         recovery::refuse_linked_folders(&*fs, directory)?;
         let lock = match Lock::take(&*fs, directory) {
-            // The file system has no locks, as some that are good enough for a copy.
+            // Some file systems have no locks, but are good enough for a backup.
             Err(Error::Io { errno, .. }) if errno == "EOPNOTSUPP" => None,
             lock => Some(lock?),
         };
@@ -65,7 +66,8 @@ impl Target {
         Self { earlier, ..self }
     }
 
-    /// Links the files of a part that the earlier directory has. Whether they fit is checked as for any copy.
+    /// Hard-links a part's files from the earlier directory, if it has them. They are then verified
+    /// like any other copy.
     fn link_earlier(&self, part: &Part) {
         let Some(earlier) = &self.earlier else { return };
         let name = file_name(part.header.number, part.header.generation);
@@ -89,7 +91,7 @@ impl Target {
         is_copy(&*self.fs, &self.path(part), part)
     }
 
-    /// Number and generation of each segment of the backup before.
+    /// Number and generation of each segment of the previous backup.
     pub(super) fn listed(&self) -> &[(u64, u64)] {
         self.before.as_ref().map_or(&[], |before| &before.segments)
     }
@@ -98,8 +100,8 @@ impl Target {
         self.before.as_ref().map_or(1, |before| before.generation + 1)
     }
 
-    /// Fails if the directory has events that the store does not have. It is in use as a store, or
-    /// an older backup was restored.
+    /// Fails if the target has events that the store lacks. Either the target was written to, or
+    /// the store was restored from an older backup.
     pub(super) fn check_is_older(&self, parts: &[Part]) -> Result<()> {
         let segments = self.segments();
         let mut found = self.listed().to_vec();
@@ -151,7 +153,8 @@ impl Target {
         Ok(())
     }
 
-    /// Marks a first backup as unfinished, so that nobody takes its segments for a whole log.
+    /// Marks a first backup as unfinished, so that its segments are not mistaken for a complete
+    /// log.
     pub(super) fn begin(&self) -> Result<()> {
         if self.before.is_some() {
             return Ok(());
@@ -161,13 +164,14 @@ impl Target {
         self.fs.sync_dir(&self.directory).at(&self.directory)
     }
 
-    /// Whether the frames of a segment here are the first ones of a part.
+    /// Whether the target's segment `own` is a prefix of `part`.
     fn is_beginning(&self, own: &Arc<Segment>, part: &Part) -> Result<bool> {
         if own.header.store_id != part.header.store_id {
             return Ok(false);
         }
         if own.header.salt != part.header.salt {
-            // A compaction has written the segment anew. Events keep their places and links.
+            // A compaction rewrote the segment. Events keep their positions and links, so compare
+            // those.
             let Some(last) = last_event(own, own.file_length()?, u64::MAX)? else {
                 return Ok(true);
             };
@@ -229,7 +233,7 @@ impl Target {
     pub(super) fn commit(&self, manifest: &Manifest) -> Result<()> {
         let head = self.directory.join(published::NAME);
         if self.fs.kind(&head).at(&head)?.is_some() {
-            // HEAD says how far the backup before goes. Both backups are complete without it.
+            // HEAD describes the end of the previous backup. Both backups are complete without it.
             self.fs.remove(&head).at(&head)?;
             self.fs.sync_dir(&self.directory).at(&self.directory)?;
         }
@@ -252,7 +256,7 @@ impl Target {
             }
         }
         let _ = self.fs.remove(&self.directory.join(UNFINISHED));
-        // Indexes that somebody made by opening an earlier backup for writing.
+        // Remove indexes left by opening an earlier backup for writing.
         let runs = self.directory.join("runs");
         for name in self.fs.list(&runs).unwrap_or_default() {
             let _ = self.fs.remove(&runs.join(name));
@@ -260,7 +264,8 @@ impl Target {
     }
 }
 
-/// Writes the HEAD of a copy, by which an opening knows that the log is complete. `end` is in its last segment.
+/// Writes the copy's HEAD, which shows on opening that the log is complete. `end` is an offset in
+/// its last segment.
 pub(super) fn publish(
     fs: &dyn Fs,
     directory: &Path,
@@ -346,8 +351,8 @@ fn last_event(
     Ok(last)
 }
 
-/// Makes the directory of a backup. Returns a file system in which nobody may read more of the backup
-/// than of the store.
+/// Creates the backup directory. Returns a file system that gives new files no wider permissions
+/// than the store has.
 fn make_directory(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Arc<dyn Fs>> {
     let is_new = fs.kind(directory).at(directory)?.is_none();
     recovery::make_directory(&**fs, directory)?;
@@ -361,8 +366,8 @@ fn make_directory(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result
     Ok(held.unwrap_or_else(|| Arc::clone(fs)))
 }
 
-/// Reads the manifest of a directory; `None` if it is damaged, as if the backup had never been finished.
-/// Fails if there is something else than parts of a store, or another store.
+/// Reads the target's manifest. A damaged one yields `None`, like an unfinished backup. Fails if
+/// the directory contains another store or unrelated files.
 fn survey(fs: &dyn Fs, directory: &Path, store_id: [u8; 16]) -> Result<Option<Manifest>> {
     if fs.kind(directory).at(directory)?.is_none() {
         return Ok(None);

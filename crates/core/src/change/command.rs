@@ -5,15 +5,17 @@
 use crate::format::state::{StateKind, StateValue};
 use crate::format::tombstone::Tombstone;
 
-/// Bytes that a value takes in a log beside its name, which is stored there twice, and its content.
+/// The size of a value in the log, apart from its content and the two copies of its name.
 const VALUE_OVERHEAD: usize = 256;
 
-/// The state that a node's copy had when a command was prepared, and still has to have.
+/// The state of a node's store when a command was prepared. It must be unchanged when the command
+/// is proposed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Precondition {
-    /// Commits that hid events or showed them again.
+    /// Number of tombstones.
     pub(crate) tombstone_count: u64,
-    /// Changes of values on which it depends what may be hidden or shown again, if these count.
+    /// Number of value changes that affect what may be expired or restored; `None` skips this
+    /// check.
     pub(crate) changes: Option<u64>,
 }
 
@@ -49,7 +51,7 @@ impl OwnedValue {
     }
 }
 
-/// Bytes that some values take in the state log, at most.
+/// An upper bound on the size of `values` in the state log.
 pub(crate) fn bytes_of<'a>(values: impl IntoIterator<Item = StateValue<'a>>) -> usize {
     let bytes = |one: StateValue<'_>| 3 * one.name.len() + one.value.map_or(0, <[u8]>::len);
     values.into_iter().map(|one| VALUE_OVERHEAD + bytes(one)).sum()

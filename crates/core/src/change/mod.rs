@@ -1,12 +1,13 @@
-//! A change: what one node has decided, as the others get it. It has all that they need to write the same
-//! events, and nothing of the node's own files. `docs/format.md` has its bytes.
+//! The unit of replication. A change holds everything that other nodes need to write the same
+//! events, and nothing specific to the proposing node's files. `docs/format.md` specifies its
+//! encoding.
 
 mod command;
 mod node_state;
 
 pub use command::FencingToken;
 pub(crate) use command::{Command, OwnedValue, Precondition, bytes_of};
-pub(crate) use node_state::{COMPLETE, NodePart, complete_value};
+pub(crate) use node_state::{COMPLETE, ReplicationState, complete_value};
 
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, put_u32, put_u64, put_varint};
@@ -22,12 +23,12 @@ const GIVEN_ID: u8 = 2;
 const STORE_CLOCK: u8 = 4;
 const METADATA_SHIFT: u8 = 4;
 
-/// How far a log has come. It is the same on all nodes that have applied the same changes.
+/// The length of a log. It is the same on all nodes that have applied the same changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Extent {
     /// Events, hidden or not.
     pub events: u64,
-    /// Commits that hid events or showed them again, with those of retention rules.
+    /// Number of tombstones, including those of retention rules.
     pub tombstone_count: u64,
 }
 
@@ -42,7 +43,7 @@ impl Extent {
     }
 }
 
-/// An event with the id and the clock that it has got.
+/// A validated event with its final id and clock.
 #[derive(Debug)]
 pub(crate) struct Decided<'a> {
     pub(crate) event: NewEvent<'a>,
@@ -51,11 +52,11 @@ pub(crate) struct Decided<'a> {
     pub(crate) ends_append: bool,
 }
 
-/// What the links of some events come to.
+/// A digest of the links of a commit's events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Links {
     all: Hash,
-    /// The beginning of the last one, which stays when its event is removed from the files.
+    /// The start of the last link, which survives even if its event is purged.
     pub(crate) last: [u8; 8],
 }
 
@@ -69,7 +70,7 @@ impl Links {
 /// The part of a change that becomes one frame of the log.
 #[derive(Debug)]
 pub(crate) struct Commit<'a> {
-    /// The log that it follows.
+    /// The extent of the log before this commit.
     pub(crate) start: Extent,
     pub(crate) recorded_us: u64,
     pub(crate) links: Links,
@@ -138,7 +139,7 @@ pub fn values_of_change(bytes: &[u8]) -> Vec<StateValue<'_>> {
     Change::decode(bytes).map(|change| change.values).unwrap_or_default()
 }
 
-/// A change as it was read.
+/// A decoded change.
 #[derive(Debug)]
 pub(crate) struct Change<'a> {
     pub(crate) commit: Commit<'a>,
@@ -146,7 +147,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Returns `None` if the bytes are not as a node has made them.
+    /// Returns `None` if the bytes are damaged or malformed.
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (body, crc) = bytes.split_last_chunk()?;
         if checksum::plain(body) != u32::from_le_bytes(*crc) {

@@ -1,7 +1,8 @@
-//! Replaces old segments by their compressed form. Their bytes stay the same, so their indexes remain valid.
+//! Replaces old segments with their compressed form. The logical bytes do not change, so indexes
+//! remain valid.
 //!
-//! Invariant: the plain file is removed only when the compressed one is durable, and the manifest keeps out the
-//! releases that cannot read it.
+//! Invariant: the plain file is removed only after the compressed one is durable, and the manifest
+//! locks out releases that cannot read it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,13 +38,13 @@ pub(crate) fn due_for_compression(
         .filter(|segment| !segment.is_known_compressed())
 }
 
-/// Compresses a sealed segment. The caller has the turn to compact.
+/// Compresses a sealed segment. The caller holds the compaction lock.
 pub(crate) fn compress(
     store: &RawStore,
     segment: &Arc<Segment>,
     watch: &WorkCounter<'_>,
 ) -> Result<()> {
-    // The segment's index may be rebuilt meanwhile, which uses the name without the zero.
+    // A concurrent rebuild of the segment's index uses the plain `.tmp` extension.
     let temporary = segment.path.with_extension("0.tmp");
     replace_form(store, segment, SegmentForm::Compressed, &temporary, || {
         let file = store.fs().open(&temporary, OpenMode::Create).at(&temporary)?;

@@ -1,4 +1,5 @@
-//! Segments that compaction has written again, and the work that the writer and the maintenance thread do for it.
+//! Swaps rewritten segment files into the live store, in coordination with the writer and the
+//! maintenance thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,9 +47,9 @@ pub(super) fn seal_if(
     writer.wait_for_indexes()
 }
 
-/// Takes a segment that was written again into use, and removes the old files. Returns false if
-/// readers see something again that it lacks, or see less of it than `view`; then the new file is
-/// removed.
+/// Indexes a rewritten segment, swaps it in, and removes the old files. If a deletion or an
+/// undelete since `view` has made the rewrite stale, removes the new file instead and returns
+/// false.
 pub(super) fn use_rewritten(
     store: &RawStore,
     sources: &[RemovalPlan],
@@ -71,7 +72,8 @@ pub(super) fn use_rewritten(
     if let Some(indexes) = &store.shared().layout().declared {
         indexes.wake_builder();
     }
-    // If this waited until the compaction ends, the whole log could be plain by then, and fill the disk.
+    // Recompress now. By the end of the compaction, the uncompressed log could have filled the
+    // disk.
     if was_compressed && matches!(exchanged, Ok(true)) {
         match compress(store, new, watch) {
             // Purging the other segments matters more.
@@ -85,8 +87,9 @@ pub(super) fn use_rewritten(
     exchanged
 }
 
-/// Gives a segment a later form, whose file `write` makes and syncs at `temporary`. Does nothing if the segment was
-/// replaced meanwhile, or has gone further.
+/// Converts a segment to its compressed or cold form. `write` creates and syncs the new file at
+/// `temporary`. Does nothing if the segment has meanwhile been replaced, or has reached that form
+/// or a later one.
 pub(super) fn replace_form(
     store: &RawStore,
     segment: &Arc<Segment>,
@@ -98,7 +101,8 @@ pub(super) fn replace_form(
     let (path, directory) = (form.path_of(&segment.path), shared.segments_directory());
     let replace = || {
         write()?;
-        // Compression, offloading and compaction run at the same time, and must not leave files of each other.
+        // Compression, offloading and compaction can overlap. The lock keeps one from installing a
+        // file for a segment that another has just replaced.
         let _one_at_a_time = shared.exchanging.lock();
         shared.check_open()?;
         let is_in_use = shared.layout().segments.iter().any(|own| Arc::ptr_eq(own, segment));
@@ -132,7 +136,7 @@ fn exchange(
             return Ok(false);
         }
     }
-    // Reads that have begun, and events that they have returned, keep the old files.
+    // Running reads, and events already returned, still need the old files.
     for source in sources {
         source.index.segment().keep_open()?;
         source.index.keep_open()?;
@@ -147,14 +151,14 @@ fn exchange(
     Ok(true)
 }
 
-/// Whether the key index may have links of events that were removed.
+/// Whether the key index may still contain links of purged events.
 pub(crate) fn has_old_key_index(store: &RawStore) -> Result<bool> {
     let note = old_key_index(store);
     Ok(store.shared().fs.kind(&note).at(&note)?.is_some())
 }
 
-/// Notes for the next compaction that the key index may have links of events that were removed, in case
-/// this one ends early. Returns whether that was noted already.
+/// Creates the marker that tells the next compaction to rebuild the key index, in case this one is
+/// interrupted. Returns whether the marker already existed.
 pub(super) fn note_old_key_index(store: &RawStore) -> Result<bool> {
     if has_old_key_index(store)? {
         return Ok(true);
@@ -167,19 +171,21 @@ pub(super) fn note_old_key_index(store: &RawStore) -> Result<bool> {
     Ok(false)
 }
 
-/// Renews the files of the key index that cover some of these events, and takes the note back.
+/// Rebuilds the key index files that cover any of `positions`, and removes the marker.
 pub(super) fn renew_key_index(store: &RawStore, positions: Positions) -> Result<()> {
     compacting_writer(store)?.renew_key_index(positions)?;
     let note = old_key_index(store);
     store.shared().fs.remove(&note).at(&note)
 }
 
-/// Path of an empty file that is there while the key index may have links of events that were removed.
+/// Path of the empty marker file that exists while the key index may contain links of purged
+/// events.
 fn old_key_index(store: &RawStore) -> PathBuf {
     store.shared().runs_directory().join("old-keys")
 }
 
-/// Removes a segment's file and its index. What stays is removed by the next opening.
+/// Removes a segment's file and its indexes. Anything left behind is removed when the store is next
+/// opened.
 pub(super) fn remove_files(store: &RawStore, segment: &Segment) {
     let fs = store.fs();
     let _ = fs.remove(&segment.path);
@@ -187,22 +193,23 @@ pub(super) fn remove_files(store: &RawStore, segment: &Segment) {
     maintenance::remove_value_files(store.shared(), segment);
 }
 
-/// Whether readers still see as much of a segment as in the view from which it was written again.
+/// Whether the plan that was made from `view` is still valid in `fresh`.
 fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool> {
     let part = Part::File(Arc::clone(&source.index));
     let (before, after) = (view.tombstones(), fresh.tombstones());
     let mut redacted = source.redacted.iter().map(|local| part.base() + u64::from(local));
-    // Nobody sees again what was removed earlier, even if damage has taken the decision that hid it.
+    // Events purged earlier stay hidden even if damage destroyed their tombstone, so check only the
+    // newly purged ones.
     let newly_removed = &source.removed - part.removed()?;
     if !newly_removed.is_subset(&fresh.hidden_in(&part, &(0..part.count())))
         || !redacted.all(|position| before.leaves_the_same(after, position))
     {
         return Ok(false);
     }
-    // The records that stay reflect only the decisions that were known.
+    // The retained records were chosen from the decisions known at that time.
     let range = part.base()..part.base() + u64::from(part.count());
-    for place in after.decisions().skip(before.decision_count()) {
-        let own = fresh.tombstone_at(place)?.1.positions.locals(&range);
+    for address in after.decisions().skip(before.decision_count()) {
+        let own = fresh.tombstone_at(address)?.1.positions.locals(&range);
         if !own.is_disjoint(&source.removed) {
             return Ok(false);
         }

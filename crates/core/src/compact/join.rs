@@ -1,11 +1,11 @@
-//! Makes one file of small neighbouring segments, so that compactions do not leave more and more of them.
+//! Merges small neighbouring segments, so that repeated compactions do not accumulate small files.
 
 use std::ops::Range;
 
 use super::Compacted;
 use super::exchange;
 use super::rewrite::rewrite;
-use super::segments::{After, excess_before, index_of, positions_of};
+use super::segments::{LaterSegments, plan_merge, index_of, positions_of};
 use crate::error::Result;
 use crate::log::{Layout, View};
 use crate::maintenance;
@@ -14,26 +14,28 @@ use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 
-/// Bytes up to which a segment is written again for the sake of any neighbour. A larger one waits until its
-/// neighbours together are as large, or each compaction would copy it to add a few events.
+/// A segment up to this size is merged with any neighbour. A larger one waits until its neighbours
+/// together are as large. Otherwise every compaction would copy it just to add a few events.
 const SMALL_BYTES: u64 = 8 << 20;
 
-/// Finds the newest sealed neighbours that together have less than half of the largest size. At least one of
-/// them was compacted: a log that never was stays readable for older versions.
+/// Finds the newest run of sealed segments that total less than half of `segment_max_bytes`. At
+/// least one must already be compacted, so that a log that was never compacted stays readable by
+/// older releases.
 pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usize>> {
     let sealed = layout.segments.iter().take_while(|segment| segment.is_sealed());
     let sizes: Vec<_> =
         sealed.map(|segment| (segment.end(), segment.header.is_compacted)).collect();
     let legacy = layout.segments.partition_point(|segment| segment.header.protected.is_none());
     (1..=sizes.len()).rev().find_map(|end| {
-        // Legacy segments stay so, and none is joined with a protected one.
+        // Never merge a legacy segment with a protected one.
         let start = if end > legacy { legacy } else { 0 };
         let count = to_join(sizes.get(start..end)?, options.segment_max_bytes / 2)?;
         Some(end - count..end)
     })
 }
 
-/// The most of the last segments that are worth joining. Each is given by its bytes, and whether it was compacted.
+/// Returns how many segments at the end of the slice are worth merging. Each entry holds a
+/// segment's size and whether it was compacted.
 fn to_join(segments: &[(u64, bool)], limit: u64) -> Option<usize> {
     let (mut sum, mut largest, mut any_compacted, mut found) = (0, 0, false, None);
     for (count, (bytes, is_compacted)) in (1..).zip(segments.iter().rev()) {
@@ -50,7 +52,7 @@ fn to_join(segments: &[(u64, bool)], limit: u64) -> Option<usize> {
     found
 }
 
-/// Joins all of them. Adds the events whose segments were written again to `renewed`.
+/// Merges segments until none qualifies. Adds the positions of the rewritten segments to `renewed`.
 pub(super) fn join_all(
     store: &RawStore,
     renewed: &mut Positions,
@@ -59,12 +61,12 @@ pub(super) fn join_all(
     let (shared, mut sum) = (store.shared(), Compacted::default());
     while let Some(range) = next(&shared.layout(), store.options()) {
         let found = maintenance::with_view(shared, |view| {
-            let mut after = After::default();
+            let mut after = LaterSegments::default();
             let mut sources = Vec::new();
             for nth in range.clone().rev() {
                 // Its index is not ready yet. The next compaction joins it.
                 let Some(index) = index_of(view, nth) else { return Ok(None) };
-                sources.push(excess_before(view, index, &after)?);
+                sources.push(plan_merge(view, index, &after)?);
                 after.add(view, index)?;
             }
             sources.reverse();

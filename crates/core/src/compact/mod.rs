@@ -1,4 +1,10 @@
-//! Compaction: removes from the files what readers do not see any more.
+//! Compaction. A tombstone only hides events, so their bytes stay on disk. Compaction purges them
+//! by rewriting the affected segments, which frees space and makes an erasure permanent. Positions
+//! and versions do not change, and reads and appends continue meanwhile.
+//!
+//! `segments` plans the work, `rewrite` writes each new file, `exchange` swaps it in, and `join`
+//! merges small neighbours. Key rotation uses the same path. Compression and offloading also
+//! replace segment files, so they live here too.
 
 mod compress;
 mod exchange;
@@ -6,7 +12,7 @@ mod join;
 mod names;
 mod offload;
 mod output;
-mod places;
+mod retained;
 mod rewrite;
 mod segments;
 
@@ -25,46 +31,48 @@ use crate::recovery::remove_aside;
 use crate::segment::SegmentHeader;
 use crate::state::StateLog;
 
-/// Most passes over the log that replace the MACs of segments.
+/// Maximum number of passes over the log when replacing the MACs of segments.
 const PASSES_MAX: usize = 3;
 
-/// The extent of a compaction.
+/// What a compaction removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compaction {
-    /// All that is hidden or outdated, and what recovery and repair have set aside, where that can hold
-    /// something hidden.
+    /// All hidden events and outdated values, and the files that recovery and repair set aside, if
+    /// those may contain hidden data.
     All,
-    /// The same, and all files of older keys are written again under the first key of the ring.
+    /// Like `All`, and also rewrites all files of older keys under the first key of the ring.
     Rekey,
-    /// The same on a node, after another one has compacted. Later tombstones can still be taken back.
+    /// Like `All`, on a node that follows another node's compaction. Tombstones written since then
+    /// can still be undone.
     Final,
-    /// Events that retention rules have hidden, in segments of which these are half or more.
+    /// Only expired events, and only in segments where they make up at least half of the remaining
+    /// events.
     Expired,
 }
 
-/// A compaction with what it may remove.
+/// The parameters of one compaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Task<'a> {
     pub(crate) what: Compaction,
-    /// On a node, what is hidden for good. Other nodes may still show the rest again.
+    /// On a node, the tombstones that are final. Another node may still undo the rest.
     pub(crate) finals: Option<&'a TombstoneSet>,
-    /// The events of deletions after this deletion epoch stay.
+    /// Events deleted after this deletion epoch are not purged.
     pub(crate) deletion_epoch: usize,
-    /// The segments that are written again although nothing is removed from them.
-    pub(crate) renewed: Renewed,
+    /// The segments to rewrite even if they have nothing to purge.
+    pub(crate) renewed: MacRenewal,
 }
 
-/// Segments that are to get MACs under the first key.
+/// Selects the segments that need new MACs under the first key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Renewed {
+pub(crate) enum MacRenewal {
     None,
-    /// Protected segments with another key than this one.
+    /// Protected segments that use any other key.
     OtherThan(KeyId),
-    /// Segments without MACs. Nothing is removed meanwhile.
+    /// Segments without MACs. Such a run purges nothing.
     Legacy,
 }
 
-impl Renewed {
+impl MacRenewal {
     fn includes(self, header: &SegmentHeader) -> bool {
         match self {
             Self::None => false,
@@ -74,7 +82,8 @@ impl Renewed {
     }
 }
 
-/// Compacts the log. A pass leaves out a segment whose index turns out to be damaged, but none may keep its old MACs.
+/// Compacts the log. A pass skips a segment whose index turns out to be damaged, so passes are
+/// repeated until no selected segment has its old MACs.
 fn compact_log(
     store: &RawStore,
     task: Task<'_>,
@@ -107,14 +116,14 @@ fn compact_log(
     }
     Err(Error::format(
         store.directory(),
-        "a segment cannot be indexed, and has not got its new MACs: verify the store, and try again",
+        "a segment could not be indexed, so it did not get its new MACs: verify the store, and try again",
     ))
 }
 
-/// Writes the legacy segments again with MACs, the newest first.
+/// Rewrites the legacy segments with MACs, newest first.
 pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
     let task =
-        Task { what: Compaction::All, finals: None, deletion_epoch: 0, renewed: Renewed::Legacy };
+        Task { what: Compaction::All, finals: None, deletion_epoch: 0, renewed: MacRenewal::Legacy };
     compact_log(store, task, false, watch)?;
     remove_replaced(store.shared()).map(drop)
 }
@@ -122,13 +131,13 @@ pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Resu
 /// The result of a compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Compacted {
-    /// Events that were removed from the files.
+    /// Number of events purged from the files.
     pub events: u64,
-    /// Bytes by which the files have become smaller.
+    /// Number of bytes freed.
     pub bytes: u64,
-    /// Segments of the log that were written again.
+    /// Number of log segments rewritten.
     pub segments: u64,
-    /// Old files that could not be removed yet. They still have what was taken out.
+    /// Number of old files that could not be removed yet. They still contain the purged data.
     pub files_left: u64,
 }
 
@@ -163,15 +172,17 @@ fn compact_all(
     let mut compacted = compact_log(store, task, dry_run, watch)?;
     let has_expired = !store.shared().layout().tombstones.expired.is_empty();
     if !dry_run && compacted.events > 0 && has_expired && state.may_have_projections()? {
-        // Earlier states of projections cannot show any more that the purged events are not theirs. A full disk must
-        // not keep the rest from freeing space.
+        // Older saved states of projections can no longer prove that they exclude the purged
+        // events, so anchor the current ones. Errors are ignored, because a full disk must not stop
+        // the compaction from freeing space.
         let _ = state.anchor_states();
     }
     compacted.bytes += state.compact(dry_run, watch)?;
     if task.what == Compaction::Rekey && !dry_run {
         state.rekey(watch)?;
     }
-    // A log from which nothing was ever hidden leaves it to people. It may be all that is left of events.
+    // Files that were set aside may be the only copy of some events. Unless something was ever
+    // hidden, leave them for the operator.
     if store.shared().layout().tombstones.has_hidden() {
         compacted.bytes += remove_aside(store.fs(), store.directory(), dry_run)?;
     }

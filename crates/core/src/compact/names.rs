@@ -1,4 +1,5 @@
-//! The strings of a file that is written again. Entities of which no event is left lose their names.
+//! Builds the string definitions of a rewritten segment. Entity names can be personal data, so an
+//! entity whose events are all purged gets a placeholder instead of its name.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -10,10 +11,11 @@ use crate::format::frame::put_definition;
 use crate::index::{is_stand_in, name_hash, stand_in};
 use crate::segment::Segment;
 
-/// Most strings of earlier segments that are remembered by their texts. Others are defined again.
+/// Maximum number of strings to deduplicate across the source segments. Further strings may be
+/// defined more than once.
 const KNOWN_MAX: usize = 1 << 16;
 
-/// The strings that the file has so far, and the names that it may have.
+/// The strings defined in the new file so far, and the entity names that it may contain.
 #[derive(Debug)]
 pub(super) struct Names {
     store_id: [u8; 16],
@@ -22,12 +24,13 @@ pub(super) struct Names {
     named: HashSet<[u64; 2]>,
     /// Names of entities for which one of the segments has only a placeholder.
     found: HashMap<[u64; 2], String>,
-    /// New references by old ones, for entities and for other strings of the current segment.
+    /// Maps the current source's references to new ones, for entities here and for other strings in
+    /// `strings`.
     entities: HashMap<u32, u32>,
     strings: HashMap<u32, u32>,
-    /// Old references to the entities of the current segment that lose their names now.
+    /// The current source's references to entities whose names this rewrite removes.
     unnamed: HashSet<u32>,
-    /// References by the hashes of texts.
+    /// New references, by the hash of their text.
     known: HashMap<[u64; 2], u32>,
 }
 
@@ -70,7 +73,7 @@ impl Names {
         })
     }
 
-    /// Begins with the next segment, whose references mean other strings.
+    /// Starts the next source segment. References are only valid within one segment.
     pub(super) fn next_segment(&mut self) {
         self.entities.clear();
         self.strings.clear();

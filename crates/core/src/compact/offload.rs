@@ -1,7 +1,8 @@
-//! Makes old segments cold, so that the log's files stay within a limit.
+//! Offloads old segments to the bucket, so that the local log stays within a size limit.
 //!
-//! Invariant: a segment's local form is removed only when its cold file is durable, and the manifest keeps out the
-//! releases that cannot read it. The caller guarantees that the bucket keeps the object.
+//! Invariant: a segment's local form is removed only after its cold file is durable, and the
+//! manifest locks out releases that cannot read it. The caller guarantees that the bucket keeps the
+//! object.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,10 @@ use crate::segment::Segment;
 /// The time between two checks of a compaction that waits for offloading.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The oldest segments, as many as have to become cold to leave `local_bytes` of the others.
+/// The oldest segments that must be offloaded to leave at most `local_bytes` on disk.
 ///
-/// A segment waits for its index. One with lost events stays, because opening a store reads their stubs.
+/// A segment is skipped until it is indexed. One with lost events stays local, because opening a
+/// store reads their stubs.
 pub(crate) fn due_for_offloading(layout: &Layout, local_bytes: u64) -> Result<Vec<Arc<Segment>>> {
     let mut local = 0;
     for segment in &layout.segments {
@@ -39,7 +41,8 @@ pub(crate) fn due_for_offloading(layout: &Layout, local_bytes: u64) -> Result<Ve
     Ok(due)
 }
 
-/// Makes the cold file of a segment. `object` is its compressed form, as the bucket has returned it for `key`.
+/// Builds a segment's cold file. `object` is the compressed segment, as read back from the bucket
+/// under `key`.
 pub(crate) fn cold_file(
     store: &RawStore,
     segment: &Arc<Segment>,
@@ -50,8 +53,9 @@ pub(crate) fn cold_file(
     let key_files = Family::ALL.into_iter().flat_map(|family| layout.key_index(family).files());
     let coverages: Vec<_> = key_files.map(|file| file.coverage().clone()).collect();
     drop(layout);
-    // A file of the key index is recognised by the CRC of its last frame. A running compaction has yet to renew these
-    // files, and each will then end at the new frame of its last event.
+    // A key index file is validated against the CRC of the last frame that it covers. A running
+    // compaction may still have to rebuild these files, and each will then end at the new frame of
+    // its last event.
     segment.cold_file(key, object, |frame| {
         let events = frame.header.base..frame.header.base + u64::from(frame.header.count);
         coverages.iter().any(|covered| {
@@ -73,7 +77,8 @@ pub(crate) fn offload(store: &RawStore, segment: &Arc<Segment>, cold_file: &[u8]
     })
 }
 
-/// Lets a compaction wait while the local segments exceed their limit by more than two. Fails if offloading does.
+/// Blocks a compaction while the local segments exceed their limit by more than two segments. Fails
+/// if offloading fails.
 pub(super) fn await_offloading(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
     loop {
         let Some(offloading) = store.shared().offloading.lock().clone() else { return Ok(()) };

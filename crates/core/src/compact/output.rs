@@ -1,4 +1,5 @@
-//! The file of a segment that is written again, from start to end.
+//! Writes the file of a rewritten segment sequentially. Frames whose records were all purged are
+//! merged into the next frame.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,26 +16,27 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
 
-/// Bytes that are written at once.
+/// Number of bytes to buffer before a write.
 const PIECE: usize = 1 << 20;
-/// Bytes after which the file is synced. One large sync would hold up those of appends.
+/// Number of bytes between syncs. One large sync would delay the syncs of appends.
 const SYNC_BYTES: u64 = 4 << 20;
-/// Purged events after which a frame of their own ends. The stub of one is read together with those of the
-/// others.
-const TOGETHER: usize = 1024;
+/// Number of pending purge stubs that triggers a frame of their own. Reading one stub means reading
+/// all stubs of its frame.
+const MAX_PENDING_STUBS: usize = 1024;
 
-/// Frames of which nothing is left but purge stubs. The next frame represents them.
+/// Consecutive frames that contain only purge stubs. They are merged into the next frame that is
+/// written.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    /// Position of the first of these events. `None` if no frame waits.
+pub(super) struct PendingStubs {
+    /// Position of the first pending event, or `None` if no frame is pending.
     base: Option<u64>,
     frames: u64,
     recorded_us: u64,
     events: Vec<PurgeStub>,
 }
 
-impl Waiting {
-    /// Number of events that wait.
+impl PendingStubs {
+    /// Number of pending events.
     pub(super) fn count(&self) -> u32 {
         self.events.len() as u32
     }
@@ -43,9 +45,9 @@ impl Waiting {
 /// A frame that keeps some records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct KeptFrame<'a> {
-    /// The header of the frame as it was.
+    /// The frame's original header.
     pub(super) header: &'a FrameHeader,
-    /// Number of frames that it represented.
+    /// Number of original frames that it stands for, after earlier compactions.
     pub(super) frames: u64,
     pub(super) definitions: &'a [u8],
     pub(super) records: &'a [u8],
@@ -61,9 +63,9 @@ pub(super) struct Output {
     number: u64,
     pub(super) checksum: Checksum,
     running: RunningHash,
-    /// Frames so far, and those that they represent.
+    /// Number of original frames that the output stands for so far.
     frames: u64,
-    waiting: Waiting,
+    waiting: PendingStubs,
     /// Bytes that are not written yet.
     bytes: Vec<u8>,
     /// Offset of the next frame.
@@ -87,7 +89,7 @@ impl Output {
             checksum,
             running: RunningHash::start(&page),
             frames: 0,
-            waiting: Waiting::default(),
+            waiting: PendingStubs::default(),
             end: page.len() as u64,
             bytes: page,
             synced: 0,
@@ -99,11 +101,12 @@ impl Output {
         self.end
     }
 
-    pub(super) fn waiting(&self) -> &Waiting {
+    pub(super) fn waiting(&self) -> &PendingStubs {
         &self.waiting
     }
 
-    /// Adds frames of which no record is left. `events` are counted from the first one that waits.
+    /// Queues frames that have no records left. The indexes in `events` count from the first
+    /// pending event.
     pub(super) fn wait(
         &mut self,
         header: &FrameHeader,
@@ -114,18 +117,18 @@ impl Output {
         self.waiting.frames += frames;
         self.waiting.recorded_us = header.recorded_us;
         self.waiting.events.extend_from_slice(events);
-        if self.waiting.events.len() >= TOGETHER { self.flush() } else { Ok(()) }
+        if self.waiting.events.len() >= MAX_PENDING_STUBS { self.flush() } else { Ok(()) }
     }
 
-    /// Writes a frame for those that wait.
+    /// Writes the pending purge stubs as a frame of their own.
     pub(super) fn flush(&mut self) -> Result<()> {
-        let Waiting { base: Some(base), recorded_us, .. } = self.waiting else { return Ok(()) };
+        let PendingStubs { base: Some(base), recorded_us, .. } = self.waiting else { return Ok(()) };
         let count = self.waiting.count();
         self.push(count, base, recorded_us, 0, &[], None)
     }
 
-    /// Writes a frame with records, which also represents those that wait. `events` are the removed ones of
-    /// the frame, counted from the first one that waits.
+    /// Writes a frame with records, and merges the pending frames into it. `events` are the frame's
+    /// own purge stubs, indexed from the first pending event.
     pub(super) fn keep(&mut self, kept: &KeptFrame<'_>, events: &[PurgeStub]) -> Result<()> {
         let KeptFrame { header, frames, .. } = *kept;
         let (base, before) = (self.waiting.base.unwrap_or(header.base), self.waiting.count());
@@ -144,7 +147,7 @@ impl Output {
         let mut waiting = std::mem::take(&mut self.waiting);
         waiting.events.extend_from_slice(events);
         let frames = waiting.frames + frames;
-        // A frame without records has nothing else.
+        // A frame without records consists only of its purge stub section.
         let has_purge_stubs = kept.is_none() || frames != 1 || !waiting.events.is_empty();
         let purge_stubs =
             if has_purge_stubs { purge_stubs::encode(frames, &waiting.events) } else { Vec::new() };
@@ -183,7 +186,7 @@ impl Output {
         self.added(frame.len())
     }
 
-    /// Writes the seal, and syncs the file. `events` is their number in the segment.
+    /// Writes the seal and syncs the file. `events` is the number of events in the segment.
     pub(super) fn seal(&mut self, old: &FrameHeader, events: u64) -> Result<()> {
         self.flush()?;
         let (next_position, frames, hash) = (old.base, self.frames, self.running.0);
@@ -196,7 +199,8 @@ impl Output {
         self.file.sync().at(&self.path)
     }
 
-    /// Fails if a frame or segment gets too long when it is written again. The old one then stays.
+    /// Fails if rewriting makes a frame or segment exceed its size limit. The old segment then
+    /// stays in use.
     fn check_length(&self, actual: u64, limit: u64) -> Result<()> {
         check_length(self.number, actual, limit)
     }
@@ -206,7 +210,7 @@ impl Output {
         self.check_length(self.end + length + self.checksum.seal_len(), SEGMENT_MAX_BYTES)
     }
 
-    /// Counts a frame of this length that was put after the waiting bytes.
+    /// Accounts for a frame of `length` bytes that was just added to the buffer.
     fn added(&mut self, length: usize) -> Result<()> {
         let start = self.bytes.len() - length;
         let frame = self.bytes.get(start..).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Writes sealed segments again, without what readers do not see, as one segment. Positions, log indexes and
-//! the times of events stay as they are.
+//! Rewrites one or more sealed segments as a single segment without their hidden data. Positions,
+//! log indexes and recorded times do not change.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,26 +21,27 @@ use crate::progress::WorkCounter;
 use crate::query::redacted;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
 
-/// Bytes that what waits for a frame can add to it.
+/// Upper bound on the bytes that pending purge stubs add to a frame.
 const WAITING_BYTES: u64 = 1 << 20;
 
-/// Events of a segment, and parts of them, that are to be removed.
+/// What to purge from one segment.
 #[derive(Debug)]
 pub(crate) struct RemovalPlan {
     /// The index of the whole segment.
     pub(crate) index: Arc<IndexFile>,
-    /// Events that are removed, with those that were removed earlier.
+    /// The events to purge, including those purged earlier.
     pub(crate) removed: RoaringBitmap,
-    /// Purged events of which a record stays.
-    pub(crate) places: RoaringBitmap,
-    /// Events that lose payload and metadata, or a part of these.
+    /// The purged events that retain a minimal record.
+    pub(crate) retained: RoaringBitmap,
+    /// The events whose redacted data is to be purged.
     pub(crate) redacted: RoaringBitmap,
-    /// Number of events that lose something now.
+    /// Number of events that this rewrite newly purges or redacts.
     pub(crate) count: u64,
 }
 
-/// Writes neighbouring segments again, as one segment with the number of the last, in its next generation,
-/// and opens it. `unlinked` are the positions of purged events whose links no event needs any more.
+/// Rewrites neighbouring segments as one, and opens the result. It gets the number of the last
+/// source and that segment's next generation. `unlinked` holds the purged events whose full links
+/// are no longer needed.
 pub(super) fn rewrite(
     shared: &Shared,
     view: &View,
@@ -63,7 +64,7 @@ pub(super) fn rewrite(
         is_salvaged: headers().any(|header| header.is_salvaged),
         ..first.clone()
     };
-    // Only the work that protects a store adds MACs to what has none.
+    // Only `protect()` adds MACs to segments that have none.
     let integrity = shared
         .integrity()
         .filter(|integrity| integrity.adopts || headers().all(|header| header.protected.is_some()));
@@ -89,14 +90,14 @@ pub(super) fn rewrite(
     Ok(Arc::new(segment))
 }
 
-/// Segments that are being written again.
+/// The state of a rewrite in progress.
 struct Rewrite<'a> {
     view: &'a View,
     unlinked: &'a RoaringTreemap,
     names: Names,
-    /// Position of the first event of all.
+    /// Position of the first event of the first source.
     base: u64,
-    /// Memory for the parts of the current frame.
+    /// Buffers that are reused for each frame.
     body: Body,
     out: Output,
 }
@@ -107,7 +108,7 @@ struct Body {
     definitions: Vec<u8>,
     records: Vec<u8>,
     links: Vec<(usize, Hash)>,
-    /// Purged events without a record, counted from the first one that waits for the frame.
+    /// Purge stubs, indexed from the first pending event.
     purged: Vec<PurgeStub>,
 }
 
@@ -178,11 +179,11 @@ impl<'a> Rewrite<'a> {
         }
     }
 
-    /// Writes a frame of events without what is removed. If none of its records is left, it waits for the
-    /// next frame.
+    /// Writes a frame of events without its purged data. If no record is left, its stubs are merged
+    /// into the next frame.
     fn events(&mut self, source: &RemovalPlan, frame: &Frame<'_>) -> Result<()> {
         let (old, header) = (source.index.segment(), &frame.header);
-        // A deletion stays in a frame of its own, with the events that came with it.
+        // A tombstone keeps its own frame, with the events that were committed with it.
         let keeps_all = header.has_tombstone();
         if keeps_all || u64::from(header.length) + WAITING_BYTES > FRAME_MAX_BYTES {
             self.out.flush()?;
@@ -212,8 +213,8 @@ impl<'a> Rewrite<'a> {
                 }
             } else if !record.is_removed() && !self.view.hides(position) {
                 return Err(stale());
-            } else if keeps_all || source.places.contains(local) {
-                self.place(old, position, &record, &mut body)?;
+            } else if keeps_all || source.retained.contains(local) {
+                self.retained_record(old, position, &record, &mut body)?;
             } else {
                 let place = before + (position - header.base) as u32;
                 body.purged.push(self.purge_stub(old, position, place, &record)?);
@@ -274,9 +275,9 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// Adds the place of a purged event. If only a retention rule hides it, states may need to know its
-    /// fact.
-    fn place(
+    /// Adds the minimal record of a purged event. An event that only expired keeps its fact, so
+    /// that folds can tell whether they need it.
+    fn retained_record(
         &mut self,
         old: &Segment,
         position: u64,
@@ -330,7 +331,7 @@ impl<'a> Rewrite<'a> {
         })
     }
 
-    /// The link of a purged event, or its beginning if no event needs the rest.
+    /// The link of a purged event, truncated if no event needs it in full.
     fn link_left(&self, position: u64, link: &Hash) -> Hash {
         let mut link = *link;
         if self.unlinked.contains(position) {
@@ -340,7 +341,7 @@ impl<'a> Rewrite<'a> {
     }
 }
 
-/// What remains of the id of a purged event. Zeros if the store made it.
+/// The hashes that replace a purged event's id, or zeros if the store generated the id.
 fn removed_id(old: &Segment, record: &Record<'_>) -> Result<[u8; 16]> {
     Ok(if record.kept == Kept::Place {
         *record.id

@@ -1,7 +1,7 @@
-//! Removes what readers do not see from the segments of the log, one segment after the other.
+//! Finds the hidden data in each segment of the log, and purges it one segment at a time.
 //!
-//! Invariant: the old file of a segment counts until the manifest lists the new one, which is complete and
-//! synced by then.
+//! Invariant: a segment's old file stays authoritative until the manifest lists the new one, which
+//! is complete and synced by then.
 
 use std::slice;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use roaring::{RoaringBitmap, RoaringTreemap};
 
 use super::exchange;
 use super::join;
-use super::places::{Later, places};
+use super::retained::{LaterRecords, choose_retained};
 use super::rewrite::{RemovalPlan, rewrite};
-use super::{Compacted, Compaction, Renewed, Task};
+use super::{Compacted, Compaction, MacRenewal, Task};
 use crate::chain::Hash;
 use crate::error::{Error, Result};
 use crate::format::purge_stubs::PURGE_STUB_BYTES;
@@ -25,11 +25,11 @@ use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
 use crate::raw::RawStore;
 
-/// A segment with purged events of an older version is written again if at least one in so many of its events
-/// is one. They take more space than they need.
-const OLD_PLACES: u64 = 8;
+/// Older releases kept a record for every purged event. Such a segment is rewritten to save space
+/// if at least one in this many of its events is purged.
+const OLD_RECORDS_RATIO: u64 = 8;
 
-/// Removes the events that readers do not see, and redacted content, from the log's files.
+/// Purges hidden events and redacted content from the log's files.
 pub(super) fn compact(
     store: &RawStore,
     task: Task<'_>,
@@ -44,32 +44,33 @@ pub(super) fn compact(
     if dry_run || is_done {
         return Ok(estimated);
     }
-    // An earlier compaction may have ended before it made the key index again.
+    // An earlier compaction may have been interrupted before it rebuilt the key index.
     let all_again = exchange::note_old_key_index(store)?;
     if task.what != Compaction::Expired {
         exchange::seal_if(store, |view, part| Ok(find(view, part, task)?.is_due()))?;
     }
     let (shared, mut sum) = (store.shared(), Compacted::default());
-    // The segments are not kept, because the space of their files is needed for the next ones. Each is
-    // read twice: the old file, and the new one for its index.
+    // Hold no references to segments here, so that each old file's space is freed for the next
+    // rewrite. Each segment is read twice: the old file to rewrite it, and the new one to index it.
     watch.add_total(2 * maintenance::with_view(shared, |view| due_bytes(view, task))?);
     let mut renewed = Positions::default();
-    // The newest segment comes first, so that at any time there is what an event was removed for.
-    let mut after = After::default();
+    // Go from newest to oldest. A record is dropped only because a later segment retains one, so
+    // that later record must exist first.
+    let mut after = LaterSegments::default();
     let count = shared.layout().segments.len();
     for nth in (0..count).rev() {
         let mut is_again = all_again;
-        // Something of it may be seen again or hidden while it is written. Then it is done again.
-        while let Some((view, excess)) =
-            maintenance::with_view(shared, |view| excess_of(view, nth, task, &after))?
+        // Retry if a deletion or an undelete changes the segment during the rewrite.
+        while let Some((view, plan)) =
+            maintenance::with_view(shared, |view| plan_segment(view, nth, task, &after))?
         {
-            let unlinked = after.with(&excess.index, &excess.removed)?;
-            let sources = slice::from_ref(&excess);
+            let unlinked = after.with(&plan.index, &plan.removed)?;
+            let sources = slice::from_ref(&plan);
             let new = rewrite(shared, &view, sources, &unlinked, watch)?;
             if exchange::use_rewritten(store, sources, &view, &new, watch)? {
                 sum.segments += 1;
-                sum.events += excess.count;
-                sum.bytes += excess.index.segment().end().saturating_sub(new.end());
+                sum.events += plan.count;
+                sum.bytes += plan.index.segment().end().saturating_sub(new.end());
                 is_again = true;
                 break;
             }
@@ -95,30 +96,30 @@ pub(super) fn positions_of(index: &IndexFile) -> Positions {
     Positions::from_sorted(index.base()..index.base() + u64::from(index.count()))
 }
 
-/// What is known of the purged events of later segments.
+/// What the segments after the current one have purged and retained.
 #[derive(Debug, Default)]
-pub(super) struct After {
+pub(super) struct LaterSegments {
     /// Purged events whose links no event needs any more.
     unlinked: RoaringTreemap,
-    places: Later,
+    retained: LaterRecords,
 }
 
-impl After {
-    /// Adds those of the segment before, as it is now.
+impl LaterSegments {
+    /// Adds the preceding segment in its current state.
     pub(super) fn add(&mut self, view: &View, index: &Arc<IndexFile>) -> Result<()> {
         if !index.segment().header.is_compacted {
             return Ok(());
         }
         let removed = Part::File(Arc::clone(index)).removed()?;
         add_unlinked(&mut self.unlinked, index, &removed)?;
-        self.places.add(view, index)
+        self.retained.add(view, index)
     }
 
     pub(super) fn unlinked(&self) -> &RoaringTreemap {
         &self.unlinked
     }
 
-    /// The purged events without links, when these are removed from the segment before.
+    /// The events whose links are unneeded once `removed` is purged from the preceding segment.
     fn with(&self, index: &Arc<IndexFile>, removed: &RoaringBitmap) -> Result<RoaringTreemap> {
         let mut unlinked = self.unlinked.clone();
         add_unlinked(&mut unlinked, index, removed)?;
@@ -126,47 +127,47 @@ impl After {
     }
 }
 
-/// The events of a part that have something to be removed, in local numbers.
+/// The events of a part that have data to purge, numbered from the start of the part.
 #[derive(Debug, Default)]
-struct Found {
+struct PurgeableEvents {
     removed: RoaringBitmap,
     redacted: RoaringBitmap,
-    /// Events that were removed, and of which the file has more than it needs.
-    rests: RoaringBitmap,
-    /// Whether the segment is to get other MACs.
+    /// Events that are already purged, but whose records hold more than necessary.
+    oversized: RoaringBitmap,
+    /// Whether the segment needs new MACs.
     is_renewed: bool,
 }
-impl Found {
+impl PurgeableEvents {
     fn count(&self) -> u64 {
         self.removed.len() + self.redacted.len()
     }
 
     fn is_due(&self) -> bool {
-        self.count() > 0 || !self.rests.is_empty() || self.is_renewed
+        self.count() > 0 || !self.oversized.is_empty() || self.is_renewed
     }
 }
 
-fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
+fn find(view: &View, part: &Part, task: Task<'_>) -> Result<PurgeableEvents> {
     let is_renewed = task.renewed.includes(&part.segment().header);
-    if task.renewed == Renewed::Legacy {
-        return Ok(Found { is_renewed, ..Found::default() });
+    if task.renewed == MacRenewal::Legacy {
+        return Ok(PurgeableEvents { is_renewed, ..PurgeableEvents::default() });
     }
     let all = 0..part.count();
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
     let removed = purged_in(view, part, task)? - &before;
     let is_old =
-        !part.segment().header.is_thinned && before.len() * OLD_PLACES >= u64::from(all.end).max(1);
+        !part.segment().header.is_thinned && before.len() * OLD_RECORDS_RATIO >= u64::from(all.end).max(1);
     if task.what == Compaction::Expired {
         let is_worth_it = !removed.is_empty() && removed.len() * 2 >= left || is_old;
-        let found = Found {
+        let found = PurgeableEvents {
             removed,
-            rests: if is_old { before } else { RoaringBitmap::new() },
-            ..Found::default()
+            oversized: if is_old { before } else { RoaringBitmap::new() },
+            ..PurgeableEvents::default()
         };
-        return Ok(if is_worth_it { found } else { Found::default() });
+        return Ok(if is_worth_it { found } else { PurgeableEvents::default() });
     }
-    let rests = if is_old { before } else { telling_too_much(view, part)? };
+    let oversized = if is_old { before } else { revealing_records(view, part)? };
     let mut redacted = RoaringBitmap::new();
     for local in view.redacted_in(part) - &removed - part.removed()? {
         let position = part.base() + u64::from(local);
@@ -177,11 +178,12 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<Found> {
             redacted.insert(local);
         }
     }
-    Ok(Found { removed, redacted, rests, is_renewed })
+    Ok(PurgeableEvents { removed, redacted, oversized, is_renewed })
 }
 
-/// Purged events that somebody has deleted since, and that still name their facts, or are stubs with all their names.
-fn telling_too_much(view: &View, part: &Part) -> Result<RoaringBitmap> {
+/// Purged or lost events that were deleted afterwards, and whose records still reveal a fact or
+/// other names.
+fn revealing_records(view: &View, part: &Part) -> Result<RoaringBitmap> {
     let erased =
         view.tombstones().erased.locals(&(part.base()..part.base() + u64::from(part.count())));
     let mut found = RoaringBitmap::new();
@@ -231,8 +233,8 @@ fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
         let segment = part.segment();
         sum.segments += u64::from(last.replace(segment.serial) != Some(segment.serial));
         sum.events += found.count();
-        // The index records roughly where each event ends. Reading the log would take longer than the
-        // compaction.
+        // Estimate record sizes from the index. Reading the log would take longer than the
+        // compaction itself.
         let Extent { start, end, .. } = part.extent();
         let records = u64::from(part.count()) - part.purged()?.len();
         let stays = if view.protected_from().is_some() {
@@ -241,7 +243,7 @@ fn estimate(view: &View, task: Task<'_>) -> Result<Compacted> {
             PURGE_STUB_BYTES
         };
         let usual = (end - start) / records.max(1);
-        for local in &(&found.removed | &found.rests) {
+        for local in &(&found.removed | &found.oversized) {
             let start = part.offset(local)?;
             let length =
                 start.zip(part.offset(local + 1)?).map_or(usual, |(at, end)| (end - at).into());
@@ -280,47 +282,48 @@ pub(super) fn index_of(view: &View, nth: usize) -> Option<&Arc<IndexFile>> {
     indexes.find(|index| index.segment().header.number == number)
 }
 
-/// Finds the events to remove from the n-th segment, in a view; `None` if there are none.
-fn excess_of(
+/// Plans the rewrite of the n-th segment. Returns `None` if it needs none.
+fn plan_segment(
     view: &View,
     nth: usize,
     task: Task<'_>,
-    after: &After,
+    after: &LaterSegments,
 ) -> Result<Option<(View, RemovalPlan)>> {
     let Some(index) = index_of(view, nth) else { return Ok(None) };
     let found = find(view, &Part::File(Arc::clone(index)), task)?;
     if !found.is_due() {
         return Ok(None);
     }
-    Ok(Some((view.clone(), excess_with(view, index, found, after)?)))
+    Ok(Some((view.clone(), build_plan(view, index, found, after)?)))
 }
 
-/// What is to be removed from a segment when it is written again for another reason.
-pub(super) fn excess_before(
+/// Plans the rewrite of a segment that is only being merged, so nothing new is purged.
+pub(super) fn plan_merge(
     view: &View,
     index: &Arc<IndexFile>,
-    after: &After,
+    after: &LaterSegments,
 ) -> Result<RemovalPlan> {
-    excess_with(view, index, Found::default(), after)
+    build_plan(view, index, PurgeableEvents::default(), after)
 }
 
-fn excess_with(
+fn build_plan(
     view: &View,
     index: &Arc<IndexFile>,
-    found: Found,
-    after: &After,
+    found: PurgeableEvents,
+    after: &LaterSegments,
 ) -> Result<RemovalPlan> {
-    let (count, Found { removed, redacted, .. }) = (found.count(), found);
+    let (count, PurgeableEvents { removed, redacted, .. }) = (found.count(), found);
     let part = Part::File(Arc::clone(index));
-    // Stubs stay as they are until they are deleted: they show which states lack events.
+    // Stubs of lost events are kept until they are deleted, because they show which states lack
+    // events.
     let stubs = view.lost().locals(&(part.base()..part.base() + u64::from(part.count())));
     let removed = (removed | part.removed()?) - (stubs - part.purged()?);
-    let places = places(view, index, &removed, &after.places)?;
-    Ok(RemovalPlan { index: Arc::clone(index), removed, places, redacted, count })
+    let retained = choose_retained(view, index, &removed, &after.retained)?;
+    Ok(RemovalPlan { index: Arc::clone(index), removed, retained, redacted, count })
 }
 
-/// Adds the events that are followed by a removed one of their entity. The newest event of an entity is
-/// never among them, so its link stays for the one to come.
+/// Adds the events whose successor in the same entity is purged. An entity's newest event is never
+/// among them, so its link remains for the next append.
 fn add_unlinked(
     unlinked: &mut RoaringTreemap,
     index: &Arc<IndexFile>,
@@ -330,15 +333,16 @@ fn add_unlinked(
         return Ok(());
     }
     let part = Part::File(Arc::clone(index));
-    let places = part.places()?;
+    let retained = part.places()?;
     let position = |local: u32| index.base() + u64::from(local);
     index.each_history(|_, previous, locals, versions| {
         let mut before = previous;
         for (nth, local) in (0..).zip(locals) {
             if nth > 0 && versions.has_gap_before(nth) {
-                // An event without a record follows the one before, and is followed by this one.
+                // A gap in the versions means that events without a record lie between the previous
+                // record and this one.
                 unlinked.extend(before);
-                let is_new = removed.contains(*local) && !places.contains(*local);
+                let is_new = removed.contains(*local) && !retained.contains(*local);
                 let back = |local| Ok::<_, Error>(record_of(&part, local)?.parse()?.back);
                 before =
                     is_new.then(|| back(*local)).transpose()?.map(|back| position(*local) - back);

@@ -1,11 +1,12 @@
-//! Finds the entities whose states a deletion may take for good: only their snapshots have what a
-//! retention rule has hidden, and a snapshot is of no use when something in it was deleted.
+//! Finds the entities whose state a deletion may destroy. Once events have expired, only snapshots
+//! preserve their effect. Deleting an event inside such a snapshot invalidates it, and the state
+//! cannot be rebuilt.
 
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
-use super::{PACE_EVENTS, Pace};
+use super::{CANCEL_CHECK_EVENTS, CancelCheck};
 use crate::error::Result;
 use crate::filter::Pattern;
 use crate::format::record::Kept;
@@ -16,40 +17,42 @@ use crate::positions::Positions;
 use crate::query::Subject;
 
 /// The name of an entity, if it is known, and the oldest changed version of each of its facts.
-type Changed = (Option<String>, BTreeMap<String, u64>);
+type EntityChanges = (Option<String>, BTreeMap<String, u64>);
 
-/// An entity of which only snapshots have some events, and of which a deletion changes events.
+/// An entity that has expired events, and whose snapshots a deletion may invalidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AtRisk {
-    /// Its name.
+    /// The entity's name.
     pub entity: String,
-    /// For each fact the oldest version that the deletion changes. Snapshots that have it are of no use
-    /// with it. The empty fact denotes events that a compaction has removed.
+    /// For each fact, the oldest version that the deletion changes. Snapshots that include this
+    /// version become invalid. The empty fact stands for purged events.
     pub changed: BTreeMap<String, u64>,
 }
 
-/// The events of which a decision removes something, or brings it back. `after` has it.
+/// The events that `decision` hides, redacts or restores. `after` is the tombstone set with the
+/// decision applied.
 pub(crate) fn changed_by(view: &View, after: &TombstoneSet, decision: &Tombstone) -> Positions {
     let before = view.tombstones();
     let changed = decision.positions.iter().filter(|at| !after.leaves_the_same(before, *at));
     Positions::from_sorted(changed)
 }
 
-/// The entities of some changed events, of which retention rules hide others or the same when `after`
-/// holds. `subject` is what has found the events: it may know names that a compaction has removed.
+/// Returns the entities of the `changed` events that have expired events according to `after`.
+/// `subject` is the read that found the events. It may supply entity names that a compaction has
+/// purged.
 pub(crate) fn at_risk(
     view: &View,
     after: &TombstoneSet,
     changed: &Positions,
     subject: Option<&Subject>,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
 ) -> Result<Vec<AtRisk>> {
-    let mut found: HashMap<[u64; 2], Changed> = HashMap::new();
+    let mut found: HashMap<[u64; 2], EntityChanges> = HashMap::new();
     for (nth, position) in (0_u64..).zip(changed.iter()) {
-        if nth.is_multiple_of(PACE_EVENTS) {
-            pace()?;
+        if nth.is_multiple_of(CANCEL_CHECK_EVENTS) {
+            cancel_check()?;
         }
-        // Of what a compaction has removed, enough records are left to identify the entities.
+        // Compaction retains enough records of purged events to identify their entities.
         let known = view.with_record_left(position, |segment, record| {
             let is_removed = record.kept == Kept::Place;
             let fact =
@@ -79,7 +82,7 @@ pub(crate) fn at_risk(
     Ok(at_risk)
 }
 
-/// The names of entities in a subject.
+/// The entities that a subject names exactly.
 fn names_in<'a>(subject: &'a Subject) -> Vec<&'a str> {
     let exact = |pattern: &'a Pattern| match pattern {
         Pattern::Exact(name) => Some(name.as_str()),

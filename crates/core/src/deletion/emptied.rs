@@ -1,33 +1,33 @@
-//! The entities of which readers see no event any more, as far as somebody has asked. Deletions change
-//! them, and appends to one of them. So only a deletion requires checking all of them again.
+//! Caches which entities have no visible events left, so that `stats()` can subtract them. Appends
+//! can only shrink that set, so it is recomputed in full only after a deletion.
 
 use std::sync::Arc;
 
-use super::{Pace, each_entity};
+use super::{CancelCheck, each_entity};
 use crate::error::{Error, Result};
 use crate::fs::wait_policy;
 use crate::index::is_stand_in;
 use crate::log::{TombstoneSet, View};
 use crate::positions::Positions;
 
-/// Entities whose heads are looked up together.
-const AT_ONCE: usize = 256;
-/// New events that a thread may scan if it must not block.
-const FEW: u64 = 1 << 10;
-const NO_PACE: Pace<'_> = &|| Ok(());
+/// Number of entities whose heads are looked up in one batch.
+const LOOKUP_BATCH: usize = 256;
+/// Maximum number of new events to scan on a thread that must not block.
+const MAX_INLINE_SCAN: u64 = 1 << 10;
+const NEVER_CANCELLED: CancelCheck<'_> = &|| Ok(());
 
 /// The entities that were empty at one moment.
 #[derive(Debug, Default)]
-pub(crate) struct Emptied {
+pub(crate) struct EmptyEntities {
     /// The hidden events at that time.
     tombstones: Arc<TombstoneSet>,
     /// The end of the log at that time.
     end: u64,
-    /// The newest event of each.
+    /// The position of each empty entity's newest event.
     newest: Positions,
 }
 
-impl Emptied {
+impl EmptyEntities {
     /// Number of entities that are empty in a view.
     pub(crate) fn count(&mut self, view: &View) -> Result<u64> {
         let tombstones = view.tombstones();
@@ -36,7 +36,7 @@ impl Emptied {
             _ if tombstones.emptied.is_empty() => return Ok(0),
             Some(0) if is_known => {}
             Some(new) if is_known && new < tombstones.emptied.len() => {
-                if new > FEW && wait_policy::must_not_wait() {
+                if new > MAX_INLINE_SCAN && wait_policy::must_not_wait() {
                     return Err(Error::WouldWait);
                 }
                 self.newest.remove(&continued(view, self.end)?);
@@ -49,11 +49,11 @@ impl Emptied {
     }
 }
 
-/// The newest events before `end` of all entities that have events from there on.
+/// For each entity with events at or after `end`, the position of its newest event before `end`.
 fn continued(view: &View, end: u64) -> Result<Positions> {
     let before = view.cut(end);
     let mut newest = Vec::new();
-    each_entity(view, &Positions::from_sorted(end..view.end()), NO_PACE, |entity| {
+    each_entity(view, &Positions::from_sorted(end..view.end()), NEVER_CANCELLED, |entity| {
         newest.extend(before.head_of(entity)?.map(|head| head.position));
         Ok(())
     })?;
@@ -61,13 +61,14 @@ fn continued(view: &View, end: u64) -> Result<Positions> {
     Ok(Positions::from_sorted(newest.into_iter()))
 }
 
-/// Checks every entity that was empty once.
+/// Rechecks every entity that a deletion has ever emptied, and returns the newest positions of
+/// those that are still empty.
 fn find(view: &View) -> Result<Positions> {
     let mut recent = None;
     let mut newest = Vec::new();
     let mut left = view.tombstones().emptied.iter().peekable();
     while left.peek().is_some() {
-        let positions: Vec<u64> = left.by_ref().take(AT_ONCE).collect();
+        let positions: Vec<u64> = left.by_ref().take(LOOKUP_BATCH).collect();
         let mut names = Vec::with_capacity(positions.len());
         let mut of_names = Vec::with_capacity(positions.len());
         for position in &positions {

@@ -1,8 +1,8 @@
-//! Finds events that a state lacks, because a retention rule has hidden them or they are lost.
+//! Checks whether a fold over an entity would miss events that have expired or were lost to damage.
 
 use std::ops::Range;
 
-use super::hider::{Hider, StateNeeds};
+use super::expiry_rule::{ExpiryRule, StateNeeds};
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::fs::wait_policy;
@@ -13,8 +13,9 @@ use crate::positions::Positions;
 /// Events of an entity that are checked in one batch.
 const POSTINGS_AT_ONCE: u32 = 256;
 
-/// The newest version of an entity, from `first_version` on and before the position `end`, that only
-/// retention rules hide and that a state needs, or may need if a compaction has left no record of it.
+/// Returns the newest expired or lost version that a state needs, at or after `first_version` and
+/// before the position `end`. An event that was purged without a record counts if the state might
+/// need it.
 pub(crate) fn newest_needed(
     view: &View,
     entity: &str,
@@ -22,7 +23,7 @@ pub(crate) fn newest_needed(
     needs: &StateNeeds,
 ) -> Result<Option<u64>> {
     let tombstones = view.tombstones();
-    let rules = tombstones.expired_by().filter(|(rule, _)| needs.concern(&Hider::parse(rule)));
+    let rules = tombstones.expired_by().filter(|(rule, _)| needs.may_need(&ExpiryRule::parse(rule)));
     let stubs = Some(&tombstones.lost).filter(|lost| !lost.is_empty());
     let sets: Vec<&Positions> = rules.map(|(_, events)| events).chain(stubs).collect();
     if sets.is_empty() {
@@ -34,13 +35,14 @@ pub(crate) fn newest_needed(
     if found.is_some() || end >= view.end() || !view.is_thinned() {
         return Ok(found);
     }
-    // The newest event that a state needs keeps its record, so no later version is one of them.
+    // Compaction retains the record of the newest needed event, so only earlier versions can be
+    // needed and lack a record.
     let Some(last) = newest(view)? else { return Ok(None) };
     newest_missing(view, entity, first_version..last, end, &is_hidden)
 }
 
-/// The newest of some versions of an entity that has no record, and may be a hidden event before the
-/// position `end`.
+/// Returns the newest of the `wanted` versions that has no record, and might be a hidden event
+/// before the position `end`.
 fn newest_missing(
     view: &View,
     entity: &str,
@@ -55,15 +57,15 @@ fn newest_missing(
         let (nth, entry) = found?;
         let Some(part) = view.parts().get(nth) else { continue };
         let versions = part.versions(&entry)?;
-        for place in (0..view.count_in_view(part, &entry)?).rev() {
-            let version = versions.at(place);
+        for rank in (0..view.count_in_view(part, &entry)?).rev() {
+            let version = versions.at(rank);
             let missing = version + 1..next.0.min(wanted.end);
             next.0 = version;
-            if missing.is_empty() && place > 0 && !versions.has_gap_before(place) {
+            if missing.is_empty() && rank > 0 && !versions.has_gap_before(rank) {
                 continue;
             }
             wait_policy::check_allowance()?;
-            let Some(local) = part.posting(&entry, place)? else { continue };
+            let Some(local) = part.posting(&entry, rank)? else { continue };
             let position = part.base() + u64::from(local);
             if !missing.is_empty() {
                 let (purged, is_any) = purged_in(view, position + 1..next.1.min(end), is_hidden)?;
@@ -81,7 +83,7 @@ fn newest_missing(
     Ok(None)
 }
 
-/// Number of events without a record at some positions, and whether one of them is hidden.
+/// Counts the events in `positions` that have no record, and reports whether any of them is hidden.
 fn purged_in(
     view: &View,
     positions: Range<u64>,
@@ -129,7 +131,7 @@ fn newest_with_record(
     Ok(None)
 }
 
-/// The position of the newest event of an entity in a part that is hidden and has one of some facts.
+/// The position of the entity's newest hidden event in `part` that has one of `facts`.
 fn newest_of_facts(
     view: &View,
     part: &Part,
@@ -146,7 +148,7 @@ fn newest_of_facts(
     let known = part.candidates(&[named], 0..part.count())?.sure;
     let known = known.iter().rev().map(position);
     let newest = known.filter(|at| *at < view.end()).find(|at| is_hidden(*at));
-    // Indexes do not have the facts of events that a compaction has removed, but their records do.
+    // Indexes do not list the facts of purged events, so read their retained records.
     let removed = part.removed()?;
     let mut end = if removed.is_empty() { 0 } else { view.count_in_view(part, entry)? };
     while end > 0 {
@@ -158,7 +160,7 @@ fn newest_of_facts(
                 return Ok(newest);
             }
             let is_purged = local != LOST && removed.contains(local) && is_hidden(at);
-            // An older version has left no fact, so it may be any.
+            // Older releases did not retain the fact. An unknown fact counts as a match.
             if is_purged && view.fact_at(at)?.is_none_or(|fact| facts.contains(&fact)) {
                 return Ok(Some(at));
             }

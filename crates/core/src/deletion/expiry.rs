@@ -1,5 +1,6 @@
-//! Finds what retention rules hide, and hides it when whoever applies the rule has seen to the states that
-//! need it.
+//! Applies a retention rule in two phases. The search collects *candidates*: the events that the
+//! rule no longer keeps. The caller then protects the states that need them, by saving those states
+//! or sparing the events, and finally hides the remaining candidates.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,7 +10,7 @@ use std::sync::atomic::Ordering;
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
-use super::hider::{Hider, StateNeeds, Takes};
+use super::expiry_rule::{ExpiryRule, StateNeeds, ExpiredFacts};
 use crate::change::Precondition;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
@@ -23,39 +24,40 @@ use crate::query::{ReadSpec, Subject, matching};
 use crate::raw::{RawStore, nothing};
 use crate::state::{StateLog, StateSlot, snapshot_name};
 
-/// Most events that are hidden in one commit.
+/// Maximum number of events to expire in one commit.
 const COMMIT_EVENTS: usize = 1 << 20;
-/// Events that are checked in one step.
+/// Number of events that one search step checks.
 const STEP_EVENTS: usize = 1 << 16;
-/// Entities whose bounds are remembered.
+/// Maximum number of entities whose bounds are cached.
 const ENTITIES_MAX: usize = 1 << 18;
-/// Sets of deleted events that are distinguished by their times.
+/// Maximum number of decisions that are tracked separately. Older ones are merged.
 const DECISIONS_MAX: usize = 64;
 
-/// The age above which events are hidden.
+/// The age at which events expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Age {
     /// Microseconds since the event was recorded.
     Recorded(u64),
-    /// Microseconds since the time of its clock. Clocks that are no times have no age.
+    /// Microseconds since the time in the event's clock. A clock that is not a timestamp has no
+    /// age.
     Clock(u64),
 }
 
-/// A retention rule, without what its events match.
+/// The limits of a retention rule. Its filters are passed separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retention {
-    /// Its name.
+    /// The rule's name.
     pub name: String,
-    /// Hides older events.
+    /// Expires events that are older than this.
     pub max_age: Option<Age>,
-    /// Hides all but this number of the newest events of each entity.
+    /// Keeps only this many of each entity's newest events.
     pub max_count: Option<u64>,
-    /// Hides only events that are older than the newest event in the snapshot of this name. With
-    /// neither an age nor a count, hides all of these.
+    /// Expires only events that precede the newest event in the snapshot with this name. Without
+    /// `max_age` and `max_count`, all such events expire.
     pub behind_snapshot: Option<String>,
 }
 
-/// An event that is to be hidden.
+/// Identifies an event that is about to expire, or was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
     /// Its position.
@@ -66,25 +68,26 @@ pub struct Found {
     pub version: u64,
 }
 
-/// The events from which a state of an entity would be made again.
+/// The events that would be needed to rebuild a state of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NeededEvents {
     /// The entity.
     pub entity: String,
-    /// Their versions.
+    /// The range of versions that the state covers.
     pub versions: Range<u64>,
     /// Which of these the state needs.
     pub needs: StateNeeds,
 }
 
-/// The application of a rule, in steps. Hidden events of an entity precede two bounds, so few things
-/// have to be remembered.
+/// One run of a retention rule, performed in steps. An entity's expiring events lie before two
+/// bounds, one from the count limit and one from the snapshot, so little has to be cached per
+/// entity.
 #[derive(Debug)]
 pub struct Expiry {
     store: Arc<RawStore>,
     state: Arc<StateSlot>,
     rule: Retention,
-    /// Events that the rule is about.
+    /// Selects the events to which the rule applies.
     filters: Vec<Filter>,
     /// The next position to check, and the end of the search.
     next: u64,
@@ -93,18 +96,18 @@ pub struct Expiry {
     recorded_end: u64,
     /// Clocks below this time in nanoseconds are too old.
     clock_end: u64,
-    /// For entities, by their hashes, the position of the oldest event that the count keeps.
-    counted: HashMap<[u64; 2], u64>,
-    /// For entities, by their hashes, the position before which a snapshot has everything.
-    contained: HashMap<[u64; 2], u64>,
-    /// Events that somebody has hidden or shown again, with the recorded time of that. The first set
-    /// has those of all earlier times too.
+    /// By entity hash, the position of the oldest event that `max_count` keeps.
+    count_bounds: HashMap<[u64; 2], u64>,
+    /// By entity hash, the position before which the snapshot covers all events.
+    snapshot_bounds: HashMap<[u64; 2], u64>,
+    /// The recorded time and the events of each delete, redact and undelete, oldest first. The
+    /// first entry also holds all older decisions that were merged into it.
     decisions: Vec<(u64, Positions)>,
-    /// The number of these decisions.
+    /// The deletion epoch at which `decisions` was read.
     decision_count: u64,
-    /// Events that are to be hidden.
-    found: Vec<u64>,
-    /// The copy of a node on which that was decided.
+    /// The positions of the candidates, in ascending order.
+    candidates: Vec<u64>,
+    /// On a node, the state of the store that the search saw.
     precondition: Precondition,
     rule_changes: u64,
     /// On a node, the entities that got an encrypted snapshot since [`Expiry::encrypted_snapshots`].
@@ -139,22 +142,22 @@ impl Expiry {
             end: if ends_early { recorded_end } else { store.watermark() },
             recorded_end,
             clock_end,
-            counted: HashMap::new(),
-            contained: HashMap::new(),
+            count_bounds: HashMap::new(),
+            snapshot_bounds: HashMap::new(),
             decisions: Vec::new(),
             decision_count: 0,
-            found: Vec::new(),
+            candidates: Vec::new(),
             precondition: store.precondition(),
             rule_changes: store.node.rule_changes.load(Ordering::Acquire),
             newly_encrypted: Arc::default(),
             rule,
         };
-        expiry.renew_decisions()?;
+        expiry.reload_decisions()?;
         Ok(expiry)
     }
 
-    /// Hides events for good, because a rule does not keep them. Returns the number of those that readers
-    /// saw.
+    /// Commits the tombstone that expires `positions`. Returns how many of these events were
+    /// visible.
     fn expire(&mut self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
         let store = &self.store;
         let _one_at_a_time = store.lock_deletions();
@@ -176,33 +179,34 @@ impl Expiry {
         Ok(events)
     }
 
-    /// Learns what somebody has hidden or shown again. Returns whether that is more than before.
-    fn renew_decisions(&mut self) -> Result<bool> {
+    /// Reloads `decisions` if the deletion epoch has changed, and returns whether it did.
+    fn reload_decisions(&mut self) -> Result<bool> {
         let count = self.store.deletion_epoch();
         if self.rule.behind_snapshot.is_none() || count == self.decision_count {
             return Ok(false);
         }
         self.decisions = self.store.with_view(decisions)?;
         self.decision_count = count;
-        self.contained.clear();
+        self.snapshot_bounds.clear();
         Ok(true)
     }
 
-    /// Does a step of the search. Returns `None` while it goes on, and then the number of events that wait to
-    /// be hidden. It is 0 at the end. There are several such times if there are very many events.
+    /// Runs one step of the search. Returns `None` if more steps are needed, and otherwise the
+    /// number of candidates. A large expiry takes several rounds of searching and hiding, and 0
+    /// means that the run is complete.
     pub fn search(&mut self) -> Result<Option<u64>> {
         self.precondition = self.store.precondition();
         if self.rule_changes != self.store.node.rule_changes.load(Ordering::Acquire) {
             return Err(Error::Outdated);
         }
         if self.next < self.end {
-            self.look()?;
+            self.scan_step()?;
         }
-        let is_enough = self.next >= self.end || self.found.len() + STEP_EVENTS > COMMIT_EVENTS;
-        Ok(is_enough.then_some(self.found.len() as u64))
+        let is_enough = self.next >= self.end || self.candidates.len() + STEP_EVENTS > COMMIT_EVENTS;
+        Ok(is_enough.then_some(self.candidates.len() as u64))
     }
 
-    /// The newest of the waiting events that a query matches.
+    /// The newest candidate that matches `query`.
     pub fn newest(&self, query: &ReadSpec) -> Result<Option<Found>> {
         let Some(position) = self.matching(query)?.iter().last() else { return Ok(None) };
         self.store.with_view(|view| {
@@ -213,14 +217,14 @@ impl Expiry {
         })
     }
 
-    /// Leaves the waiting events that a query matches to the next application of the rule.
+    /// Spares the candidates that match `query` until the rule's next run.
     pub fn spare(&mut self, query: &ReadSpec) -> Result<()> {
         let spared = self.matching(query)?;
-        self.found.retain(|position| !spared.contains(*position));
+        self.candidates.retain(|position| !spared.contains(*position));
         Ok(())
     }
 
-    /// The names of the encrypted snapshots that the entities of the waiting events may have.
+    /// The names of the encrypted snapshots that the candidates' entities may have.
     pub fn encrypted_snapshots(&mut self) -> Result<Vec<String>> {
         *self.store.node.newly_encrypted.lock() = Arc::downgrade(&self.newly_encrypted);
         let state = StateLog::new(&self.store, &self.state);
@@ -228,9 +232,9 @@ impl Expiry {
             return Ok(Vec::new());
         }
         let mut names = BTreeSet::new();
-        for step in self.found.chunks(STEP_EVENTS) {
+        for step in self.candidates.chunks(STEP_EVENTS) {
             let entities = self.store.with_view(|view| {
-                // Some may have been hidden and purged while they waited.
+                // A candidate may have been deleted and purged since the search found it.
                 let entity = |position: &u64| {
                     view.with_record_left(*position, |segment, record| {
                         Ok(segment.string(record.entity)?.into_owned())
@@ -243,20 +247,20 @@ impl Expiry {
         Ok(names.into_iter().collect())
     }
 
-    /// Leaves the waiting events that some states need to the next application of the rule. Reports for each state
-    /// whether there were any.
+    /// Spares the candidates that `states` need until the rule's next run. Returns for each state
+    /// whether it needed any.
     pub fn spare_needed(&mut self, states: &[NeededEvents]) -> Result<Vec<bool>> {
         let needed = states.iter().map(|state| self.needed(state)).collect::<Result<Vec<_>>>()?;
         let spared: HashSet<&u64> = needed.iter().flatten().collect();
-        self.found.retain(|position| !spared.contains(position));
+        self.candidates.retain(|position| !spared.contains(position));
         Ok(needed.iter().map(|events| !events.is_empty()).collect())
     }
 
-    /// The waiting events that a state would miss.
+    /// The candidates that a state needs.
     fn needed(&self, NeededEvents { entity, versions, needs }: &NeededEvents) -> Result<Vec<u64>> {
         let own = self.store.read(ReadSpec::new(Subject::Stream(entity.clone())))?;
         let own = own.visible_positions()?.into_iter();
-        let waiting = Positions::from_sorted(own.filter(|at| self.found.binary_search(at).is_ok()));
+        let waiting = Positions::from_sorted(own.filter(|at| self.candidates.binary_search(at).is_ok()));
         let is_needed = |view: &View, position: u64| {
             view.with_record_left(position, |segment, record| {
                 let fact = segment.string(record.fact)?;
@@ -265,8 +269,8 @@ impl Expiry {
             })
         };
         let mut needed = Vec::new();
-        for (takes, events) in self.divided(waiting)? {
-            if needs.concern(&self.hider(takes)) {
+        for (expired_facts, events) in self.split_by_facts(waiting)? {
+            if needs.may_need(&self.expiry_rule(expired_facts)) {
                 needed.extend(self.store.with_view(|view| {
                     let checked = events
                         .iter()
@@ -281,69 +285,71 @@ impl Expiry {
     fn matching(&self, query: &ReadSpec) -> Result<Positions> {
         let Subject::Query(filters) = &query.subject else { return Ok(Positions::default()) };
         let Range { start, end } = query.positions();
-        let within = self.found.iter().copied().filter(|position| (start..end).contains(position));
+        let within = self.candidates.iter().copied().filter(|position| (start..end).contains(position));
         let within = Positions::from_sorted(within);
         self.store.with_view(|view| matching(view, filters, &within))
     }
 
-    /// Hides the waiting events. Returns the number of those that readers saw. They are hidden in one commit,
-    /// or in two if only some of the rule's filters name facts.
+    /// Expires the candidates, and returns how many of them were visible. This takes one commit, or
+    /// two if only some of the rule's filters name facts.
     pub fn hide(&mut self) -> Result<u64> {
-        let mut found = std::mem::take(&mut self.found);
+        let mut candidates = std::mem::take(&mut self.candidates);
         self.precondition.tombstone_count = self.store.precondition().tombstone_count;
-        // A deletion may have outdated snapshots while events were found, or while they waited.
-        if self.renew_decisions()? {
-            found = self.those_hidden(&found)?;
+        // A deletion may have invalidated snapshots since the search began.
+        if self.reload_decisions()? {
+            candidates = self.select_expiring(&candidates)?;
         }
-        let mut found = Positions::from_sorted(found.into_iter());
-        // Whether their states need these events is decided in the next application.
+        let mut candidates = Positions::from_sorted(candidates.into_iter());
+        // Spare the entities that have just got an encrypted snapshot. The next run checks whether
+        // their states need these events.
         let entities = std::mem::take(&mut *self.newly_encrypted.lock());
-        found.remove(&self.store.events_of(entities, &found)?);
+        candidates.remove(&self.store.events_of(entities, &candidates)?);
         let subject = Subject::Query(self.filters.clone());
         let mut hidden = 0;
-        for (takes, events) in self.divided(found)? {
+        for (expired_facts, events) in self.split_by_facts(candidates)? {
             if !events.is_empty() {
-                let hider = self.hider(takes).text();
-                hidden += self.expire(&subject, &hider, &events)?;
+                let expiry_rule = self.expiry_rule(expired_facts).text();
+                hidden += self.expire(&subject, &expiry_rule, &events)?;
             }
         }
-        // The node stops collecting.
+        // Dropping the shared list stops the node from collecting entities.
         self.newly_encrypted = Arc::default();
         Ok(hidden)
     }
 
-    /// Divides events into those that the rule takes whatever their facts, and those that it takes for their facts.
-    fn divided(&self, found: Positions) -> Result<[(Takes, Positions); 2]> {
+    /// Splits events into those matched by a filter without facts, and those matched only by
+    /// filters that name facts.
+    fn split_by_facts(&self, candidates: Positions) -> Result<[(ExpiredFacts, Positions); 2]> {
         let (whole, named): (Vec<Filter>, Vec<Filter>) =
             self.filters.iter().cloned().partition(|filter| filter.fact.is_none());
         let histories = match (whole.is_empty(), named.is_empty()) {
             (true, _) => Positions::default(),
-            (_, true) => found.clone(),
-            _ => self.store.with_view(|view| matching(view, &whole, &found))?,
+            (_, true) => candidates.clone(),
+            _ => self.store.with_view(|view| matching(view, &whole, &candidates))?,
         };
-        let mut facts = found;
+        let mut facts = candidates;
         facts.remove(&histories);
-        Ok([(Takes::by(&whole), histories), (Takes::by(&named), facts)])
+        Ok([(ExpiredFacts::by(&whole), histories), (ExpiredFacts::by(&named), facts)])
     }
 
-    fn hider(&self, takes: Takes) -> Hider<'_> {
+    fn expiry_rule(&self, expired_facts: ExpiredFacts) -> ExpiryRule<'_> {
         let Retention { name, behind_snapshot, .. } = &self.rule;
-        Hider { name, takes: Some(takes), snapshot: behind_snapshot.as_deref() }
+        ExpiryRule { name, expired_facts: Some(expired_facts), snapshot: behind_snapshot.as_deref() }
     }
 
-    /// Selects the events that the rule hides.
-    fn those_hidden(&mut self, events: &[u64]) -> Result<Vec<u64>> {
+    /// Selects the events that exceed the rule's limits.
+    fn select_expiring(&mut self, events: &[u64]) -> Result<Vec<u64>> {
         let mut hidden = Vec::new();
-        for event in self.store.with_view(|view| looked_up(view, events))? {
-            if self.hides(&event)? {
+        for event in self.store.with_view(|view| load_events(view, events))? {
+            if self.expires(&event)? {
                 hidden.push(event.position);
             }
         }
         Ok(hidden)
     }
 
-    /// Scans the next events.
-    fn look(&mut self) -> Result<()> {
+    /// Scans the next batch of matching events for candidates.
+    fn scan_step(&mut self) -> Result<()> {
         let step = ReadSpec {
             from: Some(self.next),
             as_of: Some(self.end),
@@ -358,34 +364,34 @@ impl Expiry {
             && self.rule.max_count.is_none()
             && self.rule.behind_snapshot.is_none()
         {
-            self.found.extend(events);
+            self.candidates.extend(events);
         } else {
-            let hidden = self.those_hidden(&events)?;
-            self.found.extend(hidden);
+            let hidden = self.select_expiring(&events)?;
+            self.candidates.extend(hidden);
         }
         self.next = next;
         Ok(())
     }
 
-    fn hides(&mut self, event: &Event) -> Result<bool> {
+    fn expires(&mut self, event: &Event) -> Result<bool> {
         let Event { position, entity, time_ns } = event;
         let is_beyond = (self.rule.max_age.is_none() && self.rule.max_count.is_none())
             || *position < self.recorded_end
             || time_ns.is_some_and(|time| time < self.clock_end)
-            || *position < self.first_counted(entity)?;
-        Ok(is_beyond && *position < self.end_contained(entity)?)
+            || *position < self.count_bound(entity)?;
+        Ok(is_beyond && *position < self.snapshot_bound(entity)?)
     }
 
-    /// The position of the oldest event of an entity that the count keeps.
-    fn first_counted(&mut self, entity: &str) -> Result<u64> {
+    /// The position of the entity's oldest event that `max_count` keeps, or 0 if it keeps all.
+    fn count_bound(&mut self, entity: &str) -> Result<u64> {
         let Some(count) = self.rule.max_count else { return Ok(0) };
         let key = self.key(entity);
-        if let Some(first) = self.counted.get(&key) {
+        if let Some(first) = self.count_bounds.get(&key) {
             return Ok(*first);
         }
         let head = self.store.with_view(|view| view.head_of(entity))?;
         if head.is_none_or(|head| head.version < count) {
-            return Ok(remember(&mut self.counted, key, 0));
+            return Ok(cache_bound(&mut self.count_bounds, key, 0));
         }
         let is_its_own = |filter: &&Filter| {
             let patterns = filter.entity.as_ref();
@@ -402,15 +408,15 @@ impl Expiry {
         };
         let newest = self.store.read(newest)?.visible_positions()?;
         let oldest = newest.last().filter(|_| newest.len() as u64 == count);
-        Ok(remember(&mut self.counted, key, oldest.copied().unwrap_or(0)))
+        Ok(cache_bound(&mut self.count_bounds, key, oldest.copied().unwrap_or(0)))
     }
 
-    /// The position before which a snapshot has all events of an entity. The newest event in it stays
-    /// visible, so that the entity keeps its version.
-    fn end_contained(&mut self, entity: &str) -> Result<u64> {
+    /// The position before which the snapshot covers all events of the entity. The snapshot's
+    /// newest event stays visible, so that the entity keeps its version.
+    fn snapshot_bound(&mut self, entity: &str) -> Result<u64> {
         let Some(name) = &self.rule.behind_snapshot else { return Ok(u64::MAX) };
         let key = self.key(entity);
-        if let Some(end) = self.contained.get(&key) {
+        if let Some(end) = self.snapshot_bounds.get(&key) {
             return Ok(*end);
         }
         let name = snapshot_name(entity, name);
@@ -420,11 +426,12 @@ impl Expiry {
             Some(newest) if !self.is_outdated(entity, newest)? => newest,
             _ => 0,
         };
-        Ok(remember(&mut self.contained, key, end))
+        Ok(cache_bound(&mut self.snapshot_bounds, key, end))
     }
 
-    /// Whether somebody may have hidden an event of an entity, or shown it again, since its event at a
-    /// position. A snapshot of that event is then made again, from all events.
+    /// Whether a delete, redact or undelete may have invalidated the snapshot that ends at the
+    /// position `newest`. Such a snapshot has to be rebuilt from all events, so none may expire
+    /// behind it.
     fn is_outdated(&self, entity: &str, newest: u64) -> Result<bool> {
         let time = self.store.with_view(|view| {
             // The age of an event without a record is unknown.
@@ -450,11 +457,11 @@ impl Expiry {
 struct Event {
     position: u64,
     entity: String,
-    /// The time of its clock, if that is one.
+    /// The time in its clock, if the clock is a timestamp.
     time_ns: Option<u64>,
 }
 
-fn looked_up(view: &View, positions: &[u64]) -> Result<Vec<Event>> {
+fn load_events(view: &View, positions: &[u64]) -> Result<Vec<Event>> {
     let event = |position: &u64| {
         view.with_record(*position, |segment, record| {
             let time_ns = record.clock.try_into().map(u64::from_be_bytes).ok();
@@ -466,8 +473,8 @@ fn looked_up(view: &View, positions: &[u64]) -> Result<Vec<Event>> {
     positions.iter().map(event).collect()
 }
 
-/// Remembers a bound, and forgets the others if there are too many.
-fn remember(bounds: &mut HashMap<[u64; 2], u64>, key: [u64; 2], bound: u64) -> u64 {
+/// Caches a bound and returns it. A full cache is cleared first.
+fn cache_bound(bounds: &mut HashMap<[u64; 2], u64>, key: [u64; 2], bound: u64) -> u64 {
     if bounds.len() >= ENTITIES_MAX {
         bounds.clear();
     }
@@ -477,8 +484,8 @@ fn remember(bounds: &mut HashMap<[u64; 2], u64>, key: [u64; 2], bound: u64) -> u
 
 fn decisions(view: &View) -> Result<Vec<(u64, Positions)>> {
     let mut sets: Vec<(u64, Positions)> = Vec::new();
-    for place in view.tombstones().decisions() {
-        let (time, block) = view.tombstone_at(place)?;
+    for address in view.tombstones().decisions() {
+        let (time, block) = view.tombstone_at(address)?;
         sets.push((time, block.positions));
         if sets.len() > DECISIONS_MAX {
             let (_, oldest) = sets.remove(0);

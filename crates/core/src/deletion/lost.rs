@@ -1,4 +1,4 @@
-//! Finds events that the state of a query lacks, because they were lost with damage.
+//! Checks whether a fold over a query would miss events that were lost to damage.
 
 use std::ops::Range;
 
@@ -7,7 +7,8 @@ use crate::error::Result;
 use crate::filter::{Filter, admits};
 use crate::log::View;
 
-/// The stub of a lost event. The fact is empty if fact, scope and tags are unknown, and the entity if nothing is known.
+/// What a repair preserved of a lost event. `fact` is empty if fact, scope and tags are unknown,
+/// and `entity` is empty if nothing is known.
 #[derive(Debug, Default)]
 struct Stub {
     entity: String,
@@ -18,11 +19,12 @@ struct Stub {
 }
 
 impl Stub {
-    /// Whether the known names match. Clock and content are unknown, so they may match. Where names are unknown, a
-    /// filter has to select the entity, or select by no names at all. Otherwise every state would be refused.
+    /// Whether the lost event may have matched `filter`. Its clock and content are unknown, and
+    /// count as matching. If its fact is unknown too, the filter must select its entity or name
+    /// nothing at all. Otherwise one lost event would block every state.
     fn matches(&self, filter: &Filter) -> bool {
         let Filter { entity, fact, scope, tags_any, tags_all, within, .. } = filter;
-        // If the scope is unknown, a limit of entities decides alone.
+        // If the scope is unknown, only a restriction to entities can match.
         let is_within = within.as_ref().is_none_or(|own| {
             own.has_entity(&self.entity)
                 && if self.fact.is_empty() {

@@ -1,14 +1,19 @@
-//! Deletion: computes the tombstone of a deletion or redaction, which says what it hides, and the tombstone
-//! that undoes one.
+//! Deletion, redaction and retention. The log is append-only, so events are removed in two stages:
+//! a tombstone hides them from readers at once, and a later compaction purges them from the files.
+//! This module computes the tombstones, including those that undo a deletion.
 //!
-//! The log keeps the result, as positions. So what is hidden never depends on how a filter is read
-//! later.
+//! A tombstone stores positions instead of a filter, so what it hides never depends on how a later
+//! release interprets that filter.
+//!
+//! A *decision* is the tombstone of a delete, redact or undelete call. The number of decisions is
+//! the deletion epoch. Tombstones of retention rules are not decisions: their events have
+//! *expired*, and snapshots that contain them stay valid.
 
 mod at_risk;
 mod emptied;
 mod expired;
 mod expiry;
-mod hider;
+mod expiry_rule;
 mod lost;
 mod touched;
 mod uncounted;
@@ -28,25 +33,25 @@ use crate::query::{Subject, has_content, has_fields, purged_from_files};
 
 pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
-pub(crate) use emptied::Emptied;
+pub(crate) use emptied::EmptyEntities;
 pub(crate) use expired::newest_needed;
 pub use expiry::{Age, Expiry, Found, NeededEvents, Retention};
-use hider::Hider;
-pub use hider::StateNeeds;
+use expiry_rule::ExpiryRule;
+pub use expiry_rule::StateNeeds;
 pub(crate) use lost::newest_lost;
-pub(crate) use touched::Touched;
+pub(crate) use touched::AffectedEvents;
 pub(crate) use uncounted::count_uncounted;
 
-/// Events between two calls of the pace.
-const PACE_EVENTS: u64 = 1 << 12;
-/// If more than one in 32 of a part's events are looked up, its index yields their entities faster than
-/// their records.
+/// Number of events to process between two cancellation checks.
+const CANCEL_CHECK_EVENTS: u64 = 1 << 12;
+/// If more than one in this many events of a part are looked up, it is faster to get their entities
+/// from the index than from the records.
 const DENSE: u64 = 32;
 
-/// Called between steps of the work. An error ends it.
-pub(crate) type Pace<'a> = &'a dyn Fn() -> Result<()>;
+/// A cancellation check, called between steps of long work. Returning an error aborts the work.
+pub(crate) type CancelCheck<'a> = &'a dyn Fn() -> Result<()>;
 
-/// Fails if a read returns every event. A log without events is a new store.
+/// Rejects a deletion that selects every event. To start afresh, create a new store instead.
 pub(crate) fn refuse_everything(subject: &Subject) -> Result<()> {
     let is_everything = match subject {
         Subject::Query(filters) => filters.is_empty() || filters.iter().any(matches_everything),
@@ -54,7 +59,7 @@ pub(crate) fn refuse_everything(subject: &Subject) -> Result<()> {
         _ => true,
     };
     if is_everything {
-        let reason = "matches every event: say which ones, or remove the store's directory";
+        let reason = "matches every event: narrow the filter, or remove the store's directory";
         return Err(Error::invalid(Argument::Hidden, reason));
     }
     Ok(())
@@ -67,25 +72,25 @@ fn matches_everything(filter: &Filter) -> bool {
         && names.into_iter().flatten().all(|names| names.iter().any(Pattern::matches_all))
 }
 
-/// Decides about removing the events at these positions, which a read of `subject` has found, or a part
-/// of them. Some may be hidden already.
+/// Computes the tombstone that deletes, redacts or expires the events at `positions`, which a read
+/// of `subject` found. Some of them may be hidden already.
 pub(crate) fn remove(
     view: &View,
     subject: &Subject,
     id: [u8; 16],
     removal: Removal,
     positions: Positions,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
 ) -> Result<Tombstone> {
     let positions = match &removal {
-        Removal::Redact(fields) => having(view, fields, &positions, pace)?,
+        Removal::Redact(fields) => having(view, fields, &positions, cancel_check)?,
         _ => positions,
     };
     let mut fresh = positions.clone();
     fresh.remove(&view.tombstones().hidden);
     if let Removal::Redact(fields) = &removal {
         fresh.remove(&view.tombstones().covered(&removal, &fresh));
-        fresh = still_having(view, fields, fresh, pace)?;
+        fresh = still_having(view, fields, fresh, cancel_check)?;
     }
     let after = removal.hides().then(|| view.without(&fresh));
     let mut emptied = Vec::new();
@@ -102,29 +107,31 @@ pub(crate) fn remove(
     match subject {
         Subject::Stream(_) if fresh.is_empty() => {}
         Subject::Stream(entity) => count(entity)?,
-        _ => each_entity(view, &fresh, pace, count)?,
+        _ => each_entity(view, &fresh, cancel_check, count)?,
     }
     emptied.sort_unstable();
     let emptied = Positions::from_sorted(emptied.into_iter());
     let (is_undone, events) = (false, fresh.len());
-    // A rule says the same again after a deletion is taken back.
+    // An expiry need not list events that are already hidden. If their deletion is undone, the rule
+    // expires them the next time it runs.
     let positions = if let Removal::Expire(_) = removal { fresh } else { positions };
     Ok(Tombstone { removal, is_undone, id, events, entities, positions, emptied })
 }
 
-/// The events that have any of these fields. An empty list means payload and metadata.
-/// Events that a retention rule has hidden may have had them if they were purged from the files, and then
-/// snapshots still do.
+/// Selects the events that have any of `fields`. An empty list means payload and metadata.
+///
+/// Events that have expired and been purged are included, because snapshots may still contain their
+/// data.
 fn having(
     view: &View,
     fields: &[Field],
     positions: &Positions,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
 ) -> Result<Positions> {
     let mut having = Vec::new();
     for (nth, position) in (0_u64..).zip(positions.iter()) {
-        if nth.is_multiple_of(PACE_EVENTS) {
-            pace()?;
+        if nth.is_multiple_of(CANCEL_CHECK_EVENTS) {
+            cancel_check()?;
         }
         let is_expired = view.tombstones().is_expired(position);
         let has_any = view.with_record(position, |segment, record| {
@@ -137,7 +144,7 @@ fn having(
         match has_any {
             Ok(false) => {}
             Ok(true) => having.push(position),
-            // A repair may bring its content back.
+            // Redact a damaged event too, because a repair may restore its content.
             Err(Error::Corrupt { .. }) if fields.is_empty() => having.push(position),
             Err(error) => return Err(error),
         }
@@ -145,21 +152,21 @@ fn having(
     Ok(Positions::from_sorted(having.into_iter()))
 }
 
-/// Picks the events of which other redactions leave any of these fields. An empty list means
-/// payload and metadata.
+/// Selects the events that still have any of `fields` after the other redactions. An empty list
+/// means payload and metadata.
 fn still_having(
     view: &View,
     fields: &[Field],
     mut positions: Positions,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
 ) -> Result<Positions> {
     if fields.is_empty() {
         return Ok(positions);
     }
     let mut without = Vec::new();
     for (nth, position) in (0_u64..).zip(positions.common(view.tombstones().redacted()).iter()) {
-        if nth.is_multiple_of(PACE_EVENTS) {
-            pace()?;
+        if nth.is_multiple_of(CANCEL_CHECK_EVENTS) {
+            cancel_check()?;
         }
         let lists = view.tombstones().redactions_of(position);
         let lists: Vec<&[Field]> = lists.filter(|list| *list != fields).collect();
@@ -182,21 +189,22 @@ fn still_having(
     Ok(positions)
 }
 
-/// Decides about taking a removal back: what it has removed is seen again, unless another one of the same
-/// kind covers it. The first `finals` tombstones are never taken back.
-pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> Result<Tombstone> {
+/// Computes the tombstone that undoes the removal `id`. Its events are restored, except for those
+/// that another removal of the same kind covers. The first `finals` tombstones are final and cannot
+/// be undone.
+pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, cancel_check: CancelCheck<'_>) -> Result<Tombstone> {
     let mut own = None;
     let mut undone = HashSet::new();
     let mut others = Vec::new();
-    for (nth, place) in view.tombstones().frames().iter().enumerate().rev() {
-        pace()?;
-        let (_, block) = view.tombstone_at(*place)?;
+    for (nth, address) in view.tombstones().frames().iter().enumerate().rev() {
+        cancel_check()?;
+        let (_, block) = view.tombstone_at(*address)?;
         if block.is_undone {
             undone.insert(block.id);
         } else if let (true, Removal::Expire(rule)) = (block.id == id, &block.removal) {
-            let rule = Hider::parse(rule).name;
+            let rule = ExpiryRule::parse(rule).name;
             let reason = format!(
-                "is what the retention rule '{rule}' has hidden, and that cannot be undone"
+                "names an expiry by the retention rule '{rule}', which cannot be undone"
             );
             return Err(Error::invalid(Argument::DeletionId, reason));
         } else if block.id == id && !undone.contains(&id) {
@@ -206,16 +214,16 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
             }
             own = Some(block);
         } else if !undone.contains(&block.id) {
-            others.push(*place);
+            others.push(*address);
         }
     }
     let Some(Tombstone { removal, mut positions, .. }) = own else {
         let reason = "names no deletion that is in force; deletions() lists them";
         return Err(Error::invalid(Argument::DeletionId, reason));
     };
-    for place in others {
-        pace()?;
-        let (_, other) = view.tombstone_at(place)?;
+    for address in others {
+        cancel_check()?;
+        let (_, other) = view.tombstone_at(address)?;
         if other.removal == removal {
             positions.remove(&other.positions);
         }
@@ -223,7 +231,8 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
     let tombstones = view.tombstones();
     let mut purged = purged_from_files(view, &removal, &positions)?;
     let is_all = purged.len() == positions.len();
-    // Snapshots may have what a retention rule has hidden, whether the files do or not.
+    // Expired events may live on in snapshots, so undoing their deletion matters even after they
+    // were purged.
     purged.remove(&tombstones.expired);
     if !purged.is_empty() && is_all {
         let reason = "names a deletion whose events were removed from the files by compact()";
@@ -233,10 +242,10 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
     let mut seen = positions.clone();
     seen.remove(if removal.hides() { &tombstones.expired } else { &tombstones.hidden });
     if let Removal::Redact(fields) = &removal {
-        seen = still_having(view, fields, seen, pace)?;
+        seen = still_having(view, fields, seen, cancel_check)?;
     }
     let mut entities = 0;
-    each_entity(view, &seen, pace, |_| {
+    each_entity(view, &seen, cancel_check, |_| {
         entities += 1;
         Ok(())
     })?;
@@ -244,37 +253,37 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, pace: Pace<'_>) -> 
     Ok(Tombstone { removal, is_undone: true, id, events, entities, positions, emptied })
 }
 
-/// The deletion in whose commit an event was appended, if it was one.
+/// Returns the tombstone that was committed together with the event at `position`, if any.
 pub(crate) fn deletion_with(view: &View, position: u64) -> Result<Option<Tombstone>> {
-    let place = borrowing(|| {
+    let address = borrowing(|| {
         let (segment, offset, _) = view.frame_at(position)?;
         Ok((segment.header.number, offset as u32))
     })?;
-    let is_known = view.tombstones().frames().binary_search(&place).is_ok();
-    is_known.then(|| view.tombstone_at(place).map(|(_, block)| block)).transpose()
+    let is_known = view.tombstones().frames().binary_search(&address).is_ok();
+    is_known.then(|| view.tombstone_at(address).map(|(_, block)| block)).transpose()
 }
 
-/// Whether somebody has hidden other parts of these events than after the first `since` decisions. What
-/// was taken back since is as before. What retention rules hide does not count.
+/// Whether deletions or redactions have changed any of `events` since the deletion epoch `since`.
+/// Expiry does not count, and neither does a deletion that was made and undone since then.
 pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> Result<bool> {
-    let places: Vec<_> = view.tombstones().decisions().collect();
-    let parts = usize::try_from(since).ok().and_then(|since| places.split_at_checked(since));
-    // Otherwise the log is older than who asks.
+    let addresses: Vec<_> = view.tombstones().decisions().collect();
+    let parts = usize::try_from(since).ok().and_then(|since| addresses.split_at_checked(since));
+    // If the caller's epoch is ahead of the log, assume a change.
     let Some((older, newer)) = parts else { return Ok(true) };
     let mut touched = Positions::default();
-    for place in newer {
-        touched.add(&view.tombstone_at(*place)?.1.positions);
+    for address in newer {
+        touched.add(&view.tombstone_at(*address)?.1.positions);
     }
     if !touched.overlaps(events) {
         return Ok(false);
     }
     let mut before = TombstoneSet::default();
-    for place in older {
-        before.apply(&view.tombstone_at(*place)?.1, *place);
+    for address in older {
+        before.apply(&view.tombstone_at(*address)?.1, *address);
     }
     let mut after = before.clone();
-    for place in newer {
-        after.apply(&view.tombstone_at(*place)?.1, *place);
+    for address in newer {
+        after.apply(&view.tombstone_at(*address)?.1, *address);
     }
     Ok(events.iter().any(|position| !after.leaves_the_same(&before, position)))
 }
@@ -283,7 +292,7 @@ pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> R
 fn each_entity(
     view: &View,
     positions: &Positions,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
     mut each: impl FnMut(&str) -> Result<()>,
 ) -> Result<()> {
     let mut seen = HashSet::new();
@@ -301,7 +310,7 @@ fn each_entity(
         match part {
             _ if own.is_empty() => {}
             Part::File(index) if own.len() * DENSE > count => {
-                pace()?;
+                cancel_check()?;
                 borrowing(|| {
                     index.each_history(|name, _, locals, _| {
                         let is_own = locals.iter().any(|local| own.contains(*local));
@@ -309,7 +318,7 @@ fn each_entity(
                     })
                 })?;
             }
-            _ => each_name(part, &own, pace, &mut once)?,
+            _ => each_name(part, &own, cancel_check, &mut once)?,
         }
     }
     if found == positions.len() {
@@ -319,17 +328,17 @@ fn each_entity(
     Err(view.hole_error(lost.unwrap_or_default()))
 }
 
-/// Calls `each` with the names of the entities of some events of a part. A name may come several times.
+/// Calls `each` with the entity names of the events `locals` of a part. A name may be repeated.
 fn each_name(
     part: &Part,
     locals: &RoaringBitmap,
-    pace: Pace<'_>,
+    cancel_check: CancelCheck<'_>,
     mut each: impl FnMut(&str) -> Result<()>,
 ) -> Result<()> {
     let mut definitions = HashSet::new();
     for (nth, local) in (0_u64..).zip(locals) {
-        if nth.is_multiple_of(PACE_EVENTS) {
-            pace()?;
+        if nth.is_multiple_of(CANCEL_CHECK_EVENTS) {
+            cancel_check()?;
         }
         borrowing(|| {
             if part.segment().may_be_cold() {

@@ -1,5 +1,5 @@
-//! The events that the decisions of a log concern, as far as somebody has asked. They show at once
-//! that a state of other events is as it was.
+//! Caches the positions that deletions, redactions and undeletes have affected. A saved state that
+//! covers none of them is still valid, which can then be confirmed without replaying tombstones.
 
 use std::ops::Range;
 
@@ -7,17 +7,17 @@ use crate::error::Result;
 use crate::log::View;
 use crate::positions::Positions;
 
-/// The events that some successive decisions concern.
+/// The events affected by a range of consecutive decisions.
 #[derive(Debug, Default)]
-pub(crate) struct Touched {
-    /// The numbers of these decisions.
+pub(crate) struct AffectedEvents {
+    /// The range of decisions that `events` covers.
     decisions: Range<usize>,
     events: Positions,
 }
 
-impl Touched {
-    /// Events that have all that decisions from a number on concern, and perhaps more. `None` if the log is
-    /// older than who asks. Reads each decision once.
+impl AffectedEvents {
+    /// Returns a superset of the events affected since the deletion epoch `since`, or `None` if
+    /// that epoch is ahead of the log. Each decision is read only once.
     pub(crate) fn since(&mut self, view: &View, since: usize) -> Result<Option<&Positions>> {
         let tombstones = view.tombstones();
         let count = tombstones.decision_count();
@@ -31,8 +31,8 @@ impl Touched {
         let wanted = since.min(start)..count.max(end);
         if wanted != self.decisions {
             let new = tombstones.decisions().enumerate().skip(wanted.start);
-            for (_, place) in new.filter(|(number, _)| !(start..end).contains(number)) {
-                self.events.add(&view.tombstone_at(place)?.1.positions);
+            for (_, address) in new.filter(|(number, _)| !(start..end).contains(number)) {
+                self.events.add(&view.tombstone_at(address)?.1.positions);
             }
             self.decisions = wanted;
         }

@@ -1,6 +1,6 @@
-//! Entities that indexes fail to count. An index counts an entity at its first event, which keeps its record
-//! in every compaction. But that record can be lost with damage, and if the events after it have no records,
-//! a repair cannot determine its entity.
+//! Counts the entities that the indexes miss. An index counts an entity at its first event, whose
+//! record survives every compaction. Damage can still destroy that record, and if the following
+//! events were purged, a repair cannot tell which entity it belonged to.
 
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};
@@ -39,7 +39,7 @@ fn is_uncounted(view: &View, part: &Part, entity: &str) -> Result<bool> {
     let Some(entry) = part.entity(entity)?.filter(EntityEntry::continues) else { return Ok(false) };
     let follows_no_record = match (entry.previous, part.posting(&entry, 0)?) {
         (Some(position), _) => view.purge_stub(position)?.is_some(),
-        // A stub that follows nothing is counted as a first event.
+        // The index already counts a stub without a predecessor as a first event.
         (None, Some(first)) => outline_of(part, first)?.back > 0,
         (None, None) => false,
     };

@@ -3,7 +3,7 @@
 /// The number that represents the MANIFEST in [`Damage::segment`]. Segments count from 1.
 pub(crate) const MANIFEST: u64 = 0;
 
-/// A damaged stretch of the log. The engine never cuts one off, and never skips one in silence.
+/// A damaged range of the log. The engine never truncates or silently skips one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     /// Number of the segment; 0 is the MANIFEST.
@@ -21,12 +21,13 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Whether the bytes match their CRC but not their MAC, which no accident brings about.
+    /// Whether the bytes match their CRC but not their MAC, which does not happen by accident.
     pub fn is_tampered(&self) -> bool {
         self.reason.contains("its CRC but not its MAC")
     }
 
-    /// Whether it is of an intact record that refers to a damaged string. The string's frame is reported too.
+    /// Whether this is an intact record that refers to a damaged string. The string's frame is
+    /// reported too.
     pub(crate) fn is_of_string(&self) -> bool {
         self.positions.is_some() && self.reason.starts_with("a string")
     }

@@ -1,6 +1,7 @@
-//! Every error of the engine, as data.
-//! [`Error::code`] is the stable contract: the text of a message may change, a code never does. A
-//! retired code is never used again.
+//! The engine's errors. They carry structured data, so that bindings can expose it as fields.
+//!
+//! [`Error::code`] is the stable contract: the text of a message may change, but a code never does.
+//! A retired code is never reused.
 
 mod argument;
 mod damage;
@@ -18,7 +19,7 @@ pub(crate) use damage::MANIFEST;
 use damage::describe_damage;
 pub use remedy::Remedy;
 pub(crate) use remedy::{NEWER_WRITER, NO_STORE, ON_NETWORK, OPENED_FOR_READING};
-use system::{PASSING, advice, errno_name};
+use system::{TRANSIENT, advice, errno_name};
 
 /// The version that an append expects an entity to have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +143,7 @@ pub enum Error {
     /// entities have events with the same ids.
     #[error(
         "{} of {} events {} stored already{}: their entities have these ids, first that of events[{index}], \
-         {} in '{entity}'; nothing was written: append only those that are not, or give new events new ids",
+         {} in '{entity}'; nothing was written: append only those that are not, or use new ids for new events",
         stored.iter().filter(|stored| **stored).count(),
         stored.len(),
         if stored.iter().filter(|stored| **stored).count() == 1 { "is" } else { "are" },
@@ -169,7 +170,7 @@ pub enum Error {
     InvalidArgument {
         /// The argument.
         argument: Argument,
-        /// The fault, and a valid value.
+        /// What is wrong with it, and what would be valid.
         reason: String,
     },
     /// An argument is larger than its limit.
@@ -190,7 +191,7 @@ pub enum Error {
         head.map_or_else(|| "none".to_owned(), |head| format!("at position {head}")),
         condition.map_or_else(String::new, |nth| format!(
             "; the append condition {nth} is of another log, or this one has lost its end: read again and \
-             decide anew"
+             retry"
         ))
     )]
     PositionAhead {
@@ -229,7 +230,7 @@ pub enum Error {
     /// The keys do not fit the store.
     #[error("{detail}")]
     Key {
-        /// In which way.
+        /// The kind of mismatch.
         reason: KeyFault,
         /// What was found, and what to do.
         detail: String,
@@ -249,7 +250,7 @@ pub enum Error {
     Format {
         /// The file or directory with the wrong format.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// Too many bytes are waiting for the writer.
@@ -292,7 +293,7 @@ pub enum Error {
     /// The store was opened read-only, or is damaged.
     #[error("the store is read-only: {reason}")]
     ReadOnly {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// A value may have been in a state log that is missing, damaged or of another log.
@@ -313,7 +314,7 @@ pub enum Error {
     /// A node and its journal do not fit together.
     #[error("{reason}")]
     Journal {
-        /// In which way.
+        /// The kind of mismatch.
         fault: JournalFault,
         /// What was found.
         reason: String,
@@ -321,12 +322,13 @@ pub enum Error {
     /// A cold segment cannot be read, or the bucket belongs to another writer or history.
     #[error("{message}")]
     Bucket {
-        /// Why.
+        /// The cause.
         fault: BucketFault,
         /// What has happened, and what to do.
         message: String,
     },
-    /// Another node has changed what a decision depends on. The caller decides again.
+    /// Another node changed the state that a command was prepared on. The caller should prepare it
+    /// again.
     #[error("another node has changed what this was decided on")]
     Outdated,
     /// An error of another node, or of the journal, as the caller has described it.
@@ -335,7 +337,7 @@ pub enum Error {
     /// The store is closed.
     #[error("the store is closed")]
     Closed,
-    /// The caller gave up the work while it ran.
+    /// The caller cancelled the work.
     #[error("the operation was aborted; nothing was changed")]
     Cancelled,
     /// An index file does not match its checksums. The error never leaves the engine, which builds
@@ -403,9 +405,9 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later, because the cause passes or somebody removes it
-    /// outside of the program. After any other error, the program has to read again, open the store
-    /// again, or correct the call.
+    /// Whether the same call may succeed later, because the cause is transient or can be fixed
+    /// outside the program. After any other error, the program has to read again, reopen the store,
+    /// or correct the call.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Locked { .. }
@@ -418,7 +420,7 @@ impl Error {
             Self::PositionAhead { condition, .. } => condition.is_none(),
             // A writer may make the store at any time.
             Self::Format { reason, .. } => reason == NO_STORE,
-            Self::Io { errno, .. } => PASSING.contains(&errno.as_str()),
+            Self::Io { errno, .. } => TRANSIENT.contains(&errno.as_str()),
             _ => false,
         }
     }
@@ -459,7 +461,7 @@ impl Error {
 
     /// The error of a writer or a repair without keys that meets a protected store.
     pub(crate) fn no_keys(directory: &Path) -> Self {
-        let detail = "the store is protected: give its keys to change it; without them it can only be opened for reading";
+        let detail = "the store is protected: pass its keys to change it; without them it can only be opened for reading";
         Self::key(KeyFault::Missing, directory, detail)
     }
 
@@ -468,7 +470,7 @@ impl Error {
         Self::Io { path: path.to_owned(), errno: "ENOENT".to_owned(), message: NO_STORE.to_owned() }
     }
 
-    /// Somebody has copied files over those of an open store.
+    /// The error for an open store whose files were overwritten by a copy.
     pub(crate) fn copied_over(path: &Path) -> Self {
         let message = "another state of the store was copied over it while it was open: close it and open it again";
         Self::Io { path: path.to_owned(), errno: "ESTALE".to_owned(), message: message.to_owned() }

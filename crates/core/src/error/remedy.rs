@@ -1,5 +1,4 @@
-//! Ways out of errors for the caller, as data. The bindings say it in the words of their
-//! interface.
+//! Suggested remedies for errors, as data. Each binding words them in terms of its own API.
 
 use super::{Error, JournalFault, MANIFEST};
 
@@ -12,7 +11,7 @@ pub(crate) const NEWER_WRITER: &str = "it has features of a newer version";
 /// The beginning of the reason for refusing a directory on another machine.
 pub(crate) const ON_NETWORK: &str = "it is on a network file system";
 
-/// A way out of an error by calling the engine in another way.
+/// A different way of calling the engine that avoids an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Remedy {
     /// Open the store for writing.
@@ -34,7 +33,7 @@ pub enum Remedy {
 }
 
 impl Error {
-    /// The way out of the error, if the message alone does not explain it.
+    /// The remedy for the error, if the message alone does not explain it.
     pub fn remedy(&self) -> Option<Remedy> {
         match self {
             Self::Locked { repairing: true, .. } => None,

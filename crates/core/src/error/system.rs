@@ -2,9 +2,9 @@
 
 use std::io;
 
-/// Errors whose cause may pass: shortages, interruptions, and permissions, directories or volumes that
-/// somebody can restore.
-pub(super) const PASSING: [&str; 12] = [
+/// Errors that may be transient: shortages, interruptions, and permissions, directories or volumes
+/// that an operator can restore.
+pub(super) const TRANSIENT: [&str; 12] = [
     "EACCES",
     "EAGAIN",
     "EBUSY",

@@ -1,6 +1,7 @@
-//! The raw store: one log, with its writer or a tailer that follows a writer elsewhere.
+//! The raw store: one log, with either its writer or a tailer that follows a writer elsewhere.
 //!
-//! Compaction, backups, retention, repair and the state log are built on it, and it knows none of them.
+//! The event log and the state log are both raw stores. Compaction, backups, retention and repair
+//! are built on this layer, which depends on none of them.
 
 mod indexes;
 mod inner;
@@ -12,7 +13,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::change::{Command, Commit, FencingToken, NodePart, Precondition};
+use crate::change::{Command, Commit, FencingToken, ReplicationState, Precondition};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::filter::{Filter, Pattern};
@@ -30,7 +31,7 @@ use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tailer::Tailer;
 use crate::writer::{Waiter, Writer};
 
-/// Figures of a store.
+/// Statistics of a store.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StoreStats {
     /// Visible events.
@@ -67,7 +68,7 @@ enum Threads {
     Ended,
 }
 
-/// An open log. Methods without a comment do what those of the same name in `Store` say.
+/// An open log. Undocumented methods behave like the `Store` methods of the same name.
 #[derive(Debug)]
 pub(crate) struct RawStore {
     pub(crate) shared: Arc<Shared>,
@@ -80,7 +81,7 @@ pub(crate) struct RawStore {
     tombstone: Mutex<()>,
     deletion_copy: Mutex<DeletionCopy>,
     pub(crate) recovery: Recovery,
-    pub(crate) node: NodePart,
+    pub(crate) node: ReplicationState,
 }
 
 impl RawStore {
@@ -199,7 +200,7 @@ impl RawStore {
         Ok(Read::new(Arc::clone(&self.shared), self.tailer.clone(), spec))
     }
 
-    /// Those of some events that belong to any of some entities.
+    /// Selects the `events` that belong to any of `entities`.
     pub(crate) fn events_of(&self, entities: Vec<String>, events: &Positions) -> Result<Positions> {
         if entities.is_empty() {
             return Ok(Positions::default());
@@ -248,8 +249,8 @@ impl RawStore {
         self.shared.layout().tombstones.expiry_count()
     }
 
-    /// Commits a tombstone, together with a packed append. A node fails with [`Error::Outdated`] if its copy is
-    /// no longer as `precondition` and `fencing_tokens` say.
+    /// Commits a tombstone together with a packed append. A node fails with [`Error::Outdated`] if
+    /// `precondition` or a fencing token no longer holds.
     pub(crate) fn commit(
         &self,
         append: Vec<u8>,
@@ -278,7 +279,7 @@ impl RawStore {
         Ok(receipt)
     }
 
-    /// Whether all that is written goes through a journal.
+    /// Whether all writes go through a journal.
     pub(crate) fn is_node(&self) -> bool {
         self.writer.as_ref().is_some_and(|writer| writer.backlog().is_some())
     }
@@ -300,7 +301,7 @@ impl RawStore {
         waiter.wait()
     }
 
-    /// Writes what a node has decided.
+    /// Writes a replicated commit to the log.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
         self.working_writer()?.ok_or(Error::Closed)?.apply(commit)?;
         if commit.tombstone.is_some() {
@@ -309,7 +310,7 @@ impl RawStore {
         Ok(())
     }
 
-    /// Fails all that waits for a journal, because the store closes.
+    /// Fails all work that is waiting for the journal, because the store is closing.
     pub(crate) fn close_backlog(&self) {
         if let Some(backlog) = self.writer.as_ref().and_then(|writer| writer.backlog()) {
             backlog.close();
@@ -329,7 +330,7 @@ impl RawStore {
         }
     }
 
-    /// Figures of a view. Entities count even if all their events are hidden.
+    /// Statistics of a view. Entities count even if all their events are hidden.
     pub(crate) fn stats_of(&self, view: &View) -> Result<StoreStats> {
         let (pending_appends, pending_bytes) =
             self.writer.as_ref().map_or((0, 0), |writer| writer.pending());
@@ -355,12 +356,12 @@ impl RawStore {
         })
     }
 
-    /// Figures of a log that hides no events.
+    /// Statistics of a log without deletions, such as the state log.
     pub(crate) fn stats(&self) -> Result<StoreStats> {
         self.with_view(|view| self.stats_of(view))
     }
 
-    /// Keeps other deletions waiting. A deletion counts what only it may hide.
+    /// Serialises deletions, so that each counts exactly the events that it hides.
     pub(crate) fn lock_deletions(&self) -> MutexGuard<'_, ()> {
         self.tombstone.lock()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::RawStore;
-use crate::change::NodePart;
+use crate::change::ReplicationState;
 use crate::error::{AtPath, Error, JournalFault, NEWER_WRITER, NO_STORE, Result};
 use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
@@ -21,10 +21,10 @@ use crate::recovery::{self, LOCK, Lock, Recovered, Recovery};
 use crate::tailer::Tailer;
 use crate::writer::Writer;
 
-/// Most tries of a read-only opening that meets a writer in the middle of a rotation.
+/// Maximum attempts to open read-only while a writer is rotating segments.
 const OPEN_TRIES: usize = 20;
 
-/// Work on a log that is intact and open for writing, before any of its threads runs.
+/// A hook that runs on an intact, writable log before its threads start.
 type Prepare = fn(&RawStore) -> Result<()>;
 
 impl RawStore {
@@ -45,7 +45,8 @@ impl RawStore {
             return Self::open_reader(&fs, &host, &directory, &options, &watch);
         }
         let manifest = recovery::survey(&*fs, &directory)?;
-        // Keys that do not fit change no file, not even the lock. Other errors come again under the lock.
+        // Reject wrong keys before changing any file, even the lock. Other errors recur under the
+        // lock.
         if let Some(manifest) = &manifest
             && let Err(error @ Error::Key { .. }) =
                 recovery::admit(&*fs, &directory, manifest, &options)
@@ -140,7 +141,7 @@ impl RawStore {
         let maintenance =
             MaintenanceThread::new(Arc::clone(shared), Arc::clone(&durable), manifest, spare);
         let writer = Writer::new(shared, Arc::new(maintenance), durable, page, recovered)?;
-        // A repair may have made the manifest anew.
+        // A repair may have recreated the manifest without its feature bits.
         writer.note_features(self.shared.layout().features())?;
         self.writer = Some(Arc::new(writer));
         *self.deletion_copy.lock() = DeletionCopy::open(&self.shared);
@@ -164,7 +165,7 @@ impl RawStore {
             let manifest = recovery::survey(&**fs, directory).ok().flatten();
             let listed = manifest.map(|manifest| manifest.generation);
             if generation.replace(listed) != Some(listed) {
-                // A compaction goes on beside it.
+                // The manifest changed, so a compaction is making progress. Restart the count.
                 tries = 1;
             }
             let had_writer = fs.may_have_writer();
@@ -181,7 +182,7 @@ impl RawStore {
         }
     }
 
-    /// Fails for a damaged store that was opened with keys. Reads could miss what the damage has taken.
+    /// Fails if a damaged store was opened with keys, because reads could silently miss events.
     fn unless_closed_by_damage(self) -> Result<Self> {
         if self.shared.is_damaged() && self.shared.fails_closed() {
             return Err(Error::Corrupt { damage: self.damage() });
@@ -249,7 +250,7 @@ impl RawStore {
             tombstone: Mutex::default(),
             deletion_copy: Mutex::default(),
             recovery,
-            node: NodePart::default(),
+            node: ReplicationState::default(),
         }
     }
 }

@@ -38,15 +38,16 @@ fn applied_index_value(extent: Extent, saved: &[u8]) -> StateValue<'_> {
     StateValue { kind: StateKind::Node, name: APPLIED_INDEX, value, depends_on }
 }
 
-/// Whether it depends on a value what a retention rule may hide.
+/// Whether a value affects what retention rules may expire.
 fn concerns_rules(one: &StateValue<'_>) -> bool {
     matches!(one.kind, StateKind::Retention | StateKind::Model)
         || one.kind == StateKind::Snapshot && one.value.is_none()
 }
 
 impl Node<'_> {
-    /// The applied index that was saved last, from which the node goes on. The copy may have later changes
-    /// too, which are applied again. `None` if there is none, or it was lost with events or values.
+    /// Returns the last saved applied index, from which the node resumes. The store may already
+    /// have later changes, which are safe to apply again. Returns `None` if there is no index, or
+    /// events or values were lost.
     pub fn resume(self) -> Result<Option<Vec<u8>>> {
         let Some(value) = self.state.get(StateKind::Node, APPLIED_INDEX)? else { return Ok(None) };
         let mut reader = Reader::new(&value);
@@ -58,9 +59,9 @@ impl Node<'_> {
         Ok(Some(reader.rest().to_vec()))
     }
 
-    /// Makes the store a node that goes on at an applied index, where the log had an extent. From now on it
-    /// is only written through a journal. If the store `was_empty` there, all its values are about to come
-    /// again.
+    /// Turns the store into a node that starts at `applied_index`, where the log had `extent`. From
+    /// now on, all writes go through the journal. If the store `was_empty` at that point, its
+    /// values are cleared, because the journal will replay them.
     pub fn begin(self, extent: Extent, applied_index: &[u8], was_empty: bool) -> Result<()> {
         self.mark(true)?;
         if was_empty {
@@ -84,11 +85,12 @@ impl Node<'_> {
         Ok(self.state.get(StateKind::Node, COMPLETE)?.is_some())
     }
 
-    /// Applies changes in their order, and passes over what the log has already. `applied_index` is the one after
-    /// them. It is saved with their values if they have any, or if it `is_due`.
+    /// Applies changes in order, skipping commits that the log already has. `applied_index` is the
+    /// index after the last change. It is saved if the changes set values, or if `is_due` is set.
     ///
-    /// Returns the values that the caller has to know of: those of nodes, and those of other nodes that concern
-    /// retention rules. After an error the same changes may be applied again.
+    /// Returns the changed values that the caller must react to: those of the kind `Node`, and
+    /// other nodes' changes that affect retention. After an error, the same changes may be applied
+    /// again.
     pub fn apply(
         self,
         changes: &[&[u8]],
@@ -98,7 +100,7 @@ impl Node<'_> {
     ) -> Result<Vec<ChangedValue>> {
         self.store.check_writable()?;
         let mut applied = self.part.applied.lock();
-        let (mut extent, mut values, mut told) = (*applied, Vec::new(), Vec::new());
+        let (mut extent, mut values, mut reported) = (*applied, Vec::new(), Vec::new());
         let (mut bytes, mut has_values) = (0, false);
         for change in changes {
             let Change { commit, values: own } = Change::decode(change)
@@ -110,18 +112,19 @@ impl Node<'_> {
                 )));
             }
             let own_bytes = bytes_of(own.iter().copied());
-            // A rule may hide events because a snapshot has them.
+            // Write pending values before a tombstone, because an expiry may rely on a snapshot
+            // among them.
             if commit.tombstone.is_some() || bytes + own_bytes > TOGETHER_BYTES {
                 self.write(&std::mem::take(&mut values))?;
                 bytes = 0;
             }
             self.commit(&commit)?;
-            let is_told = |one: &&StateValue<'_>| {
+            let is_reported = |one: &&StateValue<'_>| {
                 one.kind == StateKind::Node || !is_own && concerns_rules(one)
             };
             let value =
                 |one: &StateValue<'_>| ChangedValue { kind: one.kind, name: one.name.to_owned() };
-            told.extend(own.iter().filter(is_told).map(value));
+            reported.extend(own.iter().filter(is_reported).map(value));
             (extent, bytes, has_values) =
                 (commit.end(), bytes + own_bytes, has_values || !own.is_empty());
             values.extend(own);
@@ -136,13 +139,13 @@ impl Node<'_> {
             }
         }
         *applied = extent;
-        if told.iter().any(|one| matches!(one.kind, StateKind::Retention | StateKind::Snapshot)) {
+        if reported.iter().any(|one| matches!(one.kind, StateKind::Retention | StateKind::Snapshot)) {
             self.part.rule_changes.fetch_add(1, Ordering::AcqRel);
         }
-        if told.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {
+        if reported.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {
             self.part.changes.fetch_add(1, Ordering::AcqRel);
         }
-        Ok(told)
+        Ok(reported)
     }
 
     pub(super) fn write(self, values: &[StateValue<'_>]) -> Result<()> {

@@ -1,9 +1,11 @@
-//! Replication: a store as one of several nodes, which agree through a replication log, the journal. The engine
-//! knows neither the journal nor the network. The caller takes a proposed change, appends it to the journal,
-//! and hands in the changes that the journal has.
+//! Replication. The nodes of a cluster must write the same events in the same order, so they agree
+//! on every change through a shared replication log, the journal. The engine has no access to the
+//! journal or the network. The caller takes a proposed change, appends it to the journal, and
+//! passes the journal's changes back to be applied.
 //!
-//! Invariants: nothing but [`Node::apply`] writes events, tombstones or values. An outcome leaves only after
-//! [`Node::keep`]. The saved applied index is never ahead of the log, and the state log is never behind it.
+//! Invariants: only [`Node::apply`] writes events, tombstones or values. An outcome is delivered
+//! only after [`Node::keep`]. The saved applied index is never ahead of the log, and the state log
+//! is never behind it.
 
 mod apply;
 mod propose;
@@ -14,7 +16,7 @@ use std::time::Duration;
 pub use apply::ChangedValue;
 pub use propose::Proposal;
 
-use crate::change::{Command, Extent, FencingToken, NodePart, OwnedValue, Precondition};
+use crate::change::{Command, Extent, FencingToken, ReplicationState, OwnedValue, Precondition};
 use crate::codec::{Reader, put_u64};
 use crate::error::{Error, Result};
 use crate::format::state::{StateKind, StateValue};
@@ -32,17 +34,19 @@ const APPLIED_INDEX: &str = "place";
 const FINAL: &str = "final";
 /// The name of the value that has the id of the last tombstone of a retention rule, which serves as a fencing token.
 const EXPIRY: &str = "expiry";
-/// Bytes of work in one change, unless it is a single piece. So a change mostly fits into one item.
+/// Target size of a change, so that it usually fits into one journal item. A single append or
+/// command may exceed it.
 const CHANGE_BYTES: usize = 800_000;
 
-/// The calls of a node. [`Node::propose`] and [`Node::apply`] wait for the disk, and must not overlap.
+/// A store's replication interface. [`Node::propose`] and [`Node::apply`] block on the disk, and
+/// must not run concurrently.
 #[derive(Debug, Clone, Copy)]
 pub struct Node<'a> {
     store: &'a RawStore,
     state: StateLog<'a>,
     writer: &'a Writer,
     backlog: &'a Backlog,
-    part: &'a NodePart,
+    part: &'a ReplicationState,
 }
 
 impl<'a> Node<'a> {
@@ -72,7 +76,7 @@ impl<'a> Node<'a> {
         self.writer.maintenance().is_node()
     }
 
-    /// Marks the store as a node, so that nobody writes it without a journal, or takes that back.
+    /// Sets or clears the mark that prevents the store from being written without a journal.
     pub fn mark(self, is_node: bool) -> Result<()> {
         self.writer.maintenance().note_node(is_node)
     }
@@ -98,28 +102,29 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Sets the function that is called when work comes. It must not block.
+    /// Sets the callback for newly queued work. It must not block.
     pub fn listen(self, wake: Option<Box<dyn Fn() + Send>>) {
         self.backlog.listen(wake);
     }
 
-    /// The work that waits to be validated, and the number of all that have no outcome yet.
+    /// Returns the counts of work awaiting validation, and the total of work without an outcome.
     pub fn waiting(self) -> (Lanes, usize) {
         self.backlog.count()
     }
 
-    /// Says that the proposal has not become an item. Its work is validated again.
+    /// Reports that the proposal did not reach the journal. Its work is validated again.
     pub fn lose(self) {
         self.backlog.lose();
     }
 
-    /// Says that the proposal was applied, or changes nothing. If the journal has confirmed it, its outcomes leave,
-    /// after those of earlier ones that were not confirmed.
+    /// Reports that the proposal was applied, or changes nothing. If the journal confirmed it, its
+    /// outcomes are delivered, after those of earlier unconfirmed proposals.
     pub fn keep(self, is_confirmed: bool) {
         self.backlog.keep(is_confirmed);
     }
 
-    /// Packs appends that wait, for another node to validate. [`Node::take_back`] has to follow.
+    /// Packs queued appends to forward to another node. The caller must then call
+    /// [`Node::take_back`].
     pub fn lend(self) -> Vec<u8> {
         let shared = self.store.shared();
         let retry_context = RetryContext {
@@ -130,12 +135,13 @@ impl<'a> Node<'a> {
         self.backlog.lend(&retry_context, 4 * CHANGE_BYTES)
     }
 
-    /// Hands on the outcomes that the other node has given. Appends without one wait again.
+    /// Delivers the outcomes of forwarded appends. Appends without an outcome are queued again.
     pub fn take_back(self, outcomes: Vec<(u32, Outcome)>) {
         self.backlog.take_back(outcomes);
     }
 
-    /// Fails the work that has waited for some time: with `unknown` if it may be in the journal.
+    /// Fails work that has waited longer than `after`: with `unknown` if it may be in the journal,
+    /// and otherwise with `not_written`.
     pub fn give_up(self, after: Duration, not_written: &Error, unknown: &Error) {
         self.backlog.give_up(after, not_written, unknown);
     }

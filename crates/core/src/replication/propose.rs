@@ -1,4 +1,4 @@
-//! Proposes the next change, from the appends and commands that wait.
+//! Builds the next proposed change from the queued appends and commands.
 
 use super::{CHANGE_BYTES, EXPIRY, Node};
 use crate::change::{self, Command, FencingToken, OwnedValue, Precondition};
@@ -8,27 +8,27 @@ use crate::format::tombstone::{Removal, Tombstone};
 use crate::outcome::Receipt;
 use crate::writer::{Lanes, Task};
 
-/// A change that this node wants to put.
+/// A change that this node wants to append to the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each says something else of the change")]
 pub struct Proposal {
     /// The change.
     pub change: Vec<u8>,
-    /// The work that has its outcome with it.
+    /// The number of appends and commands whose outcomes it decides.
     pub taken: Lanes,
     /// Whether it changes nothing.
     pub is_empty: bool,
     /// Whether it has events of appends.
     pub has_appends: bool,
-    /// Whether a retention rule hides events with it.
+    /// Whether it expires events.
     pub expires: bool,
     /// Whether an outcome says that events are stored, by this change or an earlier one.
     pub has_receipts: bool,
 }
 
 impl Node<'_> {
-    /// Validates work that waits, as the next change after those that were applied. Nothing of it is
-    /// written, and no outcome leaves. [`Node::keep`] or [`Node::lose`] has to follow.
+    /// Validates queued work as the next change. Nothing is written, and no outcome is delivered.
+    /// The caller must then call [`Node::keep`] or [`Node::lose`].
     pub fn propose(self, most: Lanes) -> Result<Proposal> {
         let (applied, own) = (*self.part.applied.lock(), self.writer.extent().0);
         if applied != own {
@@ -45,7 +45,7 @@ impl Node<'_> {
         }
     }
 
-    /// Returns `None` if some of the work was given up meanwhile.
+    /// Returns `None` if some of the work timed out meanwhile.
     fn try_proposal(self, most: Lanes) -> Result<Option<Proposal>> {
         let (commands, appends) = self.backlog.take(most, CHANGE_BYTES);
         let (mut values, mut outcomes, mut deletion) = (Vec::new(), Vec::new(), None);
@@ -60,7 +60,7 @@ impl Node<'_> {
                     }
                     outcomes.push((*serial, holds.map(|()| Receipt::default())));
                 }
-                // Values of the same change may be what it depends on.
+                // The deletion may depend on values in this change, so it waits for the next one.
                 Task::Command(Command::Delete { .. }) if !values.is_empty() => break,
                 Task::Command(Command::Delete {
                     tombstone,
@@ -122,7 +122,8 @@ impl Node<'_> {
         if precondition.is_none_or(holds) { Ok(()) } else { Err(Error::Outdated) }
     }
 
-    /// Fails if a rule would hide events of an entity that got an encrypted snapshot after the rule had looked.
+    /// Fails if an expiry covers an entity that got an encrypted snapshot after the rule checked
+    /// for those.
     fn check_encrypted_snapshots(self, tombstone: &Tombstone) -> Result<()> {
         let entities = self.part.newly_encrypted.lock().upgrade();
         let (Removal::Expire(_), Some(entities)) = (&tombstone.removal, entities) else {

@@ -1,22 +1,23 @@
-//! Ties the state log to the log, so that an older or foreign copy of `state/` is noticed.
+//! Ties the state log to the event log, to detect an older or foreign copy of `state/`.
 //!
-//! Such a copy passes every MAC, but its retention rules would destroy signed events. So in a protected store each
-//! change of rules has three steps: the log proposes it with an anchor, the state log stores it with that anchor, and
-//! the log confirms it. Rules count only if the log accepts their anchor, which it does after a crash at any step.
+//! Such a copy passes every MAC check, but its retention rules could destroy signed events. So in a
+//! protected store, a change of rules takes three steps: the log proposes an anchor, the state log
+//! stores the change with that anchor, and the log confirms it. Rules apply only if the log accepts
+//! their anchor, which it does after a crash at any step.
 //!
-//! In any store, the log also notes when it drops events that saved states stand in for. A verification then finds
-//! out that an older state log lacks them.
+//! In every store, the log also records when it drops events that only saved states preserve.
+//! Verification can then detect an older state log that lacks those states.
 
 use super::name::is_newest_snapshot;
 use super::state_store::StateStore;
-use super::{Found, StateKind, StateLog, StateValue, loss};
+use super::{StateStatus, StateKind, StateLog, StateValue, loss};
 use crate::change::{COMPLETE, FencingToken, Precondition};
 use crate::error::{Error, Result};
 use crate::format::anchor::{Anchor, AnchorKind, Anchors};
 use crate::host::random_uuid;
 use crate::raw::nothing;
 
-/// Nodes of earlier releases refuse values of a new kind, but keep unknown ones of this.
+/// Nodes of earlier releases reject a new kind of value, but keep unknown names of this kind.
 const KIND: StateKind = StateKind::Node;
 /// The anchor of the last change of rules. It is empty in a state log that has never had a rule.
 const RULES: &str = "anchor/rules";
@@ -62,14 +63,15 @@ impl StateLog<'_> {
         }
     }
 
-    /// Whether the state log is older than the log needs it, or belongs to another history. That of a node is
-    /// neither for long, because its journal has the rest.
+    /// Whether the state log is older than the log requires, or belongs to another history. Never
+    /// true on a node, which catches up from its journal.
     pub(super) fn is_mismatched(self) -> Result<bool> {
         let is_node = self.get(KIND, COMPLETE)?.is_some();
         Ok(!is_node && (!self.has_current_rules()? || self.generations()?.is_behind()))
     }
 
-    /// Makes a mismatched state log that of the log, without the rules that the log does not vouch for.
+    /// Accepts a mismatched state log by re-anchoring it. Rules whose anchor the log rejects are
+    /// removed.
     pub(super) fn accept_mismatch(self) -> Result<()> {
         let (anchors, dropped) = (self.anchors()?, self.rejected_rules()?);
         let (confirmed, states) = (anchors.confirmed, self.states_anchor(anchors.generation));
@@ -84,7 +86,7 @@ impl StateLog<'_> {
 
 /// The anchors of rules.
 impl StateLog<'_> {
-    /// Whether the log vouches for the rules.
+    /// Whether the log accepts the anchor of the stored rules.
     pub(super) fn has_current_rules(self) -> Result<bool> {
         let mut before = self.anchors()?;
         loop {
@@ -97,7 +99,7 @@ impl StateLog<'_> {
         }
     }
 
-    /// The names of the rules if the log does not vouch for them.
+    /// The names of the stored rules if the log rejects their anchor, and otherwise `None`.
     pub(super) fn rejected_rules(self) -> Result<Option<Vec<String>>> {
         if self.has_current_rules()? {
             return Ok(None);
@@ -113,8 +115,8 @@ impl StateLog<'_> {
         }
     }
 
-    /// Whether a state log from before these values could expire events that one with them does not. A snapshot
-    /// releases the events behind it.
+    /// Whether rolling back these values could expire events that would otherwise be kept. That
+    /// includes removing a snapshot, because a snapshot allows the events behind it to expire.
     pub(super) fn needs_anchor(self, values: &[StateValue<'_>]) -> Result<bool> {
         let is_rule = |one: &StateValue<'_>| one.kind == StateKind::Retention;
         let removes_snapshot = |one: &StateValue<'_>| {
@@ -126,7 +128,8 @@ impl StateLog<'_> {
                     && self.may_have(StateKind::Retention, "")?))
     }
 
-    /// Sets values so that no earlier state log counts afterwards. Rules that the log has not vouched for are removed.
+    /// Sets values under a new anchor, which invalidates the rules of every earlier copy of the
+    /// state log. Rules whose anchor the log rejected are removed.
     pub(super) fn set_anchored(
         self,
         values: &[StateValue<'_>],
@@ -152,20 +155,21 @@ impl StateLog<'_> {
                 loss::note(self.store, loss::Cause::Mismatch)?;
             }
             let confirmed = self.commit_anchor(anchor.with_kind(AnchorKind::Confirmed));
-            // The journal of a node has the change by now, and vouches for it until the next try.
+            // On a node the journal already has the change, so a failed confirmation can wait for
+            // the next attempt.
             return if self.store.is_node() { Ok(()) } else { confirmed };
         }
     }
 
-    /// Makes the log of a protected store vouch for the present rules, if a crash has left their change unconfirmed, or
-    /// if only earlier releases have written the state log.
+    /// Anchors the current rules of a protected store, if a crash left their change unconfirmed or
+    /// only earlier releases have written the state log.
     pub fn anchor_rules(self) -> Result<()> {
         if !self.is_protected() || self.store.check_writable().is_err() {
             return Ok(());
         }
         let own = self.get(KIND, RULES)?;
         if own.is_none() && self.anchors()?.confirmed.is_none() {
-            let has_values = matches!(self.find()?, Found::Open(_)) && !self.store.is_node();
+            let has_values = matches!(self.find()?, StateStatus::Open(_)) && !self.store.is_node();
             return if has_values { self.set_anchored(&[], &[]) } else { Ok(()) };
         }
         let Some(own) = decode(own.as_deref()) else { return Ok(()) };
@@ -179,7 +183,8 @@ impl StateLog<'_> {
         Ok(())
     }
 
-    /// Notes in the first state log that no earlier one can have had rules, so it needs no anchor before its first rule.
+    /// Marks a store's first state log as never having had rules, so that it needs no anchor until
+    /// its first rule.
     pub(super) fn note_no_rules(self, first: &StateStore) -> Result<()> {
         let is_due = self.is_protected() && !self.store.is_node();
         if is_due { first.append(&[value(RULES, &[])], &[None]) } else { Ok(()) }
@@ -202,7 +207,7 @@ impl Generations {
 /// The anchors of saved states.
 impl StateLog<'_> {
     fn generations(self) -> Result<Generations> {
-        // The state log gets each generation first, so it is read last.
+        // A new generation is written to the state log first, so read the state log last.
         let needed = self.anchors()?.generation;
         let own = decode(self.get(KIND, STATES)?.as_deref()).map_or(0, Anchor::generation);
         Ok(Generations { needed, own })
@@ -212,8 +217,8 @@ impl StateLog<'_> {
         Anchor::new(AnchorKind::States, generation, random_uuid(&*self.store.shared().host))
     }
 
-    /// Begins a generation of saved states, and returns the anchor by which the log relies on it. A node needs none.
-    /// The caller holds the lock of deletions.
+    /// Starts a new generation of saved states, and returns the anchor to write to the log. Returns
+    /// `None` on a node, which needs none. The caller holds the deletion lock.
     pub(crate) fn next_generation(self) -> Result<Option<Anchor>> {
         if self.store.is_node() {
             return Ok(None);
@@ -227,12 +232,12 @@ impl StateLog<'_> {
         Ok(Some(anchor))
     }
 
-    /// Whether projections may have saved states, which alone keep the events that expire.
+    /// Whether projections may have saved states, which can be all that remains of expired events.
     pub(crate) fn may_have_projections(self) -> Result<bool> {
         self.may_have(StateKind::Model, super::name::STATES_OF_QUERIES)
     }
 
-    /// Makes the log rely on the saved states as they are now.
+    /// Records in the log that it depends on the current saved states.
     pub(crate) fn anchor_states(self) -> Result<()> {
         let _one_at_a_time = self.store.lock_deletions();
         self.next_generation()?.map_or(Ok(()), |anchor| self.commit_anchor(anchor))

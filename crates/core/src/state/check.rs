@@ -1,4 +1,4 @@
-//! Verification of the state log: the damage of its files, and the values that are lost.
+//! Verifies the state log: finds damage in its files, and lists the lost values.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use super::current::{self, Current};
 use super::loss::Cause;
 use super::name::{entity_of, kind_of, others_of};
 use super::state_store::{Entry, StateStore};
-use super::value::{self, Stored};
-use super::{DIRECTORY, Found, StateKind, StateLog, StateValue, loss};
+use super::value::{self, StoredValue};
+use super::{DIRECTORY, StateStatus, StateKind, StateLog, StateValue, loss};
 use crate::error::{Damage, Error, MANIFEST, Result};
 use crate::format::manifest;
 use crate::progress::Unobserved;
@@ -25,9 +25,9 @@ const MISMATCHED: &str = "the state log is older than the log or of another hist
 /// The values that are lost, and were not set since.
 #[derive(Debug, Default)]
 struct Losses {
-    /// They are lost to damage, or were found to be lost earlier.
+    /// Values that are lost to damage, or were recorded as lost earlier.
     known: Vec<LostValue>,
-    /// They depend on events that the log does not have.
+    /// Values that depend on events that the log lacks.
     ahead: Vec<(StateKind, String)>,
 }
 
@@ -50,10 +50,10 @@ impl StateLog<'_> {
     fn verify_files(self) -> Result<StateReport> {
         loop {
             let open = match self.find()? {
-                Found::Open(open) => open,
-                Found::Lost => return Ok(all_lost()),
-                Found::Unknown | Found::Nothing => return Ok(StateReport::default()),
-                Found::Closed => return Err(Error::Closed),
+                StateStatus::Open(open) => open,
+                StateStatus::Lost => return Ok(all_lost()),
+                StateStatus::Unknown | StateStatus::Nothing => return Ok(StateReport::default()),
+                StateStatus::Closed => return Err(Error::Closed),
             };
             let report = self.report_of(&open);
             if open.has_new_damage() {
@@ -69,21 +69,22 @@ impl StateLog<'_> {
         }
     }
 
-    /// Whether values were lost with an earlier state log, or with one that an older one has replaced, and no repair has
-    /// named them yet.
+    /// Whether values were lost to damage or a rollback of `state/`, and no repair has reported
+    /// them yet.
     pub(crate) fn has_unreported_loss(self) -> Result<bool> {
         Ok(self.is_mismatched()?
             || loss::is_noted(self.store)? && !self.verify()?.damage.is_empty())
     }
 
-    /// Writes a damaged or lost state log anew, with the values that are intact and fit the log.
+    /// Rewrites a damaged or lost state log with the values that are intact and consistent with the
+    /// log.
     pub(crate) fn renew(self) -> Result<()> {
         // Opening does not read every byte.
         self.verify()?;
         let alone = self.slot.writing.lock();
         let open = self.writable()?;
         for (kind, name) in self.lost_in(&open)?.ahead {
-            if kind.is_missed() {
+            if kind.reports_loss() {
                 let lost = value::lost(entity_of(kind, &name), name);
                 open.store.append(&[value::copy_of(&lost)], &AppendOptions::default())?;
             } else {
@@ -121,10 +122,10 @@ impl StateLog<'_> {
         }
         match &open.corrected {
             Some(corrected) => add_corrected(&mut report, open, corrected),
-            // Damage is found, and corrected by the caller.
+            // This only detects damage. The caller corrects it.
             None => drop(repair::verify(&open.store, &Unobserved)?),
         }
-        let is_missed = report.lost.iter().any(|value| value.kind.is_missed());
+        let reports_loss = report.lost.iter().any(|value| value.kind.reports_loss());
         let noted = match loss::cause(self.store)? {
             Some(Cause::Tampering) => Some(
                 "a state log was replaced because part of it matched its CRC but not its MAC: Store.repair() names the lost values",
@@ -132,7 +133,7 @@ impl StateLog<'_> {
             Some(Cause::Mismatch) => Some(
                 "the state log was older than the log or of another history, so saved states or rules were lost: Store.repair() accepts that",
             ),
-            Some(Cause::Damage) if report.damage.is_empty() && is_missed => Some(
+            Some(Cause::Damage) if report.damage.is_empty() && reports_loss => Some(
                 "values were lost with a damaged state log, which was replaced: Store.repair() names them",
             ),
             _ => None,
@@ -160,10 +161,10 @@ impl StateLog<'_> {
                 let Some(kind) = kind_of(entity) else { continue };
                 match open.entry(entity, *position, unknown_below)? {
                     Entry::Lost(name) => lost.known.push(LostValue { kind, name: Some(name) }),
-                    // A node finds out by itself that its applied index is gone.
+                    // A node detects a lost applied index by itself.
                     Entry::Whole(_) if kind == StateKind::Node => {}
                     Entry::Whole(event) => {
-                        if let Some(stored) = Stored::of(event).filter(|one| one.value.is_some())
+                        if let Some(stored) = StoredValue::of(event).filter(|one| one.value.is_some())
                             && !self.is_within_log(&stored)?
                         {
                             lost.ahead.push((kind, stored.name));
@@ -213,7 +214,7 @@ fn add_corrected(report: &mut StateReport, open: &StateStore, corrected: &Correc
     }
 }
 
-/// Adds damage that a repair ends by writing values anew.
+/// Reports damage that a repair fixes by rewriting the state log.
 fn add_damage(report: &mut StateReport, reason: &str) {
     let damage = damage_of(MANIFEST, reason);
     report.damage.push(StateDamage { file: DIRECTORY.to_owned(), damage });

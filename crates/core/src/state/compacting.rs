@@ -1,8 +1,8 @@
-//! Compaction of the state log: leaves nothing in the files but the newest values.
+//! Compacts the state log, so that its files contain only the newest version of each value.
 
 use super::replacement::{each_newest, length_of};
 use super::state_store::{StateStore, directory_of};
-use super::{Found, StateLog, replacement};
+use super::{StateStatus, StateLog, replacement};
 use crate::error::{Error, Result};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
@@ -13,7 +13,7 @@ impl StateLog<'_> {
     /// Bytes of values that a compaction has to read.
     pub(crate) fn bytes(self) -> Result<u64> {
         self.retry_if_replaced(|| match self.find()? {
-            Found::Open(open) => Ok(open.store.stats()?.bytes),
+            StateStatus::Open(open) => Ok(open.store.stats()?.bytes),
             _ => Ok(0),
         })
     }
@@ -23,8 +23,8 @@ impl StateLog<'_> {
         self.slot.writing.is_locked()
     }
 
-    /// Removes outdated values from the files, and state logs that were lost or damaged. Returns the
-    /// bytes given back.
+    /// Removes outdated values, and state logs that were lost or damaged. Returns the number of
+    /// bytes freed.
     pub(crate) fn compact(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
         if dry_run {
             return self.retry_if_replaced(|| self.compact_current(true, watch));
@@ -35,10 +35,10 @@ impl StateLog<'_> {
 
     fn compact_current(self, dry_run: bool, watch: &WorkCounter<'_>) -> Result<u64> {
         let (open, number) = match self.find()? {
-            Found::Open(open) => (Some(open.clone()), open.current.number),
-            Found::Lost => (None, 0),
-            Found::Unknown | Found::Nothing => return Ok(0),
-            Found::Closed => return Err(Error::Closed),
+            StateStatus::Open(open) => (Some(open.clone()), open.current.number),
+            StateStatus::Lost => (None, 0),
+            StateStatus::Unknown | StateStatus::Nothing => return Ok(0),
+            StateStatus::Closed => return Err(Error::Closed),
         };
         let mut bytes = self.bytes_of_others(number)?;
         let mut in_use = number;
@@ -67,7 +67,7 @@ impl StateLog<'_> {
     }
 }
 
-/// Bytes of a state log that are not needed, about. `None` if it has only what is needed.
+/// Estimates the outdated bytes of a state log. Returns `None` if it needs no compaction.
 fn outdated_bytes(
     outer: &RawStore,
     open: &StateStore,

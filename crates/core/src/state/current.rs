@@ -10,9 +10,9 @@ use crate::fs::{self, Fs, OpenMode};
 
 /// The file's name in the directory of state logs.
 pub(super) const NAME: &str = "CURRENT";
-/// The name of the file that counts instead during a [switch](super::switch).
+/// The name of the file that overrides `CURRENT` during a [switch](super::switch).
 pub(super) const NEXT: &str = "NEXT";
-/// The name of its copy in the state log that it names.
+/// The name of the copy of `CURRENT` inside the state log that it names.
 const COPY: &str = ".current";
 
 // The layout: magic (8), format (4), zeros (4), store id (16), number (8), first number (8), bytes
@@ -28,7 +28,7 @@ pub(crate) struct Current {
     pub(crate) number: u64,
     /// The number of the first state log since values were last lost; 1 if none ever were.
     pub(crate) first: u64,
-    /// Bytes of its log when it was made.
+    /// Its size in bytes when it was created.
     pub(crate) bytes: u64,
 }
 
@@ -44,8 +44,8 @@ impl Current {
         Ok(found.map(|(current, _)| current))
     }
 
-    /// Finds out which state log is in use, whatever has become of the file. The second value is false
-    /// if it has to be written again. `None` if that cannot be determined.
+    /// Determines which state log is in use, even if `CURRENT` is damaged or missing. The flag is
+    /// false if the file must be rewritten. Returns `None` if the state log cannot be determined.
     pub(crate) fn find(
         file_system: &dyn Fs,
         directory: &Path,
@@ -61,8 +61,9 @@ impl Current {
         if let Some(found) = Self::read_file(file_system, &directory.join(NAME), store_id)? {
             return Ok(Some(found));
         }
-        // A copy is in each state log that was ever in use. One with a higher number and without a copy
-        // may be the newest, or what an interrupted replacement has left.
+        // Every state log that was ever in use has a copy of `CURRENT`. A higher-numbered one
+        // without a copy is ambiguous: it may be the newest, or the remains of an interrupted
+        // replacement.
         let Some(newest) = numbers(file_system, directory)?.into_iter().max() else {
             return Ok(None);
         };
@@ -71,7 +72,8 @@ impl Current {
         Ok(found.filter(|(copy, _)| copy.number == newest).map(|(copy, _)| (copy, false)))
     }
 
-    /// Reads a file. One changed byte is corrected in memory, which the second value reports.
+    /// Reads a file in the format of `CURRENT`. A single damaged byte is corrected in memory, and
+    /// the flag is then false.
     fn read_file(
         file_system: &dyn Fs,
         path: &Path,
@@ -160,17 +162,18 @@ impl Current {
         Ok(found == Some((self, true)) && Self::is_outdated(file_system, directory, self.number))
     }
 
-    /// Whether the state log of a number was in use, and nothing of it was lost.
+    /// Whether the state log `number` was once in use and lost nothing, so that it can be removed
+    /// after its replacement.
     pub(super) fn is_outdated(file_system: &dyn Fs, directory: &Path, number: u64) -> bool {
         matches!(file_system.kind(&own_directory(directory, number).join(COPY)), Ok(Some(_)))
     }
 
-    /// Keeps a state log of which something is lost from being removed by the next replacement.
+    /// Protects a state log with lost values from removal by the next replacement.
     pub(super) fn keep(file_system: &dyn Fs, directory: &Path, number: u64) {
         let _ = file_system.remove(&own_directory(directory, number).join(COPY));
     }
 
-    /// Whether the directory has such a file, in any state.
+    /// Whether `CURRENT` exists, intact or not.
     pub(super) fn exists(file_system: &dyn Fs, directory: &Path) -> Result<bool> {
         let path = directory.join(NAME);
         Ok(file_system.kind(&path).at(&path)?.is_some())

@@ -1,5 +1,5 @@
-//! Finds the encrypted snapshots of many entities at once, from the names in the indexes of the state log. The work
-//! depends on the number of these entities, and not on that of all snapshots.
+//! Finds the encrypted snapshots of many entities at once, using only the state log's indexes where
+//! possible. The cost depends on the number of entities, not on the total number of snapshots.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
@@ -13,7 +13,8 @@ use crate::positions::Positions;
 
 /// Names that are read from a file before the search skips to the next entity.
 const PAGE_NAMES: usize = 8;
-/// Characters of a prefix that are compared. No name is cut before them, so no prefix begins with another.
+/// Number of prefix characters to compare. Names are never truncated this early, so no prefix
+/// starts with another.
 const PREFIX_CHARACTERS: usize = 200;
 
 impl StateLog<'_> {

@@ -9,11 +9,11 @@ use crate::index::IndexDefinition;
 use crate::query::DefinitionSource;
 use crate::raw::RawStore;
 
-/// Nodes of earlier releases refuse values of a new kind, but keep unknown ones of this.
+/// Nodes of earlier releases reject a new kind of value, but keep unknown names of this kind.
 const KIND: StateKind = StateKind::Node;
 /// Begins the name of each definition.
 const PREFIX: &str = "index/";
-/// Time for which a reader in another process relies on the definitions that it has read.
+/// How long a reader in another process caches the definitions.
 const FRESH: Duration = Duration::from_millis(100);
 
 impl StateValue<'_> {

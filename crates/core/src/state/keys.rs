@@ -1,7 +1,7 @@
 //! The keys that protect the state log.
 
 use super::state_store::directory_of;
-use super::{Found, StateLog};
+use super::{StateStatus, StateLog};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::integrity::KeyId;
@@ -33,7 +33,7 @@ impl StateLog<'_> {
     /// Replaces the state log, unless the first key protects all of it.
     pub(crate) fn rekey(self, watch: &WorkCounter<'_>) -> Result<()> {
         let _alone = self.slot.writing.lock();
-        let Found::Open(open) = self.find()? else { return Ok(()) };
+        let StateStatus::Open(open) = self.find()? else { return Ok(()) };
         let first = self.store.shared().integrity().map(|integrity| integrity.keys().first().id());
         let layout = open.store.shared().layout();
         let mut keys = layout.segments.iter().map(|one| one.header.protected.map(|own| own.key_id));

@@ -1,5 +1,6 @@
-//! The file that says that the state log has lost values, although it is intact by now. Nothing else would
-//! reveal that to a verification. A repair reports it, and removes the file.
+//! The marker file `LOSS`. After a damaged state log is replaced, the new one is intact, so only
+//! this file tells verification that values were lost. A repair reports the loss and removes the
+//! file.
 
 use super::DIRECTORY;
 use crate::error::{AtPath, Result};
@@ -9,7 +10,7 @@ use crate::raw::RawStore;
 /// The file's name in the directory of state logs.
 pub(super) const NAME: &str = "LOSS";
 
-/// Why values were lost. The file keeps the gravest cause, which is the last one here.
+/// Why values were lost, in order of increasing severity. The file keeps the most severe cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Damage,

@@ -1,9 +1,11 @@
-//! The state log: small values by name, of which only the newest counts. It is a second store of
-//! the same engine inside the store's directory, made with the first value.
+//! The state log: a key-value store for checkpoints, snapshots, retention rules and application
+//! values. These change often and only the newest version matters, so they do not belong in the
+//! event log. The state log is a second instance of the engine inside the store's directory,
+//! created when the first value is set.
 //!
-//! Invariants: a value depends on synced events only, so the state log is never ahead of the log. A value
-//! that may have been lost is never taken for one that was never set. Retention rules count as lost unless the log
-//! vouches for them.
+//! Invariants: a value depends only on synced events, so the state log is never ahead of the log. A
+//! value that may have been lost is never mistaken for one that was never set. Retention rules
+//! count as lost unless the log accepts their anchor.
 
 mod anchors;
 mod check;
@@ -40,34 +42,35 @@ use name::prefix_of;
 pub(crate) use name::{entity_of_encrypted, snapshot_name, snapshots_of};
 use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
-use value::Stored;
+use value::StoredValue;
 
-/// Most values of a page of a list.
+/// Maximum number of values in one page of a list.
 const PAGE_VALUES: usize = 256;
 /// Bytes at which a page of a list ends.
 const PAGE_BYTES: usize = 1 << 20;
 
 impl StateKind {
-    /// Whether a lost value has to be noticed when it is asked for. Snapshots are made again, and hidden
-    /// events reveal those that cannot be. A key that is set aside is lost with its consumer.
-    fn is_missed(self) -> bool {
+    /// Whether reading a lost value of this kind must fail. Snapshots need not: they are rebuilt,
+    /// and a fold detects expired events by itself. A consumer's waiting keys are reported through
+    /// its checkpoint.
+    fn reports_loss(self) -> bool {
         matches!(self, Self::Meta | Self::Consumer | Self::Model | Self::Retention)
     }
 }
 
-/// Some values of a list.
+/// One page of a list of values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatePage {
-    /// Names and values, in bytewise order of the names. A missing value is lost. If the list may lack
-    /// names that nobody knows, it ends with the prefix itself, without a value.
+    /// Names and values, in bytewise order of the names. A value of `None` is lost. If values with
+    /// unknown names may be lost too, the list ends with the prefix itself and `None`.
     pub values: Vec<(String, Option<Vec<u8>>)>,
-    /// The cursor after which the list goes on; `None` at its end.
+    /// The cursor for the next page; `None` on the last page.
     pub next: Option<String>,
 }
 
-/// The state log as it was found last.
+/// The last known status of the state log.
 #[derive(Debug, Clone, Default)]
-enum Found {
+enum StateStatus {
     #[default]
     Unknown,
     /// No value was ever set.
@@ -79,31 +82,31 @@ enum Found {
     Closed,
 }
 
-/// The answers of a read for a store without a state log, and for one whose state log is lost.
-type Nothing<T> = (T, T);
+/// The results of a read if the store has no state log, and if its state log is lost.
+type Fallbacks<T> = (T, T);
 
-/// Keeps the state log of a store open once it was needed, and lets one thread at a time write to it.
+/// Holds a store's lazily opened state log, and serialises writes to it.
 #[derive(Debug, Default)]
 pub(crate) struct StateSlot {
-    found: Mutex<Found>,
+    found: Mutex<StateStatus>,
     /// Held while values are written.
     writing: Mutex<()>,
-    /// When the definitions of indexes were read. Held while they are.
+    /// When the index definitions were last loaded. Locked while they load.
     indexes_loaded_at: Mutex<Option<Instant>>,
 }
 
 impl StateSlot {
-    /// Closes the state log for good, after the values that are being written.
+    /// Waits for running writes, and closes the state log permanently.
     pub(crate) fn close(&self) {
         let _alone = self.writing.lock();
-        self.change(Found::Closed);
+        self.change(StateStatus::Closed);
     }
 
     /// Closes the state log that is open, before another one can be opened in its place.
-    fn change(&self, next: Found) {
+    fn change(&self, next: StateStatus) {
         let mut found = self.found.lock();
-        if let Found::Open(open) = &*found {
-            // Every value that was set is durable, whatever closing meets.
+        if let StateStatus::Open(open) = &*found {
+            // Every acknowledged value is already durable, so an error on closing loses nothing.
             let _ = open.store.close();
         }
         *found = next;
@@ -112,8 +115,8 @@ impl StateSlot {
 
 /// The newest event of a value.
 #[derive(Debug)]
-enum Newest {
-    Stored(Stored),
+enum NewestValue {
+    Stored(StoredValue),
     /// The value was never set.
     Absent,
     /// It is unknown whether the value was ever set.
@@ -140,30 +143,30 @@ impl<'a> StateLog<'a> {
         if kind == StateKind::Retention && !self.has_current_rules()? {
             return Err(Error::StateLost { name: name.to_owned() });
         }
-        match self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))? {
-            Newest::Absent => Ok(None),
-            Newest::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
+        match self.read((NewestValue::Absent, NewestValue::Lost), |open| open.newest(kind, name))? {
+            NewestValue::Absent => Ok(None),
+            NewestValue::Stored(stored) if (kind, name) == (StateKind::Node, COMPLETE) => {
                 Ok(stored.value.filter(|value| *value == complete_value(self.store.stubs())))
             }
             // The log is read after the state log, so it has everything that the value depends on.
-            Newest::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
+            NewestValue::Stored(stored) if self.is_within_log(&stored)? => Ok(stored.value),
             // A running consumer looks keys up without reading its checkpoint again.
-            Newest::Lost
+            NewestValue::Lost
                 if kind == StateKind::Waiting
                     && self.read((false, false), |open| open.knows(kind, name))? =>
             {
                 Err(Error::StateLost { name: name.to_owned() })
             }
-            Newest::Stored(_) | Newest::Lost if !kind.is_missed() => Ok(None),
-            Newest::Stored(_) | Newest::Lost => Err(Error::StateLost { name: name.to_owned() }),
+            NewestValue::Stored(_) | NewestValue::Lost if !kind.reports_loss() => Ok(None),
+            NewestValue::Stored(_) | NewestValue::Lost => Err(Error::StateLost { name: name.to_owned() }),
         }
     }
 
     /// The position of the newest event that a value is made from. `None` if there is no value, or it
     /// depends on no event.
     pub fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
-        let newest = self.read((Newest::Absent, Newest::Lost), |open| open.newest(kind, name))?;
-        let Newest::Stored(stored) = newest else { return Ok(None) };
+        let newest = self.read((NewestValue::Absent, NewestValue::Lost), |open| open.newest(kind, name))?;
+        let NewestValue::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;
         Ok(stored.depends_on.filter(|_| is_there).map(|event| event.position))
     }
@@ -177,9 +180,9 @@ impl<'a> StateLog<'a> {
         self.list_stored(kind, prefix, after)
     }
 
-    /// Like [`StateLog::list`], whether the log vouches for the values or not.
+    /// Like [`StateLog::list`], but without checking the anchor of the rules.
     fn list_stored(self, kind: StateKind, prefix: &str, after: Option<&str>) -> Result<StatePage> {
-        let all_lost = kind.is_missed().then(|| (prefix.to_owned(), None));
+        let all_lost = kind.reports_loss().then(|| (prefix.to_owned(), None));
         let all_lost = StatePage { values: all_lost.into_iter().collect(), next: None };
         self.read((StatePage::default(), all_lost), |open| {
             let mut page = StatePage::default();
@@ -219,7 +222,7 @@ impl<'a> StateLog<'a> {
         kind: StateKind,
         event: BatchEvent,
     ) -> Result<(String, Option<Option<Vec<u8>>>)> {
-        let Some(stored) = Stored::of(event) else { return Ok(Default::default()) };
+        let Some(stored) = StoredValue::of(event) else { return Ok(Default::default()) };
         if self.is_lost_with_event(kind, &stored)? {
             return Ok((stored.name, Some(None)));
         }
@@ -227,9 +230,10 @@ impl<'a> StateLog<'a> {
         Ok((stored.name, stored.value.filter(|_| is_there).map(Some)))
     }
 
-    /// Whether a value has to be missed because the log does not have the event that it depends on.
-    fn is_lost_with_event(self, kind: StateKind, stored: &Stored) -> Result<bool> {
-        Ok(kind.is_missed() && stored.value.is_some() && !self.is_within_log(stored)?)
+    /// Whether a value must be reported as lost, because the log lacks the event that it depends
+    /// on.
+    fn is_lost_with_event(self, kind: StateKind, stored: &StoredValue) -> Result<bool> {
+        Ok(kind.reports_loss() && stored.value.is_some() && !self.is_within_log(stored)?)
     }
 
     /// Whether a value whose name begins with a prefix may be there. It may have been removed.
@@ -240,12 +244,12 @@ impl<'a> StateLog<'a> {
         })
     }
 
-    /// The store of the values, with the entry that names it, for a backup. `None` if there is none, or
-    /// it is lost. Fails if only some values are lost, because a backup has them all or none.
+    /// Returns the open state log and its `CURRENT` entry for a backup, or `None` if it is absent
+    /// or lost. Fails if only some values are lost, because a backup must have all or none.
     pub(crate) fn whole(self) -> Result<Option<(Arc<StateStore>, Current)>> {
         loop {
-            let Found::Open(open) = self.find()? else { return Ok(None) };
-            if self.tend(&open)? {
+            let StateStatus::Open(open) = self.find()? else { return Ok(None) };
+            if self.handle_damage(&open)? {
                 continue;
             }
             if open.is_whole() {
@@ -258,32 +262,32 @@ impl<'a> StateLog<'a> {
     }
 
     /// Whether the log has the event that a value depends on.
-    fn is_within_log(self, stored: &Stored) -> Result<bool> {
+    fn is_within_log(self, stored: &StoredValue) -> Result<bool> {
         stored.depends_on.map_or(Ok(true), |event| self.store.has_event(event))
     }
 
-    /// Repeats work that has failed while the writer replaced the state log, which closes and removes the old one.
+    /// Runs `work`, and retries if it failed because the writer replaced the state log meanwhile.
     pub(crate) fn retry_if_replaced<T>(self, work: impl Fn() -> Result<T>) -> Result<T> {
         loop {
             match (self.find()?, work()) {
                 (_, Err(Error::Cancelled)) => return Err(Error::Cancelled),
-                (Found::Open(before), Err(_)) if !self.is_current(&before)? => {}
+                (StateStatus::Open(before), Err(_)) if !self.is_current(&before)? => {}
                 (_, result) => return result,
             }
         }
     }
 
     /// Reads from the state log.
-    fn read<T>(self, nothing: Nothing<T>, step: impl Fn(&StateStore) -> Result<T>) -> Result<T> {
+    fn read<T>(self, nothing: Fallbacks<T>, step: impl Fn(&StateStore) -> Result<T>) -> Result<T> {
         loop {
             let open = match self.find()? {
-                Found::Open(open) => open,
-                Found::Lost => return Ok(nothing.1),
-                Found::Unknown | Found::Nothing => return Ok(nothing.0),
-                Found::Closed => return Err(Error::Closed),
+                StateStatus::Open(open) => open,
+                StateStatus::Lost => return Ok(nothing.1),
+                StateStatus::Unknown | StateStatus::Nothing => return Ok(nothing.0),
+                StateStatus::Closed => return Err(Error::Closed),
             };
             let answer = step(&open);
-            if self.tend(&open)? {
+            if self.handle_damage(&open)? {
                 continue;
             }
             match answer {
@@ -294,14 +298,14 @@ impl<'a> StateLog<'a> {
         }
     }
 
-    /// Handles damage that was met, once: corrects it, and writes the values anew where that is
-    /// possible. Returns whether they have to be read again.
-    fn tend(self, open: &Arc<StateStore>) -> Result<bool> {
+    /// Handles detected damage once: corrects it in memory and, if the store is writable, rewrites
+    /// the state log. Returns whether the caller must repeat its read.
+    fn handle_damage(self, open: &Arc<StateStore>) -> Result<bool> {
         let is_whole = open.is_named && !open.is_damaged();
         if !is_whole && wait_policy::must_not_wait() {
             return Err(Error::WouldWait);
         }
-        if is_whole || open.is_tended.swap(true, Ordering::Relaxed) {
+        if is_whole || open.is_damage_handled.swap(true, Ordering::Relaxed) {
             return Ok(false);
         }
         let _alone = self.slot.writing.lock();
@@ -313,16 +317,16 @@ impl<'a> StateLog<'a> {
         Ok(true)
     }
 
-    /// Corrects damage that was met since the state log was opened. The caller holds `writing`.
+    /// Corrects damage detected since the state log was opened. The caller holds `writing`.
     fn correct(self, open: &Arc<StateStore>) -> Result<()> {
         let mut found = self.slot.found.lock();
-        let is_current = matches!(&*found, Found::Open(current) if Arc::ptr_eq(current, open));
+        let is_current = matches!(&*found, StateStatus::Open(current) if Arc::ptr_eq(current, open));
         if is_current && open.has_new_damage() {
             let _ = open.store.close();
             // If this fails, the next call opens it.
-            *found = Found::Unknown;
+            *found = StateStatus::Unknown;
             let corrected = StateStore::correct(self.store, open.current)?;
-            *found = corrected.map_or(Found::Lost, |open| Found::Open(Arc::new(open)));
+            *found = corrected.map_or(StateStatus::Lost, |open| StateStatus::Open(Arc::new(open)));
         }
         Ok(())
     }
@@ -330,20 +334,20 @@ impl<'a> StateLog<'a> {
     /// Closes the state log if another process has replaced it, which frees its files.
     pub(crate) fn close_if_replaced(self) -> Result<()> {
         let mut found = self.slot.found.lock();
-        if let Found::Open(open) = &*found
+        if let StateStatus::Open(open) = &*found
             && self.current()?.is_none_or(|(current, _)| current != open.current)
         {
-            *found = Found::Unknown;
+            *found = StateStatus::Unknown;
         }
         Ok(())
     }
 
     pub(crate) fn is_current(self, open: &StateStore) -> Result<bool> {
-        Ok(matches!(self.find()?, Found::Open(current) if current.current == open.current))
+        Ok(matches!(self.find()?, StateStatus::Open(current) if current.current == open.current))
     }
 
     /// Finds the state log in use, and opens it if that has not been done.
-    fn find(self) -> Result<Found> {
+    fn find(self) -> Result<StateStatus> {
         self.store.check_open()?;
         if wait_policy::must_not_wait() {
             return self.find_open();
@@ -351,9 +355,9 @@ impl<'a> StateLog<'a> {
         let mut found = self.slot.found.lock();
         let is_settled = if self.store.follows() {
             // Another process may have made or replaced it.
-            matches!(&*found, Found::Open(open) if self.current()?.is_some_and(|(current, _)| current == open.current))
+            matches!(&*found, StateStatus::Open(open) if self.current()?.is_some_and(|(current, _)| current == open.current))
         } else {
-            !matches!(*found, Found::Unknown)
+            !matches!(*found, StateStatus::Unknown)
         };
         if !is_settled {
             *found = self.open()?;
@@ -362,14 +366,14 @@ impl<'a> StateLog<'a> {
     }
 
     /// Like [`StateLog::find`], on a thread that must not wait. It opens nothing.
-    fn find_open(self) -> Result<Found> {
+    fn find_open(self) -> Result<StateStatus> {
         let found = self.slot.found.try_lock().ok_or(Error::WouldWait)?.clone();
         let is_settled = match &found {
-            Found::Unknown | Found::Lost => false,
+            StateStatus::Unknown | StateStatus::Lost => false,
             _ if !self.store.follows() => true,
             _ if self.store.options().network_file_system => false,
             // Another process may have replaced it, or made one.
-            Found::Open(open) => self.current()? == Some((open.current, true)),
+            StateStatus::Open(open) => self.current()? == Some((open.current, true)),
             _ => matches!(self.store.fs().kind(&self.store.directory().join(DIRECTORY)), Ok(None)),
         };
         if is_settled { Ok(found) } else { Err(Error::WouldWait) }
@@ -381,7 +385,7 @@ impl<'a> StateLog<'a> {
         Current::find(self.store.fs(), &directory, self.store.id())
     }
 
-    fn open(self) -> Result<Found> {
+    fn open(self) -> Result<StateStatus> {
         loop {
             let current = self.current()?;
             let opened = match current {
@@ -392,49 +396,51 @@ impl<'a> StateLog<'a> {
                     })
                 }),
                 None if self.store.had_state_log()? => Ok(None),
-                None => return Ok(Found::Nothing),
+                None => return Ok(StateStatus::Nothing),
             };
             // The writer may have replaced it while it was opened.
             if self.current()? == current {
-                return Ok(opened?.map_or(Found::Lost, |open| Found::Open(Arc::new(open))));
+                return Ok(opened?.map_or(StateStatus::Lost, |open| StateStatus::Open(Arc::new(open))));
             }
         }
     }
 
-    /// The state log for writing. Makes one if there is none, and another one if it is damaged.
+    /// Returns the state log for writing. Creates it if it is missing, and replaces it if it is
+    /// damaged.
     fn writable(self) -> Result<Arc<StateStore>> {
-        if let Found::Open(open) = self.find()? {
+        if let StateStatus::Open(open) = self.find()? {
             self.correct(&open)?;
         }
         let open = match self.find()? {
-            Found::Open(open) if !open.is_damaged() => open,
-            Found::Open(damaged) => self.replace_with_next(&damaged, &WorkCounter::unobserved())?,
-            Found::Lost => self.replace(replacement::make_after_loss(self.store))?,
-            Found::Unknown | Found::Nothing => {
+            StateStatus::Open(open) if !open.is_damaged() => open,
+            StateStatus::Open(damaged) => self.replace_with_next(&damaged, &WorkCounter::unobserved())?,
+            StateStatus::Lost => self.replace(replacement::make_after_loss(self.store))?,
+            StateStatus::Unknown | StateStatus::Nothing => {
                 let first = self.replace(replacement::make_first(self.store))?;
                 self.note_no_rules(&first)?;
                 first
             }
-            Found::Closed => return Err(Error::Closed),
+            StateStatus::Closed => return Err(Error::Closed),
         };
         open.settle(self.store)?;
-        // A loss that nobody can notice is worse than a value that was not set.
+        // Fail the write unless the manifest records the state log. Otherwise its loss could go
+        // undetected.
         self.store.note_state_log()?;
         Ok(open)
     }
 
-    /// Uses another state log from now on.
+    /// Switches to a newly created state log.
     fn replace(self, made: Result<StateStore>) -> Result<Arc<StateStore>> {
         let open = match made {
             Ok(made) => Arc::new(made),
             Err(Error::Cancelled) => return Err(Error::Cancelled),
             Err(error) => {
                 // `CURRENT` may name either of them.
-                self.slot.change(Found::Unknown);
+                self.slot.change(StateStatus::Unknown);
                 return Err(error);
             }
         };
-        self.slot.change(Found::Open(Arc::clone(&open)));
+        self.slot.change(StateStatus::Open(Arc::clone(&open)));
         // What cannot be removed is left to the next replacement.
         let _ = replacement::remove_outdated(self.store, open.current.number);
         Ok(open)
@@ -457,12 +463,12 @@ impl<'a> StateLog<'a> {
         let made = replacement::make_next(self.store, open, watch);
         if made.is_err() && open.has_new_damage() {
             self.correct(open)?;
-            if let Found::Open(corrected) = self.find()? {
+            if let StateStatus::Open(corrected) = self.find()? {
                 return self.replace_with_next(&corrected, watch);
             }
         }
         if made.is_ok() && !open.is_whole() {
-            // It stays for whoever wants to recover it.
+            // Keep the damaged files for manual recovery.
             let directory = self.store.directory().join(DIRECTORY);
             Current::keep(self.store.fs(), &directory, open.current.number);
         }
@@ -470,8 +476,9 @@ impl<'a> StateLog<'a> {
     }
 }
 
-/// Notes in the manifest that a store has a state log, if it has one in any state. An older version may have
-/// cleared the note. In a backup that was interrupted, it first finishes the switch to the new state log.
+/// Records in the manifest that the store has a state log, damaged or not, because an older release
+/// may have cleared that flag. In an interrupted backup, first finishes the switch to the new state
+/// log.
 pub(crate) fn note_if_there(store: &RawStore) -> Result<()> {
     if switch::is_staged(store.fs(), store.directory())? {
         switch::finish(store.fs(), store.directory(), |_| store.end_state_switch())?;

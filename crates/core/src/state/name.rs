@@ -1,14 +1,15 @@
-//! The names of values, as entities of the state log.
+//! Encodes the names of values as entities of the state log.
 //!
-//! Entities sort as names do, so that the index of entities lists the values whose names have a
-//! prefix. An entity is the kind, a slash, and the name with an end mark. NUL, which entities cannot
-//! have, is escaped. A name that is too long is cut and ends in its hash.
+//! An entity consists of the kind, a slash, the name and an end mark. Entities sort in the same
+//! order as names, so the entity index can list values by prefix. NUL is escaped, because entities
+//! cannot contain it. A name that is too long is truncated and followed by its hash.
 
 use super::StateKind;
 
 /// Bytes of an escaped name that fit into an entity, beside the kind and a hash.
 const NAME_MAX_BYTES: usize = 900;
-/// Ends a name, and begins an escape. It is less than every character that a name has there.
+/// Ends a name or starts an escape sequence. It sorts before every other character of an escaped
+/// name.
 const MARK: char = '\u{1}';
 const ESCAPED_NUL: char = '\u{2}';
 const ESCAPED_MARK: char = '\u{3}';
@@ -16,8 +17,8 @@ const CUT: char = '\u{4}';
 /// Separates the hashes of long names from all other uses of BLAKE3.
 const CONTEXT: &str = "Tetralog 1 name of a value";
 
-/// The name of an entity's newest snapshot among those of one name. `src/log/state/saved-states.ts` saves it
-/// so.
+/// The key of an entity's newest snapshot called `name`. It must match
+/// `src/log/state/saved-states.ts`.
 pub(crate) fn snapshot_name(entity: &str, name: &str) -> String {
     format!("{}{name}\0", snapshots_of(entity))
 }
@@ -43,7 +44,7 @@ pub(super) fn may_be_encrypted(entity: &str) -> bool {
     entity.ends_with(ENCRYPTED_END) || is_cut(entity)
 }
 
-/// Whether an entity has only the beginning of its name.
+/// Whether an entity holds a truncated name.
 pub(super) fn is_cut(entity: &str) -> bool {
     !entity.ends_with(MARK)
 }
@@ -68,7 +69,8 @@ pub(super) fn entity_of(kind: StateKind, name: &str) -> String {
     entity
 }
 
-/// Represents all values of a kind whose names nobody knows. No name has this entity.
+/// The entity that stands for all values of a kind whose names are unknown. No real name encodes to
+/// it.
 pub(super) fn others_of(kind: StateKind) -> String {
     format!("{}/{MARK}{CUT}", kind.name())
 }
@@ -95,13 +97,13 @@ pub(super) fn name_of(entity: &str) -> String {
     name
 }
 
-/// The start of all entities whose names begin with a prefix. Names that are cut may begin with
-/// another one.
+/// The entity prefix for names that start with `prefix`. A long prefix is truncated, so the caller
+/// must check the full names.
 pub(super) fn prefix_of(kind: StateKind, prefix: &str) -> String {
     start_of(kind, prefix).0
 }
 
-/// The kind and the escaped name as far as it fits, and whether it does.
+/// Returns the kind with as much of the escaped name as fits, and whether all of it did.
 fn start_of(kind: StateKind, name: &str) -> (String, bool) {
     let mut entity = format!("{}/", kind.name());
     let end = entity.len() + NAME_MAX_BYTES;

@@ -1,5 +1,5 @@
-//! Replacement of the state log by a new one with the newest values. Until `CURRENT` names the new
-//! one, the old one counts.
+//! Replaces the state log with a new one that holds only the newest values. The old one stays
+//! authoritative until `CURRENT` names the new one.
 
 use std::sync::atomic::Ordering;
 
@@ -7,8 +7,8 @@ use super::current::{self, Current};
 use super::loss::Cause;
 use super::name::{kind_of, others_of};
 use super::state_store::{Entry, StateStore, directory_of};
-use super::value::{Stored, copy_of, is_set, lost};
-use super::{DIRECTORY, Newest, StateKind, StateValue, loss};
+use super::value::{StoredValue, copy_of, is_set, lost};
+use super::{DIRECTORY, NewestValue, StateKind, StateValue, loss};
 use crate::change::COMPLETE;
 use crate::error::{AtPath, Error, Result};
 use crate::format::record::MIN_LEN;
@@ -18,8 +18,8 @@ use crate::query::BatchEvent;
 use crate::raw::RawStore;
 use crate::submission::AppendOptions;
 
-/// Least bytes that the state log grows by before it is replaced. They are less in a store with
-/// small segments.
+/// Minimum growth in bytes before the state log is replaced. Stores with smaller segments use their
+/// segment size.
 const GROWTH_MIN_BYTES: u64 = 8 << 20;
 
 /// Values and bytes that are copied in one append, which costs a sync. A larger value goes alone.
@@ -33,7 +33,7 @@ pub(super) fn is_due(outer: &RawStore, open: &StateStore) -> Result<bool> {
     let least = GROWTH_MIN_BYTES.min(outer.options().segment_max_bytes);
     let is_due = bytes > (made + made.max(least)).max(open.postponed_to.load(Ordering::Relaxed));
     if is_due {
-        // The next try, if this one fails, is not made before the log has grown as much again.
+        // If this attempt fails, wait for further growth before retrying.
         open.postponed_to.store(bytes + least, Ordering::Relaxed);
     }
     Ok(is_due)
@@ -44,13 +44,13 @@ pub(super) fn make_first(outer: &RawStore) -> Result<StateStore> {
     make(outer, Current { number: 1, first: 1, bytes: 0 }, None)
 }
 
-/// Makes a state log in the place of one that is lost. What is left of that one stays beside it.
+/// Creates a state log to replace a lost one, whose remains are kept.
 pub(super) fn make_after_loss(outer: &RawStore) -> Result<StateStore> {
     let number = numbers(outer)?.into_iter().max().unwrap_or(0).max(1) + 1;
     make(outer, Current { number, first: number, bytes: 0 }, None)
 }
 
-/// Makes a state log without values, and without doubt about any, in the place of whatever there is.
+/// Creates an empty state log in which no value counts as lost, to replace any existing one.
 pub(super) fn make_empty(outer: &RawStore) -> Result<StateStore> {
     let number = numbers(outer)?.into_iter().max().unwrap_or(0) + 1;
     make(outer, Current { number, first: 1, bytes: 0 }, None)
@@ -65,21 +65,21 @@ pub(super) fn make_next(
     make(outer, next_of(open)?, Some((open, watch)))
 }
 
-/// The state log that can take the place of another one.
+/// The `CURRENT` entry for the successor of a state log.
 pub(super) fn next_of(open: &StateStore) -> Result<Current> {
     let number = open.current.number + 1;
     let first = if open.unknown_below()? > 0 { number } else { open.current.first };
     Ok(Current { number, first, bytes: 0 })
 }
 
-/// A state log to copy, and who watches that.
-type From<'a> = (&'a StateStore, &'a WorkCounter<'a>);
+/// The state log to copy from, and the counter for the progress.
+type CopySource<'a> = (&'a StateStore, &'a WorkCounter<'a>);
 
-fn make(outer: &RawStore, current: Current, from: Option<From<'_>>) -> Result<StateStore> {
+fn make(outer: &RawStore, current: Current, from: Option<CopySource<'_>>) -> Result<StateStore> {
     let mut made = StateStore::create(outer, current)?;
     let finished = finish(outer, &mut made, from);
     if finished.is_err() {
-        // Its threads have to end before anybody opens or removes it.
+        // Its threads must stop before it is reopened or removed.
         let _ = made.store.close();
     }
     if matches!(finished, Err(Error::Cancelled)) {
@@ -90,7 +90,7 @@ fn make(outer: &RawStore, current: Current, from: Option<From<'_>>) -> Result<St
 }
 
 /// Copies the values of the state log before, and makes `CURRENT` name the new one.
-fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Result<()> {
+fn finish(outer: &RawStore, made: &mut StateStore, from: Option<CopySource<'_>>) -> Result<()> {
     if let Some((from, watch)) = from {
         let mut has_lost = made.current.first != from.current.first;
         each_newest(from, outer, &made.current, &mut |events| {
@@ -100,11 +100,12 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Re
             watch.advance(0, events.iter().map(length_of).sum())
         })?;
         if from.has_new_damage() {
-            // What is copied as lost may be corrected.
+            // Values that were copied as lost may be correctable, so fail and let the caller
+            // correct them first.
             return Err(Error::Corrupt { damage: from.store.damage() });
         }
         let (kind, name) = (StateKind::Node, COMPLETE);
-        if has_lost && !from.is_whole() && matches!(made.newest(kind, name)?, Newest::Stored(_)) {
+        if has_lost && !from.is_whole() && matches!(made.newest(kind, name)?, NewestValue::Stored(_)) {
             made.append(&[StateValue { kind, name, value: None, depends_on: None }], &[None])?;
         }
     }
@@ -118,8 +119,8 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<From<'_>>) -> Re
     Ok(())
 }
 
-/// Passes on the newest events of the values that the store `next` will need, some at a time. Those of
-/// lost values say so.
+/// Calls `each` with batches of the events that the state log `next` needs: the newest event of
+/// each value, or a marker if the value is lost.
 pub(super) fn each_newest(
     from: &StateStore,
     outer: &RawStore,
@@ -159,18 +160,19 @@ pub(super) fn each_newest(
 /// Whether the newest event of a value has to be in the state log `next`.
 fn is_needed(outer: &RawStore, next: &Current, event: &BatchEvent) -> Result<bool> {
     let kind = kind_of(&event.entity);
-    if kind.is_none_or(StateKind::is_missed) {
-        // After a loss, it has to be known which values were removed. But the name of a projection's record has its
-        // filters, which may have been removed with it for an erasure.
+    if kind.is_none_or(StateKind::reports_loss) {
+        // After a loss, removals must be kept, or removed values would count as lost. Projection
+        // records are the exception: their names contain filters, which may have been removed to
+        // erase personal data.
         let is_erased =
             kind == Some(StateKind::Model) && event.entity != others_of(StateKind::Model);
         return Ok(is_set(event) || next.first > 1 && !is_erased);
     }
-    let depends_on = Stored::depends_on(event);
-    Ok(is_set(event) && depends_on.map_or(Ok(true), |place| outer.has_event(place))?)
+    let depends_on = StoredValue::depends_on(event);
+    Ok(is_set(event) && depends_on.map_or(Ok(true), |checkpoint| outer.has_event(checkpoint))?)
 }
 
-/// Bytes that a value takes in the log, about.
+/// The approximate size of a value in the log.
 pub(super) fn length_of(event: &BatchEvent) -> u64 {
     (MIN_LEN + event.entity.len() + event.metadata.len() + event.payload.len()) as u64
 }
@@ -182,7 +184,7 @@ pub(super) fn remove_outdated(outer: &RawStore, in_use: u64) -> Result<()> {
     remove(outer, |number| number > in_use || number < in_use && is_outdated(number))
 }
 
-/// Removes all state logs but the one in use, those that were lost or damaged too.
+/// Removes every state log except the one in use, including lost and damaged ones.
 pub(super) fn remove_others(outer: &RawStore, in_use: u64) -> Result<()> {
     remove(outer, |number| number != in_use)
 }

@@ -1,13 +1,13 @@
-//! Sets values.
+//! Writes values to the state log, directly or through a node's journal.
 
 use super::value::DEPENDS_ON_LEN;
-use super::{Found, StateKind, StateLog, StateValue, loss, replacement};
+use super::{StateStatus, StateKind, StateLog, StateValue, loss, replacement};
 use crate::change::{Command, FencingToken, OwnedValue, bytes_of};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
 
-/// Bytes of the values that a node sets together with the largest one. They are fewer than an append may have
-/// events, and fit into its frame.
+/// Maximum bytes that a node sets in one call, in addition to the largest value. This keeps the
+/// values within the event count and frame size of one append.
 const SEVERAL_MAX_BYTES: u64 = 15 << 20;
 
 impl StateValue<'_> {
@@ -26,8 +26,8 @@ impl StateValue<'_> {
 }
 
 impl StateLog<'_> {
-    /// Sets and removes values, all or none. They are durable when this returns, and so is
-    /// everything in the log that they are made from.
+    /// Sets and removes values atomically. On return they are durable, and so are the events that
+    /// they depend on.
     pub fn set(self, values: &[StateValue<'_>]) -> Result<()> {
         self.set_if(values, Vec::new())
     }
@@ -57,7 +57,7 @@ impl StateLog<'_> {
         if !self.store.is_node() {
             return self.set_here(values);
         }
-        // Values that could not be applied must not become an item.
+        // Reject values that could never be applied before they reach the journal.
         let actual = bytes_of(values.iter().copied()) as u64;
         let largest = values.iter().map(|one| bytes_of([*one])).max().unwrap_or(0) as u64;
         let limit = (largest + SEVERAL_MAX_BYTES).min(FRAME_MAX_BYTES);
@@ -80,7 +80,7 @@ impl StateLog<'_> {
     /// Removes all values, for a node that is about to get them from its journal.
     pub(crate) fn clear(self) -> Result<()> {
         let _alone = self.slot.writing.lock();
-        if !matches!(self.find()?, Found::Nothing) {
+        if !matches!(self.find()?, StateStatus::Nothing) {
             self.replace(replacement::make_empty(self.store))?;
         }
         loss::clear(self.store)
@@ -111,8 +111,8 @@ impl StateLog<'_> {
         let open = self.writable()?;
         let appended = open.append(values, &depends_on);
         if let Err(Error::Poisoned { reason }) = appended {
-            // Opening it again finds out what is durable.
-            self.slot.change(Found::Unknown);
+            // Reopening the state log determines what is durable.
+            self.slot.change(StateStatus::Unknown);
             let path = open.store.directory().to_owned();
             let message = format!("{reason}; whether the value is stored is unknown: set it again");
             return Err(Error::Io { path, errno: "EIO".to_owned(), message });

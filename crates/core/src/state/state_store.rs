@@ -1,15 +1,16 @@
-//! One store of values. The state log is the newest of them, which `CURRENT` names.
+//! One numbered instance of the state log. `CURRENT` names the instance in use.
 //!
-//! Invariant: a value counts only if it is certain that no later event of it is lost. Indexes know the
-//! entities of most lost events. Where they do not, every value that was set before counts as lost.
+//! Invariant: a value is returned only if no later version of it can have been lost. Indexes
+//! identify the entities of most lost events. If they cannot identify one, every value set before
+//! it counts as lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::current::{self, Current};
 use super::name::{entity_of, kind_of, name_of, others_of, prefix_of};
-use super::value::{DEPENDS_ON_LEN, Stored, event_of, metadata_of, name_of_lost};
-use super::{DIRECTORY, Newest, StateKind, StateValue};
+use super::value::{DEPENDS_ON_LEN, StoredValue, event_of, metadata_of, name_of_lost};
+use super::{DIRECTORY, NewestValue, StateKind, StateValue};
 use crate::error::{AtPath, Damage, Error, MANIFEST, Result};
 use crate::event::NewEvent;
 use crate::format::manifest::Manifest;
@@ -38,17 +39,18 @@ const KEYS_AT_ONCE: usize = 1024;
 pub(crate) struct StateStore {
     pub(super) current: Current,
     pub(super) store: RawStore,
-    /// Bytes of log below which no replacement is tried again.
+    /// The size that the log must exceed before a replacement is retried.
     pub(super) postponed_to: AtomicU64,
     /// Whether `CURRENT` was intact when this store was opened.
     pub(super) is_named: bool,
-    /// Whether `CURRENT` is intact and its name durable. A process may have been killed before it was.
+    /// Whether `CURRENT` is known to be intact and durable. An earlier process may have been killed
+    /// before syncing its directory.
     pub(super) is_settled: AtomicBool,
     /// What was wrong with the files. The store then reads them as they were corrected in memory.
     pub(super) corrected: Option<Corrected>,
     /// Whether damage was handled, as far as it can be.
-    pub(super) is_tended: AtomicBool,
-    /// Damage hides how many events there were at the end, or which entities there are.
+    pub(super) is_damage_handled: AtomicBool,
+    /// Whether damage has made the end of the log, or the list of entities, unknown.
     is_end_unknown: AtomicBool,
 }
 
@@ -57,7 +59,7 @@ pub(crate) struct StateStore {
 #[expect(clippy::large_enum_variant, reason = "one at a time is made, and taken apart at once")]
 pub(super) enum Entry {
     Whole(BatchEvent),
-    /// It is lost, or may be. This is the value's name, as far as it is known.
+    /// The value is lost, or may be. Holds as much of its name as is known.
     Lost(String),
 }
 
@@ -101,7 +103,7 @@ impl StateStore {
             is_named: true,
             is_settled: AtomicBool::new(false),
             corrected: None,
-            is_tended: AtomicBool::new(false),
+            is_damage_handled: AtomicBool::new(false),
             is_end_unknown: AtomicBool::new(false),
         }
     }
@@ -112,7 +114,7 @@ impl StateStore {
         if !has_segments(outer, &directory)? {
             return Ok(None);
         }
-        // Opening would make a new store in the place of a missing one.
+        // Check the manifest first, because opening would create a new store if it is missing.
         let opened = match Manifest::read(outer.fs(), &directory) {
             Ok(Some(_)) => outer.open_inner(directory, options(outer)),
             Ok(None) => return Self::correct(outer, current),
@@ -129,7 +131,7 @@ impl StateStore {
         }
     }
 
-    /// Opens a damaged store for reading, with everything corrected in memory that checksums prove.
+    /// Opens a damaged store read-only, applying in memory every correction that checksums prove.
     pub(super) fn correct(outer: &RawStore, current: Current) -> Result<Option<Self>> {
         let directory = directory_of(outer.directory(), current.number);
         if !has_segments(outer, &directory)? {
@@ -153,7 +155,8 @@ impl StateStore {
                     .store(open.store.damage().iter().any(hides_an_end), Ordering::Relaxed);
                 Ok(Some(open))
             }
-            // Nothing of it can be read. What a newer version has written is refused, and never lost.
+            // Nothing is readable. A format from a newer release is an error instead, and never
+            // counts as lost.
             Err(Error::Corrupt { .. }) => Ok(None),
             Err(Error::Format { reason, .. }) if reason == LOST_LOG => Ok(None),
             Err(error) => Err(error),
@@ -205,8 +208,8 @@ impl StateStore {
         Ok(())
     }
 
-    /// The position below which a value counts as lost, because a later event is lost of which no index
-    /// knows the entity.
+    /// The position below which all values count as lost, because a later event of an unknown
+    /// entity is lost.
     pub(super) fn unknown_below(&self) -> Result<u64> {
         if !self.store.shared().is_damaged() {
             return Ok(0);
@@ -225,19 +228,19 @@ impl StateStore {
     }
 
     /// The newest event of the value with a name.
-    pub(super) fn newest(&self, kind: StateKind, name: &str) -> Result<Newest> {
+    pub(super) fn newest(&self, kind: StateKind, name: &str) -> Result<NewestValue> {
         let found = match self.store.latest(&entity_of(kind, name)) {
-            Err(Error::Corrupt { .. }) => return Ok(Newest::Lost),
+            Err(Error::Corrupt { .. }) => return Ok(NewestValue::Lost),
             batch => batch.and_then(|batch| self.unpack(batch)),
         };
         let unknown_below = self.unknown_below()?;
         match found {
             Ok(Some(event)) => match self.validate(event, unknown_below)? {
-                Entry::Whole(event) => Ok(Stored::of(event).map_or(Newest::Lost, Newest::Stored)),
-                Entry::Lost(_) => Ok(Newest::Lost),
+                Entry::Whole(event) => Ok(StoredValue::of(event).map_or(NewestValue::Lost, NewestValue::Stored)),
+                Entry::Lost(_) => Ok(NewestValue::Lost),
             },
-            Ok(None) if self.current.first == 1 && unknown_below == 0 => Ok(Newest::Absent),
-            Ok(None) | Err(Error::Corrupt { .. }) => Ok(Newest::Lost),
+            Ok(None) if self.current.first == 1 && unknown_below == 0 => Ok(NewestValue::Absent),
+            Ok(None) | Err(Error::Corrupt { .. }) => Ok(NewestValue::Lost),
             Err(error) => Err(error),
         }
     }
@@ -247,7 +250,7 @@ impl StateStore {
     pub(super) fn whole_name(&self, entity: &str) -> Result<Option<String>> {
         match self.store.latest(entity).and_then(|batch| self.unpack(batch)) {
             Err(Error::Corrupt { .. }) => Ok(None),
-            event => Ok(event?.and_then(Stored::of).map(|stored| stored.name)),
+            event => Ok(event?.and_then(StoredValue::of).map(|stored| stored.name)),
         }
     }
 
@@ -300,10 +303,10 @@ impl StateStore {
         }
     }
 
-    /// Whether values of a kind may be lost whose names nobody knows. It ends when a value of the kind is
-    /// set.
+    /// Whether values of this kind with unknown names may be lost. Setting any value of the kind
+    /// clears that.
     pub(super) fn lacks_names(&self, kind: StateKind) -> Result<bool> {
-        if !kind.is_missed() {
+        if !kind.reports_loss() {
             return Ok(false);
         }
         if self.unknown_below()? > 0 {
@@ -318,7 +321,7 @@ impl StateStore {
         }
     }
 
-    /// Sets and removes values, all or none. `depends_on` has the event of each.
+    /// Sets and removes values atomically. `depends_on` holds the event that each value depends on.
     pub(super) fn append(
         &self,
         values: &[StateValue<'_>],
@@ -345,8 +348,8 @@ impl StateStore {
         self.store.append(&events, &AppendOptions::default()).map(|_| ())
     }
 
-    /// Entities that begin with a prefix, with the positions of their newest events. They follow
-    /// the entity `after`, and end where damage keeps the others from being found.
+    /// Lists the entities with `prefix` that follow `after`, each with the position of its newest
+    /// event. The list ends early at damage.
     pub(super) fn entities(
         &self,
         prefix: &str,

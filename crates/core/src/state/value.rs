@@ -1,5 +1,5 @@
-//! Values as events of the state log. The payload is the value, and the metadata record what it depends
-//! on, and its full name.
+//! Encodes values as events of the state log. The payload is the value. The metadata holds the
+//! event that the value depends on, and its full name.
 
 use crate::chain::{GENESIS, MetadataKind};
 use crate::codec::{Reader, put_u64};
@@ -18,7 +18,7 @@ pub(super) const DEPENDS_ON_LEN: usize = 16;
 
 /// A value as the state log has it.
 #[derive(Debug)]
-pub(super) struct Stored {
+pub(super) struct StoredValue {
     pub(super) name: String,
     /// The event of the store's log that the value depends on.
     pub(super) depends_on: Option<Checkpoint>,
@@ -26,7 +26,7 @@ pub(super) struct Stored {
     pub(super) value: Option<Vec<u8>>,
 }
 
-impl Stored {
+impl StoredValue {
     /// Reads the value in an event; `None` if the event says that it is lost.
     pub(super) fn of(event: BatchEvent) -> Option<Self> {
         let name = event.metadata.get(DEPENDS_ON_LEN..)?.to_vec();
@@ -78,8 +78,8 @@ pub(super) fn is_set(event: &BatchEvent) -> bool {
     event.fact == SET
 }
 
-/// The event that says that the value of an entity is lost. It has the value's name in the place of the
-/// value, and no metadata. Versions that do not know it take it for a damaged value.
+/// Builds the marker event for a lost value. Its payload is the value's name, and it has no
+/// metadata. Older releases treat it as a damaged value.
 pub(super) fn lost(entity: String, name: String) -> BatchEvent {
     BatchEvent {
         position: 0,
@@ -99,7 +99,7 @@ pub(super) fn lost(entity: String, name: String) -> BatchEvent {
     }
 }
 
-/// The name of a value that is lost, as far as its event says it.
+/// As much of a lost value's name as its event preserves.
 pub(super) fn name_of_lost(event: &BatchEvent) -> Option<String> {
     let name = event.metadata.get(DEPENDS_ON_LEN..).unwrap_or(&event.payload);
     String::from_utf8(name.to_vec()).ok()

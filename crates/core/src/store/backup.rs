@@ -20,7 +20,8 @@ impl Store {
         Pin::new(&self.raw, self.state())
     }
 
-    /// Makes appends, deletions and changes of values fail with an error, until it is called without one.
+    /// Makes appends, deletions and state changes fail with `error`. Passing `None` lifts the
+    /// fence.
     pub fn fence(&self, error: Option<Error>) {
         self.raw.shared.fence(error);
     }
@@ -30,7 +31,7 @@ impl Store {
         self.raw.shared.has_cold.load(Ordering::Relaxed)
     }
 
-    /// Says how offloading goes, so that a compaction of cold segments can wait for it.
+    /// Records the status of offloading, so that a compaction of cold segments can wait for it.
     pub fn note_offloading(&self, offloading: Offloading) {
         self.raw.shared.has_cold.store(true, Ordering::Relaxed);
         *self.raw.shared.offloading.lock() = Some(offloading);
@@ -57,12 +58,13 @@ impl Store {
         progress: &dyn Progress,
     ) -> Result<Backup> {
         self.raw.check_open()?;
-        // Somebody may have opened the earlier backup for writing, and compressed it.
+        // The previous backup may have been opened for writing and compressed.
         let fs = &SegmentFs::over(Arc::clone(fs), 0, None);
         loop {
             let view = self.raw.shared.view();
             match run(&self.raw, self.state(), fs, directory, &WorkCounter::new(progress)) {
-                // The writer has written a segment again meanwhile. What was copied is not copied again.
+                // A compaction replaced a segment meanwhile. The retry reuses the files already
+                // copied.
                 Err(error) if maintenance::was_replaced(&self.raw.shared, &view, &error)? => {}
                 result => return result.map_err(|error| self.raw.shared.report_error(error)),
             }

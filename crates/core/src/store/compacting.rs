@@ -1,4 +1,5 @@
-//! Compactions of an open store and the compression of its segments, one at a time.
+//! Runs compactions and segment compression one at a time, and throttles them in favour of reads
+//! and appends.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -10,31 +11,31 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
-use crate::compact::{Compacted, Compaction, Renewed, Task, compress, due_for_compression, run};
+use crate::compact::{Compacted, Compaction, MacRenewal, Task, compress, due_for_compression, run};
 use crate::error::{Error, KeyFault, Result};
 use crate::fs::SegmentForm;
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
 use crate::segment::Segment;
 
-/// Time after which a compaction that waits for another one checks whether it was cancelled.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often a compaction that is waiting for the lock checks for cancellation.
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The turn to compact a store.
+/// The lock that serialises compaction and compression, with their shared state.
 #[derive(Debug, Default)]
-pub(super) struct Compacting {
+pub(super) struct CompactionLock {
     turn: Mutex<()>,
-    /// Whether the store closes.
+    /// Whether the store is closing.
     is_ending: AtomicBool,
     /// The serial numbers of segments that stay plain, because they are damaged.
     damaged: Mutex<Vec<u32>>,
 }
 
-impl Compacting {
-    /// Waits for the compaction before, as long as the watch does not cancel that.
+impl CompactionLock {
+    /// Takes the compaction lock. The wait can be cancelled through `watch`.
     fn turn(&self, watch: &WorkCounter<'_>) -> Result<MutexGuard<'_, ()>> {
         loop {
-            let turn = self.turn.try_lock_for(LOOK);
+            let turn = self.turn.try_lock_for(CANCEL_CHECK_INTERVAL);
             watch.report()?;
             if let Some(turn) = turn {
                 return Ok(turn);
@@ -42,31 +43,32 @@ impl Compacting {
         }
     }
 
-    /// Cancels compactions, and waits until they have left the files alone.
+    /// Cancels compactions, and waits until they have stopped touching files.
     pub(super) fn end(&self) {
         self.is_ending.store(true, Ordering::Release);
         drop(self.turn.lock());
     }
 }
 
-/// Lets a compaction rest after each step, so that reads and appends get on: for half the time that the
-/// step took, and three times as long if events were appended meanwhile. Ends it when its store closes.
+/// Throttles a compaction in favour of reads and appends. After each step it sleeps for half of the
+/// step's duration, or three times that long if events were appended meanwhile. It cancels the
+/// compaction when the store closes.
 #[derive(Debug)]
-struct Considerate<'a> {
+struct Throttle<'a> {
     store: &'a Store,
     observer: &'a dyn Progress,
     /// When the current step began, and where the log ended then.
     step: Cell<(Instant, u64)>,
 }
 
-impl Progress for Considerate<'_> {
+impl Progress for Throttle<'_> {
     fn progress(&self, progress: OpenProgress) -> ControlFlow<()> {
         if self.store.compacting.is_ending.load(Ordering::Acquire) {
             return ControlFlow::Break(());
         }
         self.observer.progress(progress)?;
         let (began, end) = self.step.get();
-        // A rest would only keep those waiting who write to the state log.
+        // Sleeping while the state log is locked would only delay its writers.
         if !self.store.state().is_held() {
             let rest = began.elapsed() / 2;
             let grows = self.store.raw.shared.watermark() != end;
@@ -78,11 +80,11 @@ impl Progress for Considerate<'_> {
 }
 
 impl Store {
-    /// Removes from the files what readers do not see any more. With `dry_run` it only reports what
-    /// that would be, in a read-only store too.
+    /// Purges hidden data from the files. With `dry_run` it only reports what it would purge, which
+    /// also works in a read-only store.
     ///
-    /// Reads and appends go on meanwhile. When it is cancelled or fails, the rest is left to the next
-    /// compaction.
+    /// Reads and appends continue meanwhile. After a failure or cancellation, the next compaction
+    /// finishes the work.
     pub fn compact(
         &self,
         what: Compaction,
@@ -111,7 +113,7 @@ impl Store {
         }
         let renewed = match (what, self.raw.shared.integrity()) {
             (Compaction::Rekey, Some(integrity)) => {
-                Renewed::OtherThan(integrity.keys().first().id())
+                MacRenewal::OtherThan(integrity.keys().first().id())
             }
             (Compaction::Rekey, None) => {
                 return Err(Error::key(
@@ -120,9 +122,9 @@ impl Store {
                     "the store was opened without keys, so there is none to change to",
                 ));
             }
-            _ => Renewed::None,
+            _ => MacRenewal::None,
         };
-        self.considerately(progress, |watch| {
+        self.throttled(progress, |watch| {
             let _one_at_a_time = self.compacting.turn(watch)?;
             let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
             if let (Some(node), Compaction::All | Compaction::Rekey) = (node, what) {
@@ -157,7 +159,7 @@ impl Store {
     pub fn compress_next(&self, after_bytes: u64, progress: &dyn Progress) -> Result<bool> {
         self.raw.check_writable()?;
         let Some(turn) = self.compacting.turn.try_lock() else { return Ok(false) };
-        let compressed = self.considerately(progress, |watch| {
+        let compressed = self.throttled(progress, |watch| {
             while let Some(segment) = self.next_to_compress(after_bytes) {
                 watch.report()?;
                 segment.recheck_form(SegmentForm::Compressed);
@@ -177,14 +179,14 @@ impl Store {
         compressed
     }
 
-    /// Runs work that replaces the files of segments, with rests, until the store closes.
-    fn considerately<T>(
+    /// Runs throttled work that replaces segment files. Closing the store cancels it.
+    fn throttled<T>(
         &self,
         progress: &dyn Progress,
         work: impl FnOnce(&WorkCounter<'_>) -> Result<T>,
     ) -> Result<T> {
         let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
-        let observer = Considerate { store: self, observer: progress, step };
+        let observer = Throttle { store: self, observer: progress, step };
         match work(&WorkCounter::new(&observer)) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {
                 Err(Error::Closed)

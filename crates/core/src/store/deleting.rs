@@ -1,8 +1,9 @@
-//! Deletions of a store: they hide events from every reader, in this and other processes.
+//! The store's calls for deletion, redaction and retention. Their tombstones hide events from every
+//! reader, in this and other processes.
 
 use super::Store;
 use crate::change::{FencingToken, Precondition};
-use crate::deletion::{self, AtRisk, Expiry, Found, Pace, Retention, StateNeeds};
+use crate::deletion::{self, AtRisk, Expiry, Found, CancelCheck, Retention, StateNeeds};
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::format::state::StateKind;
@@ -13,25 +14,25 @@ use crate::raw::nothing;
 use crate::replication::Node;
 use crate::state::snapshots_of;
 
-/// The result of a deletion, or of taking one back.
+/// The result of a deletion or an undelete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
-    /// Names the deletion.
+    /// The deletion's id.
     pub id: [u8; 16],
-    /// Events that are hidden now, or seen again.
+    /// Number of events that were newly hidden or restored.
     pub events: u64,
-    /// Entities of these events.
+    /// Number of entities that these events belong to.
     pub entities: u64,
-    /// Entities with snapshots that may have been the only ones to have what retention rules have hidden.
+    /// Entities whose snapshots may have been all that remained of their expired events.
     pub at_risk: Vec<AtRisk>,
 }
 
 impl Store {
-    /// Removes the events of a read that has not begun, or a part of them, for every reader, in the same
-    /// commit as one packed append, which may have no events. It is synced when this returns.
+    /// Deletes or redacts the events of `read`, which must not have started. The packed `append`,
+    /// which may be empty, is part of the same commit. The commit is synced before this returns.
     ///
-    /// Events that are hidden already belong to the removal too, so that they stay hidden when the
-    /// earlier one is taken back.
+    /// Events that are already hidden are included, so that they stay hidden if the earlier
+    /// deletion is undone.
     pub fn delete(&self, read: &Read, removal: &Removal, append: Vec<u8>) -> Result<Deleted> {
         self.delete_as(random_uuid(&*self.raw.shared.host), read, removal, append, &[])
     }
@@ -49,11 +50,11 @@ impl Store {
     ) -> Result<Deleted> {
         let _one_at_a_time = self.raw.lock_deletions();
         let subject = Some(read.subject());
-        let pace = || read.check_cancelled();
+        let cancel_check = || read.check_cancelled();
         let (receipt, deleted) = loop {
             let precondition = Precondition { changes: None, ..self.raw.precondition() };
             let tombstone = Tombstone { id, ..self.removal_of(read, removal)? };
-            let deleted = self.deleted(&tombstone, false, subject, &pace)?;
+            let deleted = self.deleted(&tombstone, false, subject, &cancel_check)?;
             if tombstone.positions.is_empty() {
                 return self.append_packed(append).map(|_| deleted);
             }
@@ -68,20 +69,20 @@ impl Store {
         let Some(earlier) = earlier else {
             return Err(Error::invalid(
                 Argument::DeletionAppend,
-                "has the ids of events that are stored already, and that deleted nothing: give them new ids",
+                "has the ids of events that are stored already, but not as part of a deletion: use new ids",
             ));
         };
-        self.deleted(&earlier, true, subject, &pace)
+        self.deleted(&earlier, true, subject, &cancel_check)
     }
 
-    /// The result of the removal with an id, or of taking it back, if that is stored. It waits for one that is
-    /// being decided.
+    /// Returns the result of the removal `id`, or of its undo, if that was committed. Waits for a
+    /// deletion in progress.
     pub fn decision(&self, id: [u8; 16], is_undone: bool) -> Result<Option<Deleted>> {
         let _one_at_a_time = self.raw.lock_deletions();
         let found = self.raw.with_view(|view| {
-            let places: Vec<_> = view.tombstones().decisions().collect();
-            for place in places.into_iter().rev() {
-                let (_, block) = view.tombstone_at(place)?;
+            let addresses: Vec<_> = view.tombstones().decisions().collect();
+            for address in addresses.into_iter().rev() {
+                let (_, block) = view.tombstone_at(address)?;
                 if block.id == id && block.is_undone == is_undone {
                     return Ok(Some(block));
                 }
@@ -121,7 +122,7 @@ impl Store {
         })
     }
 
-    /// Takes a removal back. What another one covers stays removed.
+    /// Undoes a removal. Events that another removal covers stay removed.
     pub fn undelete(&self, id: [u8; 16]) -> Result<Deleted> {
         self.undelete_if(id, &[])
     }
@@ -142,26 +143,25 @@ impl Store {
         }
     }
 
-    /// Deciding again is of no use once a fencing token is outdated.
+    /// Fails if a fencing token is outdated, because a retry could not succeed.
     fn check_fencing_tokens(&self, fencing_tokens: &[FencingToken]) -> Result<()> {
         self.node()?.check_all(fencing_tokens, &[])
     }
 
-    /// Number of commits so far that hid events or showed them again, without those of retention rules.
-    /// Something that was made of events is as new as this number when they were read. Beside a writer
-    /// in another process it is that of the last read.
+    /// The number of deletes, redactions and undeletes so far. Expiry does not count. Derived state
+    /// stores this epoch to detect later deletions. In a read-only store it is as of the last read.
     pub fn deletion_epoch(&self) -> u64 {
         self.raw.deletion_epoch()
     }
 
-    /// Whether readers see other parts of what a read finds than after that number of commits. The read
-    /// must not have begun. Events that its filters may match count as found.
+    /// Whether deletions or redactions have changed the result of `read` since the deletion epoch
+    /// `since`. The read must not have started. Events that its filters might match are included.
     pub fn is_changed_since(&self, read: &Read, since: u64) -> Result<bool> {
         self.is_changed_among(read, None, since)
     }
 
-    /// Like [`Store::is_changed_since`]. Of the events of an entity only those count that may have one of
-    /// `facts`, if there are some.
+    /// Like [`Store::is_changed_since`]. When reading one entity, `facts` limits the check to
+    /// events that may have one of these facts.
     pub fn is_changed_among(
         &self,
         read: &Read,
@@ -196,7 +196,7 @@ impl Store {
         })
     }
 
-    /// Begins to hide for good what a rule does not keep of the events that match any of the filters.
+    /// Starts a run of a retention rule over the events that match any of `filters`.
     pub fn expiry(&self, filters: Vec<Filter>, rule: Retention) -> Result<Expiry> {
         Expiry::new(&self.raw, &self.state, filters, rule)
     }
@@ -231,8 +231,8 @@ impl Store {
         self.raw.with_view(|view| deletion::newest_needed(view, entity, (first, end), needs))
     }
 
-    /// Whether retention rules may have hidden events that a query matches, within its positions. Of what a
-    /// compaction has removed, only the entity can show that it does not match.
+    /// Whether expired events within the query's positions may match it. A purged event can only be
+    /// ruled out by its entity.
     pub fn may_have_expired(&self, query: &ReadSpec) -> Result<bool> {
         let Subject::Query(filters) = &query.subject else { return Ok(false) };
         self.raw.with_view(|view| {
@@ -252,7 +252,8 @@ impl Store {
         self.raw.stubs()
     }
 
-    /// Whether an older version has hidden events by rules of a name. It did not say what the rules took.
+    /// Whether an older release expired events under this rule name. Such tombstones do not record
+    /// the rule's facts.
     pub fn has_expired_by(&self, rule: &str) -> bool {
         self.raw.shared.layout().tombstones.expired_by().any(|(known, _)| known == rule)
     }
@@ -267,13 +268,13 @@ impl Store {
         !self.raw.shared.layout().tombstones.expired.is_empty()
     }
 
-    /// The result of a decision, which may be in force already.
+    /// Builds the result of a decision. `is_stored` says whether it is already committed.
     fn deleted(
         &self,
         decision: &Tombstone,
         is_stored: bool,
         subject: Option<&Subject>,
-        pace: Pace<'_>,
+        cancel_check: CancelCheck<'_>,
     ) -> Result<Deleted> {
         let Tombstone { id, events, entities, .. } = *decision;
         let mut deleted = Deleted { id, events, entities, at_risk: Vec::new() };
@@ -284,11 +285,11 @@ impl Store {
         let found = self.raw.with_view(|view| {
             if is_stored {
                 let changed = &decision.positions;
-                return deletion::at_risk(view, view.tombstones(), changed, subject, pace);
+                return deletion::at_risk(view, view.tombstones(), changed, subject, cancel_check);
             }
             let after = view.tombstones().with(decision);
             let changed = deletion::changed_by(view, &after, decision);
-            deletion::at_risk(view, &after, &changed, subject, pace)
+            deletion::at_risk(view, &after, &changed, subject, cancel_check)
         })?;
         for one in found {
             if may_have(&snapshots_of(&one.entity))? {
@@ -300,10 +301,10 @@ impl Store {
 
     fn removal_of(&self, read: &Read, removal: &Removal) -> Result<Tombstone> {
         deletion::refuse_everything(read.subject())?;
-        let (positions, pace) = (read.positions()?, || read.check_cancelled());
+        let (positions, cancel_check) = (read.positions()?, || read.check_cancelled());
         let id = random_uuid(&*self.raw.shared.host);
         self.raw.with_view(|view| {
-            deletion::remove(view, read.subject(), id, removal.clone(), positions.clone(), &pace)
+            deletion::remove(view, read.subject(), id, removal.clone(), positions.clone(), &cancel_check)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out how far a store has encrypted events.
+//! Finds where the encrypted events of a store end.
 
 use super::Store;
 use crate::error::Result;

@@ -1,4 +1,4 @@
-//! Calls for those who follow the log of a store.
+//! The store's calls for subscribers and for read-only stores that tail a writer.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::index::DeclaredIndexes;
 use crate::query::{ReadSpec, Subject, missed};
 
 impl Store {
-    /// Makes the followers of one more listener.
+    /// Creates the set of followers for one listener.
     pub fn followers(&self) -> Followers {
         Followers::new(Arc::clone(&self.raw.shared), self.raw.tailer.clone())
     }
@@ -38,8 +38,8 @@ impl Store {
         self.catch_up_now().then(count)
     }
 
-    /// Lets go of the files that the writer of another process has replaced. Reads do that too, but an idle
-    /// store would keep their disk space.
+    /// Closes files that the writer in another process has replaced. Reads do this too, but an idle
+    /// store would otherwise keep their disk space in use.
     pub fn release_replaced(&self) -> Result<()> {
         let Some(tailer) = &self.raw.tailer else { return Ok(()) };
         self.state().close_if_replaced()?;
@@ -57,8 +57,8 @@ impl Store {
         Ok(())
     }
 
-    /// Number of events that a follower will miss, because retention rules hide them already. `spec` says what
-    /// it wants, and where it has arrived.
+    /// Number of events that a follower will miss because they have already expired. `spec` holds
+    /// its filters and its current position.
     pub fn missed(&self, spec: &ReadSpec) -> Result<u64> {
         let (Subject::All | Subject::Query(_)) = spec.subject else { return Ok(0) };
         let filters = spec.filters();

@@ -25,7 +25,8 @@ impl Store {
         })
     }
 
-    /// Lets the files that indexes lack be built in the background. Fails once with the error of the last attempt.
+    /// Resumes building missing index files in the background. If the last attempt failed, returns
+    /// its error once.
     pub fn resume_index_build(&self) -> Result<()> {
         self.raw.resume_index_build()
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::Store;
-use super::compacting::Compacting;
+use super::compacting::CompactionLock;
 use crate::error::{AtPath, Result};
 use crate::fs::{DiskFs, Fs, MemoryFs, SegmentFs};
 use crate::host::{Host, SystemHost};
@@ -71,7 +71,7 @@ impl Store {
             touched: Mutex::default(),
             emptied: Mutex::default(),
             uncounted: OnceLock::new(),
-            compacting: Compacting::default(),
+            compacting: CompactionLock::default(),
             state: Arc::default(),
             tree: Tree::default(),
         };

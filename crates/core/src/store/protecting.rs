@@ -48,8 +48,8 @@ impl Store {
     }
 }
 
-/// Protects the closed store in a directory, and returns its watermark. Without `history`, its events so far stay
-/// as they are. After an interruption, the same call does the rest.
+/// Protects the closed store in a directory, and returns its watermark. Existing events get MACs
+/// only if `history` is set. After an interruption, repeat the call to finish.
 pub fn protect(
     directory: impl Into<PathBuf>,
     keys: KeyRing,
@@ -93,7 +93,8 @@ pub fn protect_with(
         recovery::admit(&*fs, directory, &manifest, &adopting)?.integrity.map(|own| own.legacy);
     let is_plain = legacy == Some(Legacy::EVERYTHING);
     if legacy == Some(Legacy::NOTHING) || !is_plain && !history {
-        // Who calls this at each start would protect a store whose MACs somebody has removed.
+        // Fail, so that callers do not run this at every start. They would then re-protect a store
+        // whose MACs an attacker had stripped.
         let reason = "has a store that is protected already: open it with its keys";
         return Err(Error::invalid(Argument::Store, reason));
     }
@@ -111,12 +112,13 @@ pub fn protect_with(
     slot.close();
     let closed = store.close();
     let from = done.and_then(|from| closed.map(|()| from))?;
-    // This opening begins a segment with the new watermark, and makes again what was derived from segments
-    // without MACs.
+    // Opening the store starts a segment with the new watermark, and rebuilds the files that were
+    // derived from segments without MACs.
     open(options(Some(Integrity::new(keys, !history))))?.close().map(|()| from)
 }
 
-/// The steps of protecting. The state log comes first, because a protected segment says that it has MACs.
+/// Adds the MACs. The state log comes first, because a protected segment implies that the state log
+/// is protected too.
 fn add_macs(
     store: &RawStore,
     state: StateLog<'_>,

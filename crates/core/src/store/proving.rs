@@ -31,8 +31,8 @@ pub struct EventProof {
 }
 
 impl Store {
-    /// The tree over `size` events, or over all. They are synced first. A store that is only read has those that
-    /// its writer has synced.
+    /// Returns the tree head for the first `size` events, or for all, after syncing them. A
+    /// read-only store covers only the events that its writer has synced.
     pub fn tree_head(&self, size: Option<u64>) -> Result<TreeHead> {
         self.with_tree(size, |tree, size| Ok(TreeHead { size, root: tree.root(&(0..size))? }))
     }
@@ -100,14 +100,15 @@ fn check_size(size: u64, end: u64) -> Result<()> {
     Err(Error::PositionAhead { position: size - 1, head: end.checked_sub(1), condition: None })
 }
 
-/// The number of events of a view that their writer has synced. A power cut could take the others, and a head
-/// that covers them would contradict all later ones.
+/// The number of events in `view` that the writer has synced. A power cut could lose the rest, and
+/// a head that covered them would contradict all later heads.
 fn synced_elsewhere(shared: &Shared, view: &View) -> Result<u64> {
     let published = PublishedPage::open(&*shared.fs, &shared.directory)
         .and_then(|page| page.read())
         .filter(|one| one.store_id == shared.store_id && one.is_live(shared.host.boot_id()));
     let Some(published) = published else {
-        // The writer is gone, or is unreachable. Windows syncs a file only for one who may write it.
+        // The writer is gone or unreachable, so sync the file here. Windows cannot sync a read-only
+        // handle.
         if let Some(last) = view.segments().last().filter(|_| cfg!(unix)) {
             last.sync()?;
         }

@@ -1,5 +1,5 @@
-//! The repair of a whole store: first its log, then its state log. The state log has values that nothing else
-//! has, so they are copied into a new one, as far as they are intact.
+//! Repairs a whole store: first its log, then its state log. The state log cannot be rebuilt from
+//! events, so its intact values are copied into a new one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -119,7 +119,7 @@ fn verify_state(store: &RawStore) -> Result<StateReport> {
     StateLog::new(store, &StateSlot::default()).verify()
 }
 
-/// Writes the state log of a repaired store anew.
+/// Rewrites the state log of a repaired store.
 fn renew_state(
     fs: &Arc<dyn Fs>,
     host: &Arc<dyn Host>,

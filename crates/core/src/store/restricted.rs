@@ -1,4 +1,5 @@
-//! What a server asks on behalf of a caller with a limited token, so that the caller learns nothing about others.
+//! Calls that a server makes for a client with a restricted token. Their results reveal nothing
+//! about events outside the restriction.
 
 use super::Store;
 use crate::error::Result;
@@ -26,8 +27,8 @@ impl Store {
         ids.find_map(|id| self.appended(&id).transpose()).transpose()
     }
 
-    /// Whether a deletion, a redaction or an undo after this deletion epoch may concern events within a restriction.
-    /// Events whose entity a compaction has removed may be anybody's.
+    /// Whether a delete, redact or undelete since the deletion epoch `since` may affect events
+    /// within the restriction. Events whose entity was purged count as within it.
     pub fn is_touched_since(&self, within: &Restriction, since: u64) -> Result<bool> {
         self.raw.with_view(|view| {
             let mut touched = Positions::default();

@@ -27,7 +27,7 @@ type Slot = [u8; size_of::<Hash>() + MAC_LEN];
 #[derive(Default)]
 pub(super) struct Roots {
     file: Option<Arc<dyn File>>,
-    /// Slots that could not be written, as in a store that is only read, by their offsets.
+    /// By offset, the slots that could not be written, as in a read-only store.
     unwritten: HashMap<u64, Slot>,
 }
 
@@ -56,7 +56,7 @@ impl Subtree<'_> {
 }
 
 impl Roots {
-    /// Opens the file, if that can be done by now. Everything works without it.
+    /// Opens the file if possible. It is only a cache, so failure is harmless.
     pub(super) fn open(&mut self, shared: &Shared) {
         if self.file.is_some() {
             return;

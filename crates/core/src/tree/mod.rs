@@ -1,5 +1,6 @@
-//! The Merkle tree over the links of the log. Leaf n is the link at position n, so the tree follows from the log
-//! alone. It grows when somebody asks for a root, and appends know nothing of it.
+//! The Merkle tree behind signed heads and proofs. Leaf n is the link of the event at position n,
+//! so the tree can always be rebuilt from the log. It is extended only when a root is requested,
+//! and costs appends nothing.
 
 mod extra;
 mod file;
@@ -17,7 +18,7 @@ use crate::log::{Shared, View};
 use crate::maintenance;
 use file::{Roots, SMALLEST, Subtree};
 
-/// Keeps the MACs of the tree's file apart from those of all others.
+/// Separates the MACs of the tree's file from those of all other files.
 pub(crate) const SALT: [u8; 8] = *b"TETRATRE";
 
 /// The tree of an open store.
@@ -31,7 +32,8 @@ impl fmt::Debug for Tree {
 }
 
 impl Tree {
-    /// Runs work on the tree, one at a time. All positions that it asks for must be synced and verified by MACs.
+    /// Runs `work` with the tree locked. Every position that it requests must be synced and
+    /// verified by MACs.
     pub(crate) fn with<T>(
         &self,
         shared: &Shared,
@@ -44,7 +46,7 @@ impl Tree {
         work(&mut Prover { shared, macs, roots: &mut roots })
     }
 
-    /// Waits for the work under way, and lets go of the file. The store is closed by then.
+    /// Waits for running work, and closes the file. The store must already be closed.
     pub(crate) fn close(&self) {
         *self.0.lock() = Roots::default();
     }

@@ -1,11 +1,10 @@
-//! Chooses the purged events of which a record stays, because something depends on it. From these few one
-//! can determine for each entity what was hidden, and by whom.
+//! Chooses the purged events that retain a minimal record, instead of only a purge stub. These few
+//! records show, for each entity, what was hidden and by which rule or decision:
 //!
-//! - The first and the newest event of an entity: its states and its next event depend on them.
-//! - The newest event of an entity that a retention rule has hidden, for each rule and fact: a state that
-//!   lacks such events is detected through them.
-//! - The first and the newest event of an entity among those that the same decisions of people concern: a
-//!   state that was made before such a decision is detected through them.
+//! - The entity's first and newest event, because its states and its next event depend on them.
+//! - Its newest expired event for each rule and fact, to detect a state that lacks such events.
+//! - Its first and newest event in each group that the same deletions affected, to detect a state
+//!   that was saved before one of those deletions.
 
 use std::sync::Arc;
 
@@ -17,38 +16,40 @@ use crate::index::{Coordinate, IndexFile, Part, name_hash};
 use crate::log::{View, record_of};
 use crate::positions::Positions;
 
-/// Most events that are remembered of later segments. Without them, more records stay than have to.
+/// Maximum number of records to track from later segments. Beyond it, more records are retained
+/// than necessary.
 const LATER_MAX: usize = 1 << 21;
 
-/// Who has hidden an event.
+/// Why an event is hidden.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Hidden {
-    /// Nobody knows.
+enum HiddenBy {
+    /// No known tombstone covers it.
     Lost,
-    /// Only a retention rule. The number is a hash of the rule and the event's fact.
+    /// Only a retention rule hides it. The number is a hash of the rule and the event's fact.
     Expired(u64),
-    /// People, by a decision and by the earlier ones that concern the same group of events.
-    Decided(usize, u32),
+    /// A delete, redact or undelete affected it. Holds the number of the newest such decision, and
+    /// the group that the event was in before.
+    Decision(usize, u32),
 }
 
-impl Hidden {
+impl HiddenBy {
     fn expired(store_id: [u8; 16], rule: &str, fact: &[u8]) -> Self {
         let [[rule, _], [fact, _]] = [rule.as_bytes(), fact].map(|name| name_hash(store_id, name));
         Self::Expired(rule.rotate_left(1) ^ fact)
     }
 
-    fn is_by_people(self) -> bool {
+    fn needs_oldest_record(self) -> bool {
         !matches!(self, Self::Expired(_))
     }
 }
 
-/// The events that only retention rules have hidden and of which later segments keep a record, as hashes of
-/// entity, rule and fact.
+/// The expired events whose records later segments retain, as hashes of entity, rule and fact. An
+/// earlier event with the same hash needs no record.
 #[derive(Debug, Default)]
-pub(super) struct Later(HashSet<u64>);
+pub(super) struct LaterRecords(HashSet<u64>);
 
-impl Later {
-    /// Adds those of a segment.
+impl LaterRecords {
+    /// Adds the retained records of a segment.
     pub(super) fn add(&mut self, view: &View, index: &Arc<IndexFile>) -> Result<()> {
         let (part, tombstones) = (Part::File(Arc::clone(index)), view.tombstones());
         for local in part.places()? {
@@ -65,29 +66,29 @@ impl Later {
             let name = found.segment.string(record.entity)?;
             let [entity, _] = name_hash(store_id, name.as_bytes());
             let fact = found.segment.string(record.fact)?;
-            if let Hidden::Expired(hash) = Hidden::expired(store_id, rule, fact.as_bytes()) {
+            if let HiddenBy::Expired(hash) = HiddenBy::expired(store_id, rule, fact.as_bytes()) {
                 self.0.insert(entity ^ hash);
             }
         }
         Ok(())
     }
 
-    fn has(&self, entity: u64, hidden: Hidden) -> bool {
-        matches!(hidden, Hidden::Expired(hash) if self.0.contains(&(entity ^ hash)))
+    fn has(&self, entity: u64, hidden: HiddenBy) -> bool {
+        matches!(hidden, HiddenBy::Expired(hash) if self.0.contains(&(entity ^ hash)))
     }
 }
 
-/// Chooses the events of a segment, among those that are removed from it, of which a record stays.
-pub(super) fn places(
+/// Chooses which of a segment's `removed` events retain a record.
+pub(super) fn choose_retained(
     view: &View,
     index: &Arc<IndexFile>,
     removed: &RoaringBitmap,
-    later: &Later,
+    later: &LaterRecords,
 ) -> Result<RoaringBitmap> {
     let removed = removed - index.purged()?;
-    let mut places = RoaringBitmap::new();
+    let mut retained = RoaringBitmap::new();
     if removed.is_empty() {
-        return Ok(places);
+        return Ok(retained);
     }
     let groups = Groups::find(view, index, &removed)?;
     let store_id = index.segment().header.store_id;
@@ -104,27 +105,27 @@ pub(super) fn places(
             }
             own.push((group, local));
             if !later.has(entity, groups.hidden(group)) {
-                places.insert(local);
+                retained.insert(local);
             }
         }
-        let decided = own.iter().filter(|(group, _)| groups.hidden(*group).is_by_people());
-        places.extend(decided.map(|(_, oldest)| *oldest));
+        let decided = own.iter().filter(|(group, _)| groups.hidden(*group).needs_oldest_record());
+        retained.extend(decided.map(|(_, oldest)| *oldest));
         // The stub of a later version may be the entity's first record.
         if versions.at(0) == 0 || index.segment().header.is_salvaged && previous.is_none() {
-            places.extend(locals.first().filter(|first| removed.contains(**first)));
+            retained.extend(locals.first().filter(|first| removed.contains(**first)));
         }
         Ok(())
     })?;
-    Ok(places)
+    Ok(retained)
 }
 
-/// The purged events of a segment that have a record, in groups by who has hidden them.
+/// The purged events of a segment that have a record, grouped by why they are hidden.
 struct Groups<'a> {
     index: &'a IndexFile,
     /// The group of each record.
     of_records: Vec<u32>,
-    numbers: HashMap<Hidden, u32>,
-    all: Vec<Hidden>,
+    numbers: HashMap<HiddenBy, u32>,
+    all: Vec<HiddenBy>,
 }
 
 impl<'a> Groups<'a> {
@@ -133,44 +134,44 @@ impl<'a> Groups<'a> {
         let mut groups = Self {
             index,
             of_records: vec![0; records as usize],
-            numbers: HashMap::from([(Hidden::Lost, 0)]),
-            all: vec![Hidden::Lost],
+            numbers: HashMap::from([(HiddenBy::Lost, 0)]),
+            all: vec![HiddenBy::Lost],
         };
         let range = index.base()..index.base() + u64::from(index.count());
         let own = |events: &Positions| events.locals(&range) & removed;
         for (rule, events) in view.tombstones().expired_by() {
             groups.expire(rule, &own(events), &Part::File(Arc::clone(index)))?;
         }
-        for (number, place) in view.tombstones().decisions().enumerate() {
-            let events = own(&view.tombstone_at(place)?.1.positions);
-            groups.divide(&events, |before| Hidden::Decided(number, before))?;
+        for (number, address) in view.tombstones().decisions().enumerate() {
+            let events = own(&view.tombstone_at(address)?.1.positions);
+            groups.divide(&events, |before| HiddenBy::Decision(number, before))?;
         }
         Ok(groups)
     }
 
-    /// Notes the events that a rule has hidden.
+    /// Groups the events that `rule` expired by their fact.
     fn expire(&mut self, rule: &str, events: &RoaringBitmap, part: &Part) -> Result<()> {
         if events.is_empty() {
             return Ok(());
         }
         let (index, store_id) = (self.index, self.index.segment().header.store_id);
-        let places = part.places()?;
+        let retained = part.places()?;
         index.each_name(Coordinate::Fact, |fact, own| {
-            let hidden = Hidden::expired(store_id, rule, fact);
-            self.divide(&(own & (events - &places)), |_| hidden)
+            let hidden = HiddenBy::expired(store_id, rule, fact);
+            self.divide(&(own & (events - &retained)), |_| hidden)
         })?;
-        // A record that stayed earlier names its fact, but is not found by it.
-        for local in places & events {
+        // A record retained by an earlier compaction has its fact, but is not indexed under it.
+        for local in retained & events {
             let found = record_of(part, local)?;
             let fact = found.segment.string(found.parse()?.fact)?;
-            let hidden = Hidden::expired(store_id, rule, fact.as_bytes());
+            let hidden = HiddenBy::expired(store_id, rule, fact.as_bytes());
             self.divide(&[local].into_iter().collect(), |_| hidden)?;
         }
         Ok(())
     }
 
-    /// Moves events to other groups, by the groups that they were in.
-    fn divide(&mut self, events: &RoaringBitmap, next: impl Fn(u32) -> Hidden) -> Result<()> {
+    /// Moves each event to the group that `next` derives from its current group.
+    fn divide(&mut self, events: &RoaringBitmap, next: impl Fn(u32) -> HiddenBy) -> Result<()> {
         // Neighbours usually move together.
         let mut last = None;
         for local in events {
@@ -194,7 +195,7 @@ impl<'a> Groups<'a> {
         Ok(self.of_records.get(nth as usize).copied().unwrap_or_default())
     }
 
-    fn hidden(&self, group: u32) -> Hidden {
-        self.all.get(group as usize).copied().unwrap_or(Hidden::Lost)
+    fn hidden(&self, group: u32) -> HiddenBy {
+        self.all.get(group as usize).copied().unwrap_or(HiddenBy::Lost)
     }
 }
