@@ -14,12 +14,12 @@ pub struct Glob {
     rest: Vec<Piece>,
 }
 
-/// A stretch of a glob without stars, as the texts between its question marks.
+/// A section of a glob without stars, stored as the literal texts between its question marks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Piece(Vec<String>);
 
 impl Pattern {
-    /// Reads a glob. The error says what is wrong with it.
+    /// Parses a glob. The error describes what is wrong with it.
     pub fn glob(source: &str) -> Result<Self, String> {
         if source.len() > GLOB_MAX_BYTES {
             return Err(format!("has a glob of more than {GLOB_MAX_BYTES} bytes"));
@@ -41,7 +41,8 @@ impl Pattern {
     }
 }
 
-/// Splits a glob at its stars. Several in a row count as one. `None` if the last escape is incomplete.
+/// Splits a glob at its stars, treating consecutive stars as one. Returns `None` if the glob ends in an incomplete
+/// escape.
 fn pieces_of(source: &str) -> Option<Vec<Piece>> {
     let (mut pieces, mut texts, mut text) = (Vec::new(), Vec::new(), String::new());
     let mut chars = source.chars().peekable();
@@ -96,7 +97,7 @@ impl Piece {
         self.0.iter().map(|text| text.chars().count() + 1).sum::<usize>() - 1
     }
 
-    /// The rest of a name that begins with a match.
+    /// If the name begins with a match, returns the text after that match.
     fn strip<'a>(&self, name: &'a str) -> Option<&'a str> {
         let (first, others) = self.0.split_first()?;
         others.iter().try_fold(name.strip_prefix(first.as_str())?, |left, text| {
@@ -104,7 +105,7 @@ impl Piece {
         })
     }
 
-    /// The rest of a name after the first match.
+    /// Finds the leftmost match in the name, and returns the text after it.
     fn skip_past<'a>(&self, name: &'a str) -> Option<&'a str> {
         match self.0.as_slice() {
             [text] => name.split_once(text.as_str()).map(|(_, after)| after),

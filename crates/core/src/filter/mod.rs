@@ -1,4 +1,7 @@
-//! Filters: conditions on the four coordinates, the tags and the JSON of an event.
+//! Filters select events by their four coordinates (entity, fact, scope and clock), tags, id and JSON content.
+//!
+//! Queries, followers and append conditions all use the same `Filter` type. Indexes answer as much of a filter
+//! as they can, and `Filter::matches` decides the rest from the event's record.
 
 mod glob;
 mod packed;
@@ -33,7 +36,7 @@ impl<T: Into<String>> From<T> for Pattern {
 }
 
 impl Pattern {
-    /// Reads an entity pattern: a trailing `*` makes a prefix.
+    /// Parses an entity pattern. A trailing `*` makes it a prefix.
     pub fn entity(text: &str) -> Self {
         match text.strip_suffix('*') {
             Some(prefix) => Self::Prefix(prefix.to_owned()),
@@ -41,9 +44,9 @@ impl Pattern {
         }
     }
 
-    /// Reads a scope pattern: `a/*` is `a` and everything below it, `*` is everything. Any other
-    /// trailing `*` returns `None`, because a prefix of bytes would take in neighbours (`org:acme*`
-    /// matches `org:acme2`).
+    /// Parses a scope pattern: `a/*` matches `a` and everything below it, and `*` matches everything. Returns
+    /// `None` for any other trailing `*`, because a plain prefix would also match unrelated scopes
+    /// (`org:acme*` would match `org:acme2`).
     pub fn scope(text: &str) -> Option<Self> {
         if text == "*" {
             return Some(Self::Prefix(String::new()));
@@ -80,7 +83,7 @@ impl Pattern {
         }
     }
 
-    /// The beginning that all matching strings share.
+    /// The literal prefix that all matching strings share.
     pub(crate) fn prefix(&self) -> &str {
         match self {
             Self::Exact(text) | Self::Prefix(text) | Self::Below(text) => text,
@@ -117,8 +120,8 @@ impl ClockRange {
     }
 }
 
-/// A conjunction: every coordinate that is given must match. A list is an OR, so an empty one
-/// matches nothing.
+/// An event matches a filter if it satisfies every field that is set. Apart from `tags_all`, a list needs only
+/// one of its items to match. An empty list matches nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Entities.
@@ -139,7 +142,8 @@ pub struct Filter {
     pub metadata: Option<JsonMatch>,
     /// Ids.
     pub id: Option<BTreeSet<[u8; 16]>>,
-    /// Entities and scopes that must match too. It is not packed with the filter, but with its read or append.
+    /// The caller's restriction, which the event must also satisfy. It is encoded with the read or append, not
+    /// with the filter.
     pub within: Option<Arc<Restriction>>,
 }
 
@@ -152,9 +156,9 @@ pub(crate) struct Coordinates<'a, T> {
     pub(crate) clock: &'a [u8],
     pub(crate) id: &'a [u8; 16],
     pub(crate) tags: &'a [T],
-    /// The payload, if it is JSON by its type.
+    /// The payload, if its content type is JSON.
     pub(crate) payload: Option<&'a [u8]>,
-    /// The metadata, if it is JSON by its kind.
+    /// The metadata, if it was stored as JSON.
     pub(crate) metadata: Option<&'a [u8]>,
 }
 
@@ -182,7 +186,7 @@ impl Filter {
         self.entity.as_deref().into_iter().chain(within)
     }
 
-    /// Its restriction, if the patterns of that do not decide alone.
+    /// The filter's restriction, if matching the restriction's patterns is not enough to enforce it.
     pub(crate) fn overreaching(&self) -> Option<&Restriction> {
         self.within.as_deref().filter(|within| within.is_overreaching())
     }
@@ -203,8 +207,8 @@ impl Filter {
         self.tags_any.iter().chain(&self.tags_all).flatten()
     }
 
-    /// Number of strings that the filter names; `None` if it has patterns that match any number of
-    /// strings.
+    /// Number of exact names and tags in the filter. `None` if it has a pattern that can match more than one
+    /// name.
     pub(crate) fn exact_strings(&self) -> Option<usize> {
         let exact = |pattern: &Pattern| matches!(pattern, Pattern::Exact(_));
         let patterns: Vec<&Pattern> =
@@ -214,7 +218,7 @@ impl Filter {
         patterns.iter().all(|pattern| exact(pattern)).then_some(patterns.len() + named)
     }
 
-    /// Number of tags and whole names of entities that the filter selects by; `None` if it has neither.
+    /// Number of tags and exact entity names in the filter. `None` if it has neither.
     pub(crate) fn selecting_strings(&self) -> Option<usize> {
         let tags = self.tags().count();
         let entities = self.entity.as_ref().filter(|all| all.iter().all(Pattern::is_exact));
@@ -222,7 +226,7 @@ impl Filter {
     }
 }
 
-/// Whether a name matches one of some patterns, or none are given.
+/// Whether a name matches any of the patterns. `None` accepts every name.
 pub(crate) fn admits(patterns: Option<&[Pattern]>, name: &str) -> bool {
     patterns.is_none_or(|patterns| patterns.iter().any(|pattern| pattern.matches(name)))
 }

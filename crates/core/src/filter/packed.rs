@@ -1,4 +1,4 @@
-//! Filters as reads and appends carry them.
+//! The binary encoding of filters in read and append requests.
 
 use super::{ClockRange, Filter, Pattern};
 use crate::codec::{Reader, put_bytes32, put_u32};
@@ -7,7 +7,7 @@ use crate::json::JsonMatch;
 use crate::layouts::{extension_has, filter_has, pattern_kind, range_has};
 use crate::limits::FILTER_MAX_ITEMS;
 
-/// Begins a filter that has an extension.
+/// The prefix of a filter that carries an extension: fact patterns, ids or both.
 const EXTENDED: [u8; 6] = [filter_has::ENTITY, 1, 0, 0, 0, pattern_kind::EXTENSION];
 
 impl Filter {
@@ -163,7 +163,7 @@ fn string(reader: &mut Reader<'_>) -> Option<String> {
     std::str::from_utf8(reader.bytes32()?).ok().map(str::to_owned)
 }
 
-/// Reads a list of patterns. `parse` says what a plain string means.
+/// Decodes a list of patterns. `parse` interprets those that the caller wrote as plain strings.
 fn patterns(
     reader: &mut Reader<'_>,
     field: FilterField,

@@ -1,7 +1,7 @@
 //! The entities and scopes to which a caller is limited.
 //!
-//! A pattern alone does not say whose an entity is. The metadata stream `$$name` belongs to the token that has all events
-//! of `name`, and the entities that the store writes for itself belong to nobody.
+//! Matching a pattern is not enough to own an entity. The metadata stream `$$name` belongs only to a token that can
+//! see all events of `name`, and the store's internal entities belong to no tenant.
 
 use std::sync::Arc;
 
@@ -9,24 +9,25 @@ use super::{Filter, Pattern, admits};
 use crate::codec::Reader;
 use crate::error::Result;
 
-/// Begins the entity that has the metadata of a stream.
+/// The prefix of an entity that holds a stream's metadata.
 pub(crate) const METADATA_PREFIX: &str = "$$";
 
-/// Begin the entities of no tenant: those of consumers, and metadata about them or about metadata.
+/// Prefixes of entities that belong to no tenant: consumer entities, their metadata streams, and metadata streams
+/// of metadata streams.
 pub(crate) const UNOWNED_PREFIXES: [&str; 3] = ["$consumer/", "$$$consumer/", "$$$$"];
 
-/// The events that exist for a caller with a limited token.
+/// The events that a caller with a limited token can see.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Restriction {
-    /// Their entities; `None` for all.
+    /// The permitted entities, or `None` for all.
     pub entity: Option<Vec<Pattern>>,
-    /// Their scopes; `None` for all.
+    /// The permitted scopes, or `None` for all.
     pub scope: Option<Vec<Pattern>>,
 }
 
 impl Restriction {
-    /// Reads it from a packed filter, in its canonical form: the patterns are sorted, none repeats what another
-    /// one covers, and those of the metadata streams come last.
+    /// Decodes a restriction from a packed filter, and puts it in canonical form: patterns are sorted, redundant
+    /// ones are removed, and those for metadata streams come last.
     pub fn unpack(packed: &[u8]) -> Result<Arc<Self>> {
         Self::decode(&mut Reader::new(packed))
     }
@@ -39,7 +40,7 @@ impl Restriction {
         if let Some(patterns) = &mut entity {
             patterns.retain(|one| !is_metadata(one.prefix()) && !is_unowned(one.prefix()));
             make_canonical(patterns);
-            // With a scope, a caller may have only a part of a stream.
+            // A caller limited by scope may see only part of a stream, so it does not own the stream's metadata.
             if scope.is_none() {
                 let metadata: Vec<Pattern> = patterns.iter().filter_map(of_metadata).collect();
                 patterns.extend(metadata);
@@ -48,7 +49,7 @@ impl Restriction {
         Ok(Arc::new(Self { entity, scope }))
     }
 
-    /// Packs it as a filter.
+    /// Encodes the restriction as a packed filter.
     #[must_use]
     pub fn pack(&self) -> Vec<u8> {
         let mut packed = Vec::new();
@@ -56,7 +57,7 @@ impl Restriction {
         packed
     }
 
-    /// Whether an entity is within it.
+    /// Whether the restriction permits an entity.
     #[must_use]
     pub fn has_entity(&self, entity: &str) -> bool {
         let patterns = self.entity.as_deref();
@@ -70,8 +71,8 @@ impl Restriction {
         admits(self.scope.as_deref(), scope)
     }
 
-    /// Whether its patterns may match events that [`Restriction::has_entity`] refuses, as `*` does. The events of
-    /// such entities have no scope.
+    /// Whether the patterns can match events that [`Restriction::has_entity`] rejects, as `*` does. Those events
+    /// have an empty scope.
     pub(crate) fn is_overreaching(&self) -> bool {
         let may_reach = |pattern: &Pattern| {
             let start = pattern.prefix();
@@ -81,12 +82,12 @@ impl Restriction {
             && self.has_scope("")
     }
 
-    /// The patterns of its streams, without those of their metadata.
+    /// The entity patterns, excluding those for metadata streams.
     pub(crate) fn streams(&self) -> impl Iterator<Item = &Pattern> {
         self.entity.iter().flatten().filter(|one| !is_metadata(one.prefix()))
     }
 
-    /// The patterns of its metadata streams.
+    /// The entity patterns for metadata streams.
     pub(crate) fn metadata_streams(&self) -> Vec<Pattern> {
         self.entity.iter().flatten().filter(|one| is_metadata(one.prefix())).cloned().collect()
     }
@@ -96,15 +97,16 @@ impl Restriction {
         Filter { entity: self.entity.clone(), scope: self.scope.clone(), ..Filter::default() }
     }
 
-    /// The filter that matches all its events.
+    /// A filter that matches every permitted event.
     pub(crate) fn filter(self: &Arc<Self>) -> Filter {
         Filter { within: Some(Arc::clone(self)), ..Filter::default() }
     }
 
-    /// Lets filters match nothing outside of it.
+    /// Limits filters to the events within the restriction.
     pub(crate) fn narrow(self: &Arc<Self>, filters: &mut [Filter]) {
         for filter in filters {
-            // The records of other entities are not even read, or time and damage would show that they exist.
+            // Other tenants' records must not be read at all, because timing or a corruption error would reveal
+            // that they exist.
             if let Some(patterns) = &mut filter.entity {
                 patterns.retain(|one| !one.is_exact() || self.has_entity(one.prefix()));
             }
@@ -132,8 +134,8 @@ fn of_metadata(pattern: &Pattern) -> Option<Pattern> {
     }
 }
 
-/// Sorts patterns, and removes those that add nothing. Idempotency keys are stored under the result, so it must not
-/// change.
+/// Sorts patterns and removes redundant ones. Idempotency keys are stored under the result, so this function's
+/// output must never change.
 fn make_canonical(patterns: &mut Vec<Pattern>) {
     fn order(pattern: &Pattern) -> (&str, u8, &str) {
         let (rank, source) = match pattern {
@@ -148,9 +150,9 @@ fn make_canonical(patterns: &mut Vec<Pattern>) {
         return;
     }
     patterns.sort_by(|one, other| order(one).cmp(&order(other)));
-    // What a prefix covers follows it directly.
+    // After sorting, the patterns that a prefix covers come directly after it.
     patterns.dedup_by(|next, kept| next == kept || covers(kept, next));
-    // Between `a/*` and `a/b` there may be `a-b`.
+    // Parent scopes need a separate pass, because `a-b` sorts between `a/*` and `a/b`.
     let parents: Vec<Pattern> =
         patterns.iter().filter(|one| matches!(one, Pattern::Below(_))).cloned().collect();
     patterns.retain(|one| !parents.iter().any(|parent| parent != one && covers(parent, one)));
@@ -199,7 +201,7 @@ mod tests {
             let stream = name.strip_prefix("$$").unwrap_or(&name);
             let expected = !is_metadata(stream) && admits(Some(&given), stream);
             prop_assert_eq!(own.has_entity(&name), expected);
-            // Indexes go by the patterns alone, unless these overreach.
+            // Indexes use only the patterns, unless the restriction is overreaching.
             prop_assert!(own.is_overreaching() || admits(own.entity.as_deref(), &name) == expected);
             prop_assert_eq!(canonical(None, Some(given.clone())).has_scope(&name), admits(Some(&given), &name));
             let shuffled = given.iter().rev().chain(&given).cloned().collect();

@@ -1,4 +1,4 @@
-//! The followers of one listener.
+//! The waiting followers of one thread, and the listener that notifies that thread.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::tailer::Tailer;
 /// Followers whose wait has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Woken {
-    /// Their numbers.
+    /// The ids of the followers that should read again.
     pub ids: Vec<u32>,
-    /// The position up to which nothing concerns those who still wait, plus one.
+    /// No event before this position matches a follower that is still waiting.
     pub next: u64,
 }
 
-/// The followers that wait in one thread. Their numbers are that thread's own, and nobody else takes their
-/// wake-ups.
+/// The followers waiting on one thread. Their ids are local to that thread, and no other thread receives
+/// their wake-ups.
 #[derive(Debug)]
 pub struct Followers {
     shared: Arc<Shared>,
@@ -40,9 +40,11 @@ impl Followers {
         Self { shared, tailer, listener, interests: Mutex::default(), watch: Arc::default() }
     }
 
-    /// Lets a follower wait until [`Followers::woken`] returns its number. `spec` says what it wants, and
-    /// where it has arrived. Returns the position up to which nothing is there for it, plus one, or
-    /// `None` if it has to read. Never waits for the disk.
+    /// Registers a follower until [`Followers::woken`] returns its id. `spec` holds its filters and its
+    /// current position.
+    ///
+    /// Returns the position before which no event matches, or `None` if the follower was not registered
+    /// and should read instead. Never blocks on the disk.
     pub fn wait_for_events(&self, id: u32, spec: &ReadSpec) -> Result<Option<u64>> {
         let filters = spec.filters();
         let added = wait_policy::without_waiting(|| {
@@ -64,12 +66,12 @@ impl Followers {
         self.interests.lock().remove(id, &self.listener.awaited);
     }
 
-    /// Ends the waits of the followers for which there are new events. `None` if the thread must not
-    /// wait and has to leave it to another one.
+    /// Unregisters and returns the followers that have new events. Returns `None` if that would block a
+    /// thread that must not wait, in which case the caller retries on another thread.
     pub fn woken(&self) -> Result<Option<Woken>> {
         let awaited = &self.listener.awaited;
         loop {
-            match with_present_view(&self.shared, |view| self.interests.lock().look(view, awaited))
+            match with_present_view(&self.shared, |view| self.interests.lock().check_new_events(view, awaited))
             {
                 Ok(false) => {}
                 Err(Error::WouldWait) => return Ok(None),
@@ -77,7 +79,7 @@ impl Followers {
                 result => {
                     let mut interests = self.interests.lock();
                     if result.is_err() {
-                        // Their reads report the error.
+                        // Each follower then gets the error from its own read.
                         interests.wake_all(awaited);
                     }
                     let (next, ids) = interests.take_woken();
@@ -90,18 +92,18 @@ impl Followers {
     /// Like [`Followers::woken`], on a thread that must neither wait for the disk nor work for long.
     pub fn woken_now(&self) -> Result<Option<Woken>> {
         let next = self.shared.watermark();
-        if self.tailer.is_none() && self.interests.lock().pass(next, &self.listener.awaited) {
+        if self.tailer.is_none() && self.interests.lock().skip_unwanted(next, &self.listener.awaited) {
             return Ok(Some(Woken { ids: Vec::new(), next }));
         }
         wait_policy::without_waiting(|| self.woken())
     }
 
-    /// Notifies `sink` once, by an empty delivery, when another process or listener has published more
-    /// than was checked here.
+    /// Notifies `sink` once, with an empty delivery, when another process or listener publishes events
+    /// that have not been checked here.
     pub fn watch(&self, sink: Arc<dyn OutcomeSink>) -> Result<()> {
         self.shared.check_open()?;
         if let Some(tailer) = &self.tailer {
-            return self.watch.tell(&self.shared, tailer, sink);
+            return self.watch.notify_once(&self.shared, tailer, sink);
         }
         self.listener.ask(sink);
         if self.shared.listeners.are_several()

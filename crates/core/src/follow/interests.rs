@@ -1,5 +1,5 @@
-//! The followers that wait. New events are checked once for all of them, so followers that
-//! nothing concerns cost little, however many there are.
+//! Matches new events against waiting followers. Each event is checked once for all of them, so
+//! followers that it does not match cost little, however many there are.
 
 use hashbrown::HashMap;
 
@@ -9,31 +9,31 @@ use crate::index::keys_of;
 use crate::log::{Awaited, Ids, View};
 use crate::query::matches_at;
 
-/// Records that are read before others get their turn.
+/// Maximum number of records to check before releasing the lock for other threads.
 const STEP_RECORDS: u32 = 256;
 
-/// A follower that waits.
+/// The position and filters of a waiting follower.
 #[derive(Debug)]
 struct Interest {
-    /// The first position that it has not gone through.
+    /// The first position that the follower has not read yet.
     next: u64,
     filters: Vec<Filter>,
 }
 
-/// The followers that wait.
+/// All waiting followers of one listener, by id.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     waiting: HashMap<u32, Interest>,
-    /// The first position that was not checked for them. It never goes back, because followers have been
-    /// notified that nothing is there for them before it.
+    /// The first position that has not been checked. It never decreases, because followers have already
+    /// been told that nothing before it matches.
     next: u64,
-    /// Followers that were found to have events.
+    /// Followers that have matching events and have not been reported yet.
     woken: Vec<u32>,
 }
 
 impl Interests {
-    /// Adds a follower that has gone through all events before `next`. Returns false if an event
-    /// that it wants is there already, or may be.
+    /// Registers a follower that has read everything before `next`. Returns false, without registering
+    /// it, if a matching event may already exist.
     pub(crate) fn add(
         &mut self,
         id: u32,
@@ -47,7 +47,8 @@ impl Interests {
                 return Ok(false);
             }
         }
-        // Another thread has checked later events meanwhile. Nobody would check them for this follower.
+        // Another thread has already checked later events, and they would not be checked again for this
+        // follower.
         if self.next > view.end() {
             return Ok(false);
         }
@@ -65,9 +66,9 @@ impl Interests {
         }
     }
 
-    /// Passes over all events before `end` if nobody wants any. That is so mostly, and needs no
-    /// access to the log.
-    pub(crate) fn pass(&mut self, end: u64, awaited: &Awaited) -> bool {
+    /// Skips all events before `end` if no follower is interested in any of them, and returns whether it
+    /// did. This is the common case, and it does not read the log.
+    pub(crate) fn skip_unwanted(&mut self, end: u64, awaited: &Awaited) -> bool {
         let passes = self.woken.is_empty() && awaited.has_none(&(self.next..end));
         if passes {
             self.next = self.next.max(end);
@@ -75,8 +76,9 @@ impl Interests {
         passes
     }
 
-    /// Scans new events. Returns false if some are left.
-    pub(crate) fn look(&mut self, view: &View, awaited: &Awaited) -> Result<bool> {
+    /// Checks new events against the waiting followers. Returns false if it stopped early and must be
+    /// called again.
+    pub(crate) fn check_new_events(&mut self, view: &View, awaited: &Awaited) -> Result<bool> {
         let mut read = 0;
         while !self.waiting.is_empty() {
             let (position, found) = awaited.next_from(self.next);
@@ -112,7 +114,7 @@ impl Interests {
         self.next < end
     }
 
-    /// Wakes everybody, because the new events are unknown.
+    /// Wakes all followers. Used when the new events cannot be checked.
     pub(crate) fn wake_all(&mut self, awaited: &Awaited) {
         let ids: Vec<u32> = self.waiting.keys().copied().collect();
         for id in ids {
@@ -121,14 +123,14 @@ impl Interests {
         }
     }
 
-    /// Takes the followers that have events. Returns them with the position up to which nothing
-    /// concerns the others, plus one.
+    /// Returns the position before which nothing matches the remaining followers, and takes the ids of
+    /// the woken ones.
     pub(crate) fn take_woken(&mut self) -> (u64, Vec<u32>) {
         (self.next, std::mem::take(&mut self.woken))
     }
 }
 
-/// The followers that may want an event, by its record.
+/// Reads an event's record, and returns the followers that it may match.
 fn wanted_by(view: &View, position: u64, awaited: &Awaited) -> Result<Ids> {
     let mut ids = Ids::new();
     let Some(found) = view.record_left(position)? else { return Ok(ids) };
@@ -158,14 +160,14 @@ mod tests {
             let before = append(&store, "a");
             assert!(interests.add(1, before.end(), &[], &before, awaited).unwrap());
             let after = append(&store, "b");
-            assert!(interests.look(&after, awaited).unwrap());
+            assert!(interests.check_new_events(&after, awaited).unwrap());
             assert_eq!(interests.take_woken(), (after.end(), vec![1]));
             if others_wait {
                 assert!(interests.add(1, after.end(), &[], &after, awaited).unwrap());
             }
-            // The second follower comes with a view from before the event that it wants.
+            // The second follower registers with a view taken before its event was appended.
             assert!(!interests.add(2, before.end(), &wanted, &before, awaited).unwrap());
-            assert!(interests.look(&before, awaited).unwrap());
+            assert!(interests.check_new_events(&before, awaited).unwrap());
             assert_eq!(interests.take_woken(), (after.end(), vec![]));
             interests.remove(1, awaited);
         }

@@ -1,5 +1,9 @@
-//! Wakes followers when there are events for them. Each follower is a place in the log and a filter,
-//! through which a subscription, a projection or a consumer reads.
+//! Wakes followers when matching events are appended.
+//!
+//! A follower is a position in the log plus filters. Subscriptions, projections and consumers all
+//! read through one. If every idle follower ran its own query after each append, the cost of an
+//! append would grow with their number. Instead, followers that have caught up register here, and
+//! each new event is checked once for all of them.
 
 mod followers;
 mod interests;

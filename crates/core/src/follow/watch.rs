@@ -1,5 +1,5 @@
-//! Notifies a read-only store that the writer of its log, in another process, has published. A
-//! thread waits for that, from the first time that somebody asks for it.
+//! Notifies a read-only store when the writer, in another process, publishes new events. A
+//! dedicated thread waits for this, and is started on first use.
 
 use std::sync::Arc;
 
@@ -10,9 +10,9 @@ use crate::log::Shared;
 use crate::outcome::OutcomeSink;
 use crate::tailer::Tailer;
 
-/// The listener of a watch, and the state of its thread.
+/// The sink to notify next, and the state of the watching thread.
 #[derive(Debug, Default)]
-struct Asked {
+struct WatchState {
     sink: Option<Arc<dyn OutcomeSink>>,
     is_running: bool,
     is_closed: bool,
@@ -21,60 +21,60 @@ struct Asked {
 /// Waits for the writer of another process.
 #[derive(Debug, Default)]
 pub(crate) struct WriterWatch {
-    asked: Mutex<Asked>,
+    state: Mutex<WatchState>,
     changed: Condvar,
 }
 
 impl WriterWatch {
-    /// Notifies `sink` once, by an empty delivery, when the writer has published more than was
-    /// read.
-    pub(crate) fn tell(
+    /// Notifies `sink` once, with an empty delivery, when the writer has published events that this
+    /// store has not read yet.
+    pub(crate) fn notify_once(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
         tailer: &Arc<Tailer>,
         sink: Arc<dyn OutcomeSink>,
     ) -> Result<()> {
-        let mut asked = self.asked.lock();
-        asked.sink = Some(sink);
+        let mut state = self.state.lock();
+        state.sink = Some(sink);
         self.changed.notify_one();
-        if !asked.is_running {
+        if !state.is_running {
             let (own, shared, tailer) = (Arc::clone(self), Arc::clone(shared), Arc::clone(tailer));
             let directory = shared.directory.clone();
             std::thread::Builder::new()
                 .name("tetralog-follower".into())
                 .spawn(move || own.run(&shared, &tailer))
                 .at(&directory)?;
-            asked.is_running = true;
+            state.is_running = true;
         }
         Ok(())
     }
 
     fn run(&self, shared: &Shared, tailer: &Tailer) {
-        let mut told = None;
+        let mut notified = None;
         while self.wait_until_asked() {
-            tailer.wait_for_news(shared, &mut told, &|| self.asked.lock().is_closed);
-            if let Some(sink) = self.asked.lock().sink.take() {
+            tailer.wait_for_news(shared, &mut notified, &|| self.state.lock().is_closed);
+            if let Some(sink) = self.state.lock().sink.take() {
                 sink.deliver(Vec::new());
             }
         }
     }
 
-    /// Returns false once the watch is closed.
+    /// Blocks until there is a sink to notify. Returns false once the watch is closed.
     fn wait_until_asked(&self) -> bool {
-        let mut asked = self.asked.lock();
-        while asked.sink.is_none() && !asked.is_closed {
-            self.changed.wait(&mut asked);
+        let mut state = self.state.lock();
+        while state.sink.is_none() && !state.is_closed {
+            self.changed.wait(&mut state);
         }
-        !asked.is_closed
+        !state.is_closed
     }
 
     /// Ends the thread.
     pub(crate) fn close(&self, tailer: &Tailer) {
-        let mut asked = self.asked.lock();
-        asked.is_closed = true;
-        asked.sink = None;
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        state.sink = None;
         self.changed.notify_one();
-        if asked.is_running {
+        if state.is_running {
             tailer.end_wait();
         }
     }

@@ -1,4 +1,4 @@
-//! Files of checksummed blocks, the container of every derived file.
+//! The checksummed block format that all index files share.
 //!
 //! A file has a header page, a body, and a table with a CRC for each 4 KiB block of the body. A
 //! block is checked when it is first touched. So opening a file reads one page, and a cold point
@@ -7,9 +7,9 @@
 //! A file is written once, front to back, and never synced. After a power cut, the CRCs show which
 //! of its blocks are intact.
 //!
-//! In a protected store MACs follow the table: one for each block of the body, then a random salt for these, and
-//! the MAC of the header page and that salt. A file may replace another one of the same stretch, and the salt
-//! keeps their blocks apart. A reader without keys passes over all this.
+//! In a protected store, the table is followed by a MAC for each block of the body, a random salt for those
+//! MACs, and a MAC over the header page and the salt. A file may replace another that covers the same range of
+//! the log, and the salt prevents their blocks from being mixed. A reader without keys ignores this trailer.
 
 use std::cell::Cell;
 use std::ops::{Range, RangeInclusive};
@@ -25,30 +25,29 @@ use crate::fs::{File, Fs, Map, Moment, OpenMode, read_all, read_exact_at, wait_p
 use crate::integrity::FileKey;
 use crate::random;
 
-/// Bytes with one CRC. A block is a page, so that checking touches only pages that were asked for.
+/// Size of a checksummed block. It equals a page, so a check touches only pages that are being read anyway.
 pub(super) const BLOCK: usize = 4096;
-/// CRCs in a block of the table. Its last four bytes are its own CRC.
+/// Number of CRCs in a block of the table. The block's last four bytes hold its own CRC.
 const TABLE_ROWS: usize = BLOCK / 4 - 1;
 /// Bytes of the header page before the fields: magic (8), length of the body (8), length of the
 /// fields (4).
 const FIELDS_AT: usize = 8 + 8 + 4;
-/// Bytes of the header page for the fields of the file's kind. The last four bytes are the page's
-/// CRC.
+/// Space in the header page for fields specific to the file type. The page's last four bytes hold its CRC.
 const FIELDS_MAX: usize = BLOCK - FIELDS_AT - 4;
-/// Bytes collected for each write.
+/// Number of bytes buffered before each write.
 const WRITE_BYTES: usize = 256 << 10;
-/// Most bytes of a derived file that are read into memory where files cannot be mapped.
+/// Maximum size of a file that is read into memory when it cannot be mapped.
 const COPY_MAX_BYTES: u64 = 16 << 30;
 
 /// Bytes of the salt for the MACs of the body.
 const SALT_LEN: usize = 8;
 
-/// Whose a file is.
+/// Ties a file's checksums and MACs to its identity, so that a misplaced file fails its checks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Salt<'a> {
-    /// Names the file within its store.
+    /// Identifies the file within its store.
     pub(super) bytes: [u8; 8],
-    /// The keys that may protect it, of which the first one writes. Empty if MACs are not checked.
+    /// The keys that may have protected the file. New files use the first. Empty if MACs are not checked.
     pub(super) keys: &'a [FileKey],
 }
 
@@ -93,20 +92,20 @@ pub(super) struct Blocks {
     pub(super) identity: Option<u64>,
     bytes: Bytes,
     checksum: Checksum,
-    /// Checks the blocks of the body in the place of their CRCs. Their MACs begin at the offset.
+    /// If set, body blocks are checked by MAC instead of CRC. The number is the file offset of the first MAC.
     mac: Option<(Box<Mac>, usize)>,
     /// Bytes of the body.
     length: usize,
-    /// A bit for each block, first of the body, then of the table, whose CRC has matched.
+    /// One bit for each block (body first, then table), set once the block has passed its check.
     checked: Box<[AtomicU64]>,
 }
 
 impl Blocks {
-    /// Opens a file whose header page is intact and has this magic. Returns the fields of its kind
-    /// too.
+    /// Opens a file if its header page is intact and has the expected magic. Also returns the header fields
+    /// specific to the file type.
     ///
-    /// Returns `None` if there is no such file. Fails only if the process cannot open or map any
-    /// more files.
+    /// Returns `None` if the file is missing or unusable. Fails only if the process cannot open or map any more
+    /// files.
     pub(super) fn open(
         fs: &dyn Fs,
         path: &Path,
@@ -114,8 +113,8 @@ impl Blocks {
         salt: Salt<'_>,
     ) -> Result<Option<(Self, Vec<u8>)>> {
         let opened = fs.open(path, OpenMode::Read).and_then(|file| {
-            // The page is read by a call, not through the map: a map of a page that the device
-            // cannot read would end the process.
+            // Read the header with a system call. Touching a mapped page that the device cannot read would crash
+            // the process.
             let mut page = vec![0; BLOCK];
             read_exact_at(&*file, &mut page, 0)?;
             let bytes = match file.map()? {
@@ -203,15 +202,15 @@ impl Blocks {
         self.bytes.get(in_file).ok_or_else(|| self.damaged())
     }
 
-    /// Reads words of eight bytes that lie close together.
+    /// Returns a reader for 8-byte words that lie close together.
     pub(super) fn words(&self) -> WordReader<'_> {
         WordReader { blocks: self, last: Cell::new((usize::MAX, &[])) }
     }
 
     /// Announces that a range of the body will be read soon, so that several waits overlap.
     ///
-    /// It is loaded from memory into the processor's cache. If `now` is given, it is also read from
-    /// the disk; only threads that may wait for the disk pass it.
+    /// The range is prefetched into the CPU cache. If `now` is set, it is also requested from the disk, so only
+    /// threads that may block on the disk pass it.
     #[inline]
     pub(super) fn prefetch(&self, range: Range<usize>, now: Option<Moment>) {
         if let Bytes::Mapped(map) = &self.bytes {
@@ -358,15 +357,15 @@ impl Macs {
     }
 }
 
-/// A unique name beside `path`, for a file that is needed while another one is made. It has to be
-/// unique because a run may be rebuilt while the index that replaces it is being written.
+/// Returns a unique temporary path next to `path`. It must be unique because a run may be rebuilt while the
+/// index that replaces it is being written.
 pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
     static NAMED: AtomicU64 = AtomicU64::new(0);
     path.with_extension(format!("{}.{ending}", NAMED.fetch_add(1, Ordering::Relaxed)))
 }
 
 impl<'a> BlockWriter<'a> {
-    /// Begins a file under a temporary name. It gets its name when it is finished.
+    /// Creates the file under a temporary name. `finish` renames it to `path`.
     pub(super) fn create(fs: &'a dyn Fs, path: &Path, salt: Salt<'_>) -> Result<Self> {
         let temporary = beside(path, "tmp");
         let file = fs.open(&temporary, OpenMode::Create).at(&temporary)?;
@@ -416,7 +415,8 @@ impl<'a> BlockWriter<'a> {
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Reads back whole blocks that were pushed before. Whoever writes the directory may have changed them.
+    /// Reads back whole blocks that were pushed earlier. In a protected store their MACs are checked, because
+    /// anyone with write access to the directory could have changed them.
     pub(super) fn read_back(&mut self, buffer: &mut [u8], at: usize) -> Result<()> {
         self.flush()?;
         read_exact_at(&*self.file, buffer, (BLOCK + at) as u64).at(&self.temporary)?;
@@ -493,7 +493,7 @@ impl<'a> BlockWriter<'a> {
 }
 
 impl Drop for BlockWriter<'_> {
-    /// Removes an unfinished file, which is of no use.
+    /// Removes the temporary file if it was never finished.
     fn drop(&mut self) {
         if !self.finished {
             let _ = self.fs.remove(&self.temporary);

@@ -24,9 +24,9 @@ pub(crate) struct Scanned {
     pub(crate) durable_upto: u64,
     /// Whether the last frame is a seal.
     pub(crate) sealed: bool,
-    /// Whether the scan stopped because the tail has reached a run's size.
+    /// Whether the scan stopped because the tail reached the maximum size of a run.
     pub(crate) full: bool,
-    /// Description of the bytes after the last frame, if they are no frame.
+    /// Why the scan stopped, if the bytes after the last frame are not a valid next frame.
     pub(crate) stop: Option<&'static str>,
     /// Damage that the scan skipped.
     pub(crate) damage: Vec<Damage>,
@@ -42,14 +42,14 @@ pub(crate) struct FrameScan<'a> {
     pub(crate) base: u64,
     /// Offset at which to stop.
     pub(crate) limit: u64,
-    /// Whether to go on at the next intact frame after damage, and leave a hole.
+    /// Whether to resume at the next intact frame after damage, leaving a hole in the index.
     pub(crate) past_damage: bool,
-    /// Totals over the frames before the first.
+    /// Totals over the frames before `start`.
     pub(crate) before: FrameTotals,
     pub(crate) watch: &'a WorkCounter<'a>,
 }
 
-/// The result of indexing in runs, with the last tail, which is not full.
+/// The result of [`index_runs`], including the final, partly filled tail.
 #[derive(Debug)]
 pub(crate) struct Indexed {
     pub(crate) tail: Arc<Tail>,
@@ -71,7 +71,7 @@ pub(crate) fn follow_frames(
     add_frames(segment, tail, start..limit, false, frames, (RUN_MAX_EVENTS, room))
 }
 
-/// Reads frames into a tail, up to `limit`. After damage it goes on at the next intact frame, and
+/// Reads frames into a tail, up to `limit`. After damage it resumes at the next intact frame and
 /// leaves a hole.
 pub(crate) fn index_past_damage(
     segment: &Arc<Segment>,
@@ -99,9 +99,8 @@ fn add_frames(
     borrowing(|| scan.fill(tail, start, frames, max_events, max_bytes))
 }
 
-/// Reads frames and indexes them in tails of a run's size, so that memory stays bounded. Each full
-/// tail goes to `full`, with the number of bytes of the segment that the frames so far prove to be
-/// durable.
+/// Indexes frames in run-sized tails, so that memory use stays bounded. Each full tail is passed to
+/// `full`, with the segment offset up to which the frames so far prove the log to be durable.
 pub(crate) fn index_runs(
     scan: &FrameScan<'_>,
     full: &mut dyn FnMut(Arc<Tail>, u64),
@@ -197,7 +196,7 @@ impl FrameScan<'_> {
     }
 }
 
-/// Leaves a hole up to the next intact frame, where the scanner is.
+/// Records a hole that extends to the scanner's current offset, which is the next intact frame.
 fn skip_damage(
     segment: &Segment,
     tail: &Tail,
@@ -232,10 +231,11 @@ pub(crate) fn is_plausible(segment: &Segment, events: u64, bytes: u64) -> bool {
     events <= bytes / least as u64
 }
 
-/// Adds an intact frame's events. The inner error says why it is not the next frame.
+/// Adds the events of an intact frame. The inner error explains why the frame cannot follow the
+/// previous one.
 ///
-/// An intact frame of a newer version is neither damage nor a torn write, so the store is refused as
-/// it is.
+/// An intact frame in a newer format is neither damage nor a torn write, so it causes an outer error
+/// and the store is left untouched.
 fn add_frame(
     segment: &Segment,
     tail: &Tail,

@@ -1,8 +1,8 @@
-//! The index of a stretch of the log in a file. It is written once, mapped, and checked block by
-//! block at the first touch, so opening it reads one page, however large it is.
+//! A part stored in a file. The file is written once and memory-mapped. Each block is checked on first access, so
+//! opening reads only one page, however large the file is.
 //!
-//! The format is private. A file of another version, store, segment or stretch, or with a wrong
-//! CRC, counts as missing.
+//! The format is private. A file is treated as missing if it has a wrong CRC, or belongs to another format
+//! version, store, segment or range.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ use crate::filter::{ClockRange, Pattern};
 use crate::fs::{Fs, Moment, OnDemand, Resource, wait_policy};
 use crate::segment::Segment;
 
-/// Most events of an entity that are put into a set in memory.
+/// Up to this many events of an entity are copied into an in-memory set. Longer lists are read in place.
 const FEW_LOCALS: u32 = 64;
 
 /// An index in a file.
@@ -48,13 +48,13 @@ pub(crate) struct IndexFile {
 pub(super) struct Contents {
     pub(super) blocks: Blocks,
     pub(super) sections: Sections,
-    /// Made of all zones when they are first needed.
+    /// Computed from the zones on first use.
     regions: OnceLock<Vec<Zone>>,
 }
 
 impl IndexFile {
-    /// Opens the index of the stretch of `segment` that begins at `start`. Returns `None` if there
-    /// is no usable one.
+    /// Opens the index for the range of `segment` that begins at offset `start`. Returns `None` if there is no
+    /// usable one.
     pub(crate) fn open(
         fs: &Arc<dyn Fs>,
         path: &Path,
@@ -107,7 +107,7 @@ impl IndexFile {
         Ok(contents)
     }
 
-    /// Keeps the file open for as long as the index is in use, because its name is about to go.
+    /// Keeps the file open for as long as the index is in use. Call this before the file is unlinked.
     pub(crate) fn keep_open(&self) -> Result<()> {
         self.contents.keep(|| self.open_contents()).map(|_| ())
     }
@@ -118,8 +118,7 @@ impl IndexFile {
         self.segment.has_frame_end(end, last_frame_crc)
     }
 
-    /// The error of a file that is damaged, or lacks what is asked of it. The file is then built
-    /// again.
+    /// The error for a file that is damaged or lacks a required section. It causes the file to be rebuilt.
     fn damaged(&self) -> Error {
         Error::StaleIndex { path: self.path.clone() }
     }
@@ -173,8 +172,7 @@ impl IndexFile {
         Ok(Table::new(blocks, choose(sections), self.segment.header.store_id))
     }
 
-    /// Announces that a record's offset will be needed soon. `now` is given if the disk may be
-    /// asked.
+    /// Prefetches a record's offset. `now` is set if the disk may be read.
     pub(crate) fn prefetch_offset(&self, local: u32, now: Option<Moment>) {
         if let Some(Contents { blocks, sections, .. }) = self.contents.if_open()
             && sections.purged.rows.is_empty()
@@ -193,7 +191,7 @@ impl IndexFile {
         Ok(Some(offset).filter(|offset| *offset != 0))
     }
 
-    /// Number of records before that of an event. `None` if it has none.
+    /// Number of records that precede an event's record. `None` if the event has no record.
     pub(crate) fn record_rank(&self, local: u32) -> Result<Option<u32>> {
         let Contents { blocks, sections, .. } = self.contents()?;
         sections.purged.rank(blocks, local)
@@ -218,13 +216,13 @@ impl IndexFile {
         sections.purged.all(blocks, self.summary.count)
     }
 
-    /// Where the log has purge stubs.
+    /// For each frame with purge stubs, the local number of its first event and the offset of the stubs.
     pub(crate) fn blocks(&self) -> Result<Vec<(u32, u32)>> {
         let Contents { blocks, sections, .. } = self.contents()?;
         sections.purged.blocks(blocks)
     }
 
-    /// The same, for the frame with an event.
+    /// The entry of `blocks` for the frame that contains an event.
     pub(crate) fn block_of(&self, local: u32) -> Result<Option<(u32, u32)>> {
         let Contents { blocks, sections, .. } = self.contents()?;
         sections.purged.block_of(blocks, local)
@@ -259,8 +257,8 @@ impl IndexFile {
         Ok(Versions::read(entry.first_version, gaps))
     }
 
-    /// Fails for a number that is not of this part. In the index of a legacy segment, which has no MACs, it would
-    /// name a protected event.
+    /// Rejects a local number outside this part. The index of a legacy segment has no MACs, so a forged number
+    /// could otherwise point at a protected event.
     #[inline]
     fn check_local(&self, local: u32) -> Result<u32> {
         if local < self.summary.count { Ok(local) } else { Err(self.damaged()) }
@@ -301,8 +299,7 @@ impl IndexFile {
         Ok(postings)
     }
 
-    /// Calls `each` for every entity with its name, and version and local number of its newest
-    /// event.
+    /// Calls `each` with every entity's name, and the version and local number of its newest event.
     pub(super) fn each_entity(
         &self,
         mut each: impl FnMut(&[u8], u64, u32) -> Result<()>,
@@ -382,7 +379,7 @@ impl IndexFile {
         Ok(found)
     }
 
-    /// The sets of events of entities. One with many events is read in place.
+    /// The events of the entities that match the patterns. Long lists are read in place.
     fn with_entities(&self, patterns: &[Pattern]) -> Result<AnyOf<'_>> {
         let (mut any, mut few) = (AnyOf::default(), RoaringBitmap::new());
         each_match(
@@ -400,7 +397,7 @@ impl IndexFile {
             },
         )?;
         if !few.is_empty() {
-            any.push(Set::Held(few));
+            any.push(Set::InMemory(few));
         }
         Ok(any)
     }
@@ -445,20 +442,20 @@ impl IndexFile {
     }
 
     /// Local numbers of events that are outliers in their zones.
-    pub(crate) fn apart(&self) -> Result<RoaringBitmap> {
+    pub(crate) fn outliers(&self) -> Result<RoaringBitmap> {
         let Contents { blocks, sections, .. } = self.contents()?;
-        Ok(set::read(blocks.get(sections.apart.clone())?))
+        Ok(set::read(blocks.get(sections.outliers.clone())?))
     }
 
     /// Calls `each` with the outliers, by clock and then by position, until it
     /// returns false.
-    pub(crate) fn each_late(
+    pub(crate) fn each_outlier(
         &self,
         range: &ClockRange,
         mut each: impl FnMut(&[u8], u32) -> bool,
     ) -> Result<()> {
         let start = range.from.as_deref().unwrap_or_default();
-        let mut cursor = self.table(|sections| &sections.late)?.from(start)?;
+        let mut cursor = self.table(|sections| &sections.outliers_by_clock)?.from(start)?;
         while let Some(entry) = cursor.next()? {
             let above = range.to.as_deref().is_some_and(|to| entry.name > to)
                 || range.before.as_deref().is_some_and(|before| entry.name >= before);
@@ -475,7 +472,7 @@ impl IndexFile {
 impl Resource for Contents {}
 
 impl Contents {
-    /// Opens the index of a stretch. Returns `None` if there is no usable one.
+    /// Opens the index file for the range that begins at `start`. Returns `None` if there is no usable one.
     fn open(
         fs: &dyn Fs,
         path: &Path,
@@ -505,7 +502,7 @@ fn any_of<'a>(table: Table<'a>, names: &[String]) -> Result<AnyOf<'a>> {
     Ok(any)
 }
 
-/// Reads a set that this thread is about to go through.
+/// Opens a stored set, and charges its size to this thread's work allowance.
 fn stored(value: &[u8]) -> Result<Set<'_>> {
     wait_policy::spend(value.len())?;
     Ok(set::stored(value))

@@ -1,5 +1,5 @@
-//! Hashes of names and of caller-given ids, keyed by the store's id. Without the key nobody can
-//! choose names that collide.
+//! Hashes of names and of caller-supplied ids. They are keyed by the store's id, so nobody without
+//! that key can construct collisions.
 
 use std::hash::Hasher;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use crate::error::Result;
 /// entities share a hash with a probability below 10^-22, which is less than that of an undetected
 /// error of the disk.
 pub(crate) fn name_hash(store_id: [u8; 16], name: &[u8]) -> [u64; 2] {
-    if let Some(hash) = hash_in_stand_in(name) {
+    if let Some(hash) = hash_in_placeholder(name) {
         return hash;
     }
     let mut hasher = SipHasher13Wide::new_with_key(&store_id);
@@ -26,21 +26,22 @@ pub(crate) fn name_hash(store_id: [u8; 16], name: &[u8]) -> [u64; 2] {
 }
 
 /// The start of every placeholder. It sorts after all other characters.
-pub(crate) const STAND_IN_START: &str = "\u{10ffff}";
+pub(crate) const PLACEHOLDER_START: &str = "\u{10ffff}";
 /// Digits of each half of the hash in a placeholder.
 const HALF_DIGITS: usize = 16;
 
-/// The name that an entity has in a segment from which all of its events were removed. It has the same
-/// [`name_hash`], and says nothing more. No entity can be called so, because names do not end in `*`.
+/// The placeholder that replaces an entity's name in a segment from which all its events were purged.
+/// It has the same [`name_hash`] as the name, and reveals nothing else. It cannot collide with a real
+/// name, because names cannot end in `*`.
 pub(crate) fn stand_in(store_id: [u8; 16], name: &str) -> String {
     let [high, low] = name_hash(store_id, name.as_bytes());
-    format!("{STAND_IN_START}{high:016x}{low:016x}*")
+    format!("{PLACEHOLDER_START}{high:016x}{low:016x}*")
 }
 
-/// Whether a name is a placeholder for that of an entity.
+/// Whether a name is a placeholder for a purged entity name.
 #[inline]
 pub(crate) fn is_stand_in(name: &[u8]) -> bool {
-    name.last() == Some(&b'*') && hash_in_stand_in(name).is_some()
+    name.last() == Some(&b'*') && hash_in_placeholder(name).is_some()
 }
 
 /// Whether two names are of the same entity. One of them may be a placeholder for the other.
@@ -52,8 +53,8 @@ pub(crate) fn is_same_entity(store_id: [u8; 16], one: &str, other: &str) -> bool
 }
 
 #[inline]
-fn hash_in_stand_in(name: &[u8]) -> Option<[u64; 2]> {
-    let hash = name.strip_suffix(b"*")?.strip_prefix(STAND_IN_START.as_bytes())?;
+fn hash_in_placeholder(name: &[u8]) -> Option<[u64; 2]> {
+    let hash = name.strip_suffix(b"*")?.strip_prefix(PLACEHOLDER_START.as_bytes())?;
     let (high, low) = hash.split_at_checked(HALF_DIGITS)?;
     let number = |digits| u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
     (low.len() == HALF_DIGITS).then_some([number(high)?, number(low)?])
@@ -82,7 +83,8 @@ pub(crate) fn id_hashes(
     [id_hash(store_id, entity, id)].into_iter().chain(apart)
 }
 
-/// Remains of a caller-given id whose event is removed. They are its hashes, in 16 bytes.
+/// What is kept of a caller-supplied id when its event is purged: the id's hashes, packed into 16
+/// bytes.
 pub(crate) fn id_remains(store_id: [u8; 16], entity: &str, id: &[u8; 16]) -> [u8; 16] {
     let mut purge_stubs = [0; 16];
     let words = purge_stubs.as_chunks_mut::<8>().0.iter_mut();
@@ -90,13 +92,13 @@ pub(crate) fn id_remains(store_id: [u8; 16], entity: &str, id: &[u8; 16]) -> [u8
     purge_stubs
 }
 
-/// The hashes in what remains of an id.
+/// Unpacks the hashes that [`id_remains`] packed.
 pub(crate) fn hashes_in_purge_stubs(purge_stubs: &[u8; 16]) -> impl Iterator<Item = u64> {
     let words = purge_stubs.as_chunks::<8>().0.iter();
     words.map(|word| u64::from_le_bytes(*word)).filter(|hash| *hash != 0)
 }
 
-/// The salt for the CRCs of a derived file, made from what the file belongs to.
+/// The salt for the CRCs of an index file, derived from the numbers that identify the file.
 pub(super) fn salt(store_id: [u8; 16], numbers: &[u64]) -> [u8; 8] {
     let mut hasher = SipHasher13::new_with_key(&store_id);
     for number in numbers {
@@ -105,15 +107,15 @@ pub(super) fn salt(store_id: [u8; 16], numbers: &[u64]) -> [u8; 8] {
     hasher.finish().to_le_bytes()
 }
 
-/// The number of the slot among `count` that a uniform hash falls into.
+/// Maps a uniformly distributed hash to one of `count` slots, preserving order.
 pub(super) fn scaled(hash: u64, count: usize) -> usize {
     ((u128::from(hash) * count as u128) >> 64) as usize
 }
 
 /// Finds the first of `count` ascending words that is at least `wanted`.
 ///
-/// The words are uniform, so their order gives a good guess. The search starts there, and touches
-/// words that lie close together.
+/// The words are uniformly distributed, so the index can be estimated from the value. The search
+/// starts at that estimate, and so touches only nearby words.
 pub(super) fn first_from(
     count: usize,
     wanted: u64,
@@ -150,7 +152,7 @@ pub(super) fn first_near(
     first_within(low..high, wanted, word)
 }
 
-/// Finds the same among some words by a binary search.
+/// Like [`first_from`], using a binary search within a range of indexes.
 #[inline]
 pub(super) fn first_within(
     Range { start: mut low, end: mut high }: Range<usize>,

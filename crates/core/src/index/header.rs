@@ -47,11 +47,11 @@ pub(super) struct Sections {
     pub(super) zones: zones::ZoneRanges,
     /// Rows of caller-given ids, sorted by hash.
     pub(super) ids: Range<usize>,
-    /// Whether every derived id also has its row under [`super::ANY_ENTITY`]. It has none in files
-    /// of version 0.1.
+    /// Whether every derived id also has a row under [`super::ANY_ENTITY`]. Files written by early 0.1
+    /// builds lack those rows.
     pub(super) finds_derived: bool,
     /// The set of events whose clocks are outliers in their zone.
-    pub(super) apart: Range<usize>,
+    pub(super) outliers: Range<usize>,
     /// By name: first version, distance to the previous event, count, local numbers.
     pub(super) entities: table::TableRanges,
     /// By name: the set of events. The same holds for `scopes` and `tags`.
@@ -59,7 +59,7 @@ pub(super) struct Sections {
     pub(super) scopes: table::TableRanges,
     pub(super) tags: table::TableRanges,
     /// By clock, for outliers: the set of events.
-    pub(super) late: table::TableRanges,
+    pub(super) outliers_by_clock: table::TableRanges,
     /// Offsets of the frames with a tombstone. The header has this range only if there are any, or if
     /// events were removed.
     pub(super) tombstone_offsets: Range<usize>,
@@ -71,13 +71,13 @@ impl Sections {
     /// All ranges, in the order of the header's fields.
     fn ranges(&mut self) -> impl Iterator<Item = &mut Range<usize>> {
         let tables =
-            [&mut self.entities, &mut self.facts, &mut self.scopes, &mut self.tags, &mut self.late];
+            [&mut self.entities, &mut self.facts, &mut self.scopes, &mut self.tags, &mut self.outliers_by_clock];
         let plain = [
             &mut self.offsets.rows,
             &mut self.zones.clocks,
             &mut self.zones.rows,
             &mut self.ids,
-            &mut self.apart,
+            &mut self.outliers,
         ];
         let tables = tables
             .into_iter()
@@ -104,9 +104,9 @@ pub(crate) struct Summary {
 /// Numbers of events that a compaction has removed from a thinned segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct RemovedCount {
-    /// All of them, with a record or without.
+    /// All purged events, whether or not a record was retained.
     pub(crate) all: u32,
-    /// Events without a record that had an id of the caller.
+    /// Events that have no record and had a caller-supplied id.
     pub(crate) ids: u32,
 }
 
@@ -153,8 +153,8 @@ impl Summary {
         out.extend_from_slice(&running.0);
     }
 
-    /// Reads a summary as [`Summary::put`] writes it, without the numbers of tombstones and of removed
-    /// events: most stores have none, so the caller keeps them elsewhere.
+    /// Decodes what [`Summary::put`] writes. That excludes the counts of tombstones and removed
+    /// events: most stores have none, so the caller stores them separately.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let last_frame_crc = reader.u32()?;
         let count = reader.u32()?;
@@ -215,7 +215,7 @@ impl Header {
         for range in sections.ranges() {
             *range = read_range(&mut reader, length)?;
         }
-        // Version 0.1 ends here, and passes over what follows.
+        // The remaining fields are optional. Early 0.1 builds neither write nor read them.
         sections.finds_derived =
             reader.u32().is_some_and(|flag| flag == 1) || sections.ids.is_empty();
         if reader.remaining() > 0 {
@@ -241,14 +241,15 @@ fn read_range(reader: &mut Reader<'_>, length: usize) -> Option<Range<usize>> {
     (range.start <= range.end && range.end <= length).then_some(range)
 }
 
-/// The salt of the index of a stretch. It is protected like its segment.
+/// The salt for the index of the range that begins at `start`. An index is protected by the same keys
+/// as its segment.
 pub(super) fn salt(segment: &Segment, start: u64) -> Salt<'_> {
     let own = u64::from_le_bytes(segment.header.salt);
     let bytes = hash::salt(segment.header.store_id, &[segment.header.number, own, start]);
     Salt { bytes, keys: segment.checksum.keys() }
 }
 
-/// Bytes of a local number in a part with this number of events.
+/// Number of bytes needed for a local number in a part with `count` events.
 pub(super) fn local_bytes(count: u32) -> usize {
     (4 - count.saturating_sub(1).leading_zeros() as usize / 8).max(1)
 }

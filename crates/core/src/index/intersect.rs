@@ -1,19 +1,19 @@
 //! Intersects the sets of several coordinates.
 //!
-//! It works on 65,536 events at a time, as bits that fit into the processor's nearest cache. Sets
-//! in files are read in place.
+//! The work is done in chunks of 65,536 events, whose bits fit into the L1 cache. Sets in files are
+//! read in place.
 
 use std::ops::{Range, RangeInclusive};
 
 use roaring::RoaringBitmap;
 
-use super::set::{Locals, Stored};
+use super::set::{Locals, StoredBitmap};
 
-/// Events of a chunk, as a power of two.
+/// The base-2 logarithm of the number of events in a chunk.
 const CHUNK_BITS: u32 = 16;
 /// Words with a bit for each event of a chunk.
 const WORDS: usize = (1 << CHUNK_BITS) / 64;
-/// Events that are checked one by one in less time than the bits of a chunk take.
+/// Up to this many events, testing each one is faster than intersecting a whole chunk.
 pub(super) const FEW: u64 = 16;
 
 /// A bit for each event of a chunk.
@@ -22,44 +22,44 @@ pub(super) type ChunkBits = [u64; WORDS];
 /// A set of a part's events, in a file or in memory.
 #[derive(Debug)]
 pub(super) enum Set<'a> {
-    Stored(Stored<'a>),
+    StoredBitmap(StoredBitmap<'a>),
     Locals(Locals<'a>),
-    Held(RoaringBitmap),
+    InMemory(RoaringBitmap),
 }
 
 impl Set<'_> {
     /// Number of events in the set.
     fn len(&self) -> u64 {
         match self {
-            Self::Stored(stored) => stored.len(),
+            Self::StoredBitmap(stored) => stored.len(),
             Self::Locals(locals) => locals.len() as u64,
-            Self::Held(set) => set.len(),
+            Self::InMemory(set) => set.len(),
         }
     }
 
     fn contains(&self, local: u32) -> bool {
         match self {
-            Self::Stored(stored) => stored.contains(local),
+            Self::StoredBitmap(stored) => stored.contains(local),
             Self::Locals(locals) => locals.contains(local),
-            Self::Held(set) => set.contains(local),
+            Self::InMemory(set) => set.contains(local),
         }
     }
 
-    /// Upper bound for the number of the set's events among some of a chunk.
+    /// An upper bound for the number of the set's events in `among`, a range within the chunk.
     fn count(&self, chunk: u16, among: &RangeInclusive<u32>) -> u64 {
         match self {
-            Self::Stored(stored) => stored.count(chunk),
+            Self::StoredBitmap(stored) => stored.count(chunk),
             Self::Locals(locals) => locals.of_chunk(chunk).len() as u64,
-            Self::Held(set) => set.range_cardinality(among.clone()),
+            Self::InMemory(set) => set.range_cardinality(among.clone()),
         }
     }
 
     /// Sets the bits of the chunk's events in the set.
     fn put(&self, chunk: u16, words: &mut ChunkBits) {
         match self {
-            Self::Stored(stored) => stored.put(chunk, words),
+            Self::StoredBitmap(stored) => stored.put(chunk, words),
             Self::Locals(locals) => locals.put(chunk, words),
-            Self::Held(set) => {
+            Self::InMemory(set) => {
                 for local in set.range(locals(chunk)) {
                     put_bit(words, local as u16);
                 }
@@ -101,10 +101,10 @@ impl<'a> AnyOf<'a> {
         self.sets.iter().any(|set| set.contains(local))
     }
 
-    /// Its events, if they are at most [`FEW`] in one set in memory.
+    /// The events, if there is a single in-memory set with at most [`FEW`] of them.
     fn few(&self) -> Option<&RoaringBitmap> {
         match self.sets.as_slice() {
-            [Set::Held(set)] if set.len() <= FEW => Some(set),
+            [Set::InMemory(set)] if set.len() <= FEW => Some(set),
             _ => None,
         }
     }
@@ -120,13 +120,13 @@ impl<'a> AnyOf<'a> {
 
 impl From<RoaringBitmap> for AnyOf<'_> {
     fn from(set: RoaringBitmap) -> Self {
-        let sets = if set.is_empty() { Vec::new() } else { vec![Set::Held(set)] };
+        let sets = if set.is_empty() { Vec::new() } else { vec![Set::InMemory(set)] };
         Self { sets }
     }
 }
 
-/// Calls `each` for every chunk with events in all coordinates, with the chunk's first local number
-/// and the bits of these events. Only events of `range` count.
+/// Intersects the coordinates within `range`, one chunk at a time. Calls `each` with the chunk's
+/// first local number and the resulting bits.
 pub(super) fn intersect(
     coordinates: &[AnyOf<'_>],
     range: Range<u32>,
@@ -190,8 +190,8 @@ pub(super) fn intersection(coordinates: &[AnyOf<'_>], range: Range<u32>) -> Roar
     hits
 }
 
-/// The number of a part's events in all coordinates, if there is only one set, which stores its
-/// length.
+/// The size of the intersection over a whole part, if there is only one set and its stored length
+/// can be used.
 pub(super) fn count_all(coordinates: &[AnyOf<'_>]) -> Option<u64> {
     match coordinates {
         [AnyOf { sets }] if sets.len() == 1 => sets.first().map(Set::len),

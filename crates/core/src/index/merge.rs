@@ -1,5 +1,5 @@
-//! Merges the indexes of neighbouring stretches into one, up to a whole segment, section by
-//! section. It needs memory for a buffer, and for the longest set or list of postings.
+//! Merges adjacent parts into one index, at most a whole segment, one section at a time. It needs
+//! memory only for a buffer and for the largest set or posting list.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,7 +17,7 @@ use super::header::{
     put_local, salt,
 };
 use super::keys::Pace;
-use super::offsets::{self, OffsetWriter, Widest};
+use super::offsets::{self, OffsetWriter, DistanceWidth};
 use super::table::{self, Entry, TableCursor, TableWriter};
 use super::write::put_tombstone_offsets;
 use super::zones::{Zone, ZoneWriter};
@@ -26,9 +26,9 @@ use crate::error::Result;
 use crate::fs::Fs;
 use crate::segment::Segment;
 
-/// Events merged between two calls of the pace.
+/// Number of events merged between two calls of `pace`.
 const PACE_EVENTS: u32 = 1 << 15;
-/// Entries merged between two calls of the pace.
+/// Number of entries merged between two calls of `pace`.
 const PACE_ENTRIES: usize = 1 << 12;
 
 /// Writes one index for consecutive parts of a segment.
@@ -85,8 +85,8 @@ struct Merge<'a> {
     pace: Pace<'a>,
 }
 
-/// The next id of a part: the hash, the part, the number of its row there, and the local number.
-/// The lowest comes first.
+/// A min-heap entry for a part's next id: the hash, the part, the row number within it, and the
+/// local number.
 type NextId = Reverse<(u64, usize, usize, u32)>;
 /// Entries with the same name, each with the number of its part, in order.
 type SameName<'e> = [(usize, Entry<'e>)];
@@ -104,7 +104,7 @@ impl<'a> Merge<'a> {
         sections.facts = self.sets(|sections| &sections.facts)?;
         sections.scopes = self.sets(|sections| &sections.scopes)?;
         sections.tags = self.sets(|sections| &sections.tags)?;
-        sections.late = self.sets(|sections| &sections.late)?;
+        sections.outliers_by_clock = self.sets(|sections| &sections.outliers_by_clock)?;
         sections.tombstone_offsets = self.tombstone_offsets()?;
         sections.purged = self.purged()?;
         Ok(sections)
@@ -132,7 +132,7 @@ impl<'a> Merge<'a> {
     }
 
     fn offsets(&mut self) -> Result<offsets::OffsetRanges> {
-        let mut widest = Widest::default();
+        let mut widest = DistanceWidth::default();
         self.each_offset(|_, offset| {
             widest.see(offset);
             Ok(())
@@ -162,21 +162,21 @@ impl<'a> Merge<'a> {
 
     fn zones(&mut self, sections: &mut Sections) -> Result<()> {
         let mut writer = ZoneWriter::new(&self.out);
-        let mut apart = RoaringBitmap::new();
+        let mut outliers = RoaringBitmap::new();
         for (nth, part) in self.parts.iter().enumerate() {
             let shift = self.shift(nth);
             for zone in part.zones(0..part.count())? {
                 let events = zone.events.start + shift..zone.events.end + shift;
                 writer.push(&mut self.out, &Zone { events, ..zone })?;
             }
-            apart.extend(part.apart()?.into_iter().map(|local| local + shift));
+            outliers.extend(part.outliers()?.into_iter().map(|local| local + shift));
         }
         sections.zones = writer.finish(&mut self.out)?;
         let mut value = Vec::new();
-        set::put(&mut value, &apart);
+        set::put(&mut value, &outliers);
         let start = self.out.position();
         self.out.push(&value)?;
-        sections.apart = start..self.out.position();
+        sections.outliers = start..self.out.position();
         Ok(())
     }
 

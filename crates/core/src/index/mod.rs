@@ -1,10 +1,10 @@
-//! Indexes over stretches of the log, by coordinate. All of them are derived: each can be deleted,
-//! and is then built again from the log.
+//! Indexes find events by entity, fact, scope, tag or clock without scanning the log. They are all derived data:
+//! any index file can be deleted, and is then rebuilt from the log.
 //!
-//! A *part* is the index of consecutive positions of one segment. A sealed segment has one part in
-//! a mapped file. The active segment has a series of parts in files, its *runs*, and a growing
-//! *tail* in memory. All kinds answer the same questions, in *local numbers*, which are positions
-//! minus the part's base.
+//! A *part* is the index of consecutive positions in one segment. A sealed segment has one part, in a
+//! memory-mapped file. The active segment has a series of parts in files, called *runs*, and a growing in-memory
+//! part, the *tail*. All parts offer the same operations and identify events by *local number*, which is the
+//! position minus the part's base. An entity's *postings* are the local numbers of its events, in version order.
 
 mod blocks;
 mod build;
@@ -43,13 +43,13 @@ pub(crate) use build::{
     FrameScan, Indexed, Scanned, follow_frames, index_past_damage, index_runs, is_plausible,
 };
 pub(crate) use declared::{
-    DeclaredIndexes, IndexBuilder, Listed, Lookup, Lookups, Narrowing, VALUE_FILE_ENDING,
+    DeclaredIndexes, IndexBuilder, LocalList, Lookup, Lookups, Narrowing, VALUE_FILE_ENDING,
     value_files_of,
 };
 pub use declared::{IndexDefinition, IndexStatus};
 pub(crate) use file::IndexFile;
 pub(crate) use hash::{
-    ANY_ENTITY, STAND_IN_START, hashes_in_purge_stubs, id_hash, id_remains, is_same_entity,
+    ANY_ENTITY, PLACEHOLDER_START, hashes_in_purge_stubs, id_hash, id_remains, is_same_entity,
     is_stand_in, name_hash, stand_in,
 };
 pub(crate) use header::{Extent, FrameTotals, RemovedCount, Summary};
@@ -64,17 +64,17 @@ pub(crate) use zones::Zone;
 
 /// Marks a version in an entity's postings whose event is damaged.
 pub(crate) const LOST: u32 = u32::MAX;
-/// Events that share one entry of the zone map.
+/// Number of events per entry of the zone map.
 pub(crate) const ZONE_EVENTS: u32 = 256;
-/// Events after which a tail becomes a run.
+/// A tail becomes a run once it has this many events.
 pub(crate) const RUN_MAX_EVENTS: u32 = 65_536;
-/// Bytes of log after which a tail becomes a run.
+/// A tail becomes a run once it covers this many bytes of log.
 pub(crate) const RUN_MAX_BYTES: u64 = 8 << 20;
 
-/// The index of a stretch of the log.
+/// The index of a range of consecutive positions in one segment.
 #[derive(Debug, Clone)]
 pub(crate) enum Part {
-    /// In memory: the newest stretch of the active segment, or an older one without a file.
+    /// In memory: the newest range of the active segment, or an older range that has no index file.
     Tail(Arc<Tail>),
     /// In a file: a run, or the index of a sealed segment.
     File(Arc<IndexFile>),
@@ -98,10 +98,10 @@ pub(crate) struct EntityEntry {
     pub(crate) first_version: u64,
     /// Number of its events in the part that have a record.
     pub(crate) count: u32,
-    /// Number of versions between these events that have none.
+    /// Number of versions between these events that have no record.
     pub(crate) missing: u64,
-    /// Position of the event before its first record, if that is before the part. After a compaction it may
-    /// be within the part, so `None` does not mean that earlier parts lack the entity.
+    /// Position of the event that precedes the entity's first record in this part, if it lies before the part.
+    /// After a compaction it may lie within the part, so `None` does not prove that earlier parts lack the entity.
     pub(crate) previous: Option<u64>,
 }
 
@@ -120,7 +120,7 @@ impl EntityEntry {
 /// The events of a part that satisfy a filter.
 #[derive(Debug, Default)]
 pub(crate) struct Candidates {
-    /// Events that satisfy it for certain.
+    /// Events that the index proves to match.
     pub(crate) sure: RoaringBitmap,
     /// Events whose records have to be checked.
     pub(crate) maybe: RoaringBitmap,
@@ -136,8 +136,8 @@ enum Criterion<'f> {
 }
 
 impl<'f> Criterion<'f> {
-    /// The criteria of a filter, the cheapest first. Patterns of entities come last, because they
-    /// have to check every entity that matches.
+    /// The criteria of a filter, cheapest first. Entity wildcards come last, because they visit every matching
+    /// entity.
     fn of(filter: &'f Filter) -> impl Iterator<Item = Self> {
         let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
         let every_tag = filter.tags_all.iter().flat_map(|tags| match tags.as_slice() {
@@ -155,7 +155,7 @@ impl<'f> Criterion<'f> {
     }
 
     /// Whether a pattern matches a name in an index. Purged events are listed under an empty fact and under
-    /// placeholders for entities, which a wildcard must not take for names.
+    /// placeholder entity names, and wildcards must not treat those as real names.
     fn matches(&self, pattern: &Pattern, name: &str) -> bool {
         let is_of_purged = match (self, pattern) {
             (Self::Fact(_), _) => name.is_empty(),
@@ -175,8 +175,7 @@ macro_rules! either {
     };
 }
 
-/// Like `either`, for questions whose answer may fail because a file is damaged. A tail's answer
-/// never fails.
+/// Like `either`, for methods that can fail on a damaged file but never on a tail.
 macro_rules! answer {
     ($self:expr, $part:ident => $call:expr) => {
         match $self {
@@ -206,15 +205,14 @@ impl Part {
         either!(self, part => part.extent())
     }
 
-    /// Announces that a record's offset will be needed soon. `now` is given if the disk may be
-    /// asked.
+    /// Prefetches a record's offset. `now` is set if the disk may be read.
     pub(crate) fn prefetch_offset(&self, local: u32, now: Option<Moment>) {
         if let Self::File(file) = self {
             file.prefetch_offset(local, now);
         }
     }
 
-    /// Offset of a record in the segment; `None` if the record is damaged, or if there is none any more.
+    /// Offset of a record in the segment. `None` if the record is damaged or was purged.
     pub(crate) fn offset(&self, local: u32) -> Result<Option<u32>> {
         answer!(self, part => part.offset(local))
     }
@@ -251,23 +249,21 @@ impl Part {
         answer!(self, part => part.names(page, counted))
     }
 
-    /// Local numbers of events that may have this id. A derived one can be asked for under
-    /// [`ANY_ENTITY`].
+    /// Local numbers of events that may have this id. A derived id can also be looked up under [`ANY_ENTITY`].
     pub(crate) fn with_id(&self, entity: &str, id: &[u8; 16]) -> Result<Vec<u32>> {
         answer!(self, part => part.with_id(entity, id))
     }
 
-    /// The zones with any of these events, in order.
+    /// The zones that overlap a range of events, in order.
     ///
-    /// A zone is a run of consecutive events with the range of their clocks. A zone's outliers
-    /// are outside of that range, and [`Part::each_late`] returns them
-    /// instead. So all events in the order of clocks are a merge of two lists: the zones by
-    /// smallest clock, without the events of [`Part::apart`], and the late events.
+    /// A zone is a sequence of consecutive events with the range of their clocks. Outliers fall outside that
+    /// range, and [`Part::each_outlier`] returns them instead. Reading in clock order therefore merges two lists:
+    /// the zones, without the events in [`Part::outliers`], and the outliers sorted by clock.
     pub(crate) fn zones(&self, events: Range<u32>) -> Result<Vec<Zone>> {
         answer!(self, part => part.zones(events))
     }
 
-    /// Stretches of many zones, in order, with the range of all their clocks.
+    /// The regions, in order. A region summarises the clock range of many consecutive zones.
     pub(crate) fn regions(&self) -> Result<Cow<'_, [Zone]>> {
         match self {
             Self::Tail(tail) => Ok(Cow::Owned(tail.regions())),
@@ -276,24 +272,24 @@ impl Part {
     }
 
     /// Local numbers of the events that are outliers in their zones.
-    fn apart(&self) -> Result<RoaringBitmap> {
+    fn outliers(&self) -> Result<RoaringBitmap> {
         match self {
-            // Zones of a tail contain all their events, because a tail is small.
+            // A tail is small, so its zones simply include their outliers.
             Self::Tail(_) => Ok(RoaringBitmap::new()),
-            Self::File(file) => file.apart(),
+            Self::File(file) => file.outliers(),
         }
     }
 
     /// Calls `each` with the zones' outliers within a range of clocks, by
     /// clock and then by position, until it returns false.
-    pub(crate) fn each_late(
+    pub(crate) fn each_outlier(
         &self,
         range: &ClockRange,
         each: impl FnMut(&[u8], u32) -> bool,
     ) -> Result<()> {
         match self {
             Self::Tail(_) => Ok(()),
-            Self::File(file) => file.each_late(range, each),
+            Self::File(file) => file.each_outlier(range, each),
         }
     }
 
@@ -302,8 +298,7 @@ impl Part {
         either!(self, part => part.new_entities())
     }
 
-    /// The newest clock in the part that the store made, in nanoseconds since 1970; 0 if there is
-    /// none.
+    /// The newest store-generated clock in the part, in nanoseconds since 1970, or 0 if there is none.
     pub(crate) fn last_store_clock(&self) -> u64 {
         either!(self, part => part.last_store_clock())
     }
@@ -318,7 +313,8 @@ impl Part {
         Ok(self.places()? | self.purged()?)
     }
 
-    /// Purged events of which a record is left. They are indexed without a fact, and no other event is.
+    /// Purged events for which a minimal record was retained. They are the only events indexed under an empty
+    /// fact.
     pub(crate) fn places(&self) -> Result<RoaringBitmap> {
         if !self.segment().header.is_compacted {
             return Ok(RoaringBitmap::new());
@@ -335,13 +331,12 @@ impl Part {
         answer!(self, part => part.purged())
     }
 
-    /// Where the log has purge stubs: for each frame with some, the local number of its first event, and an
-    /// offset.
+    /// For each frame with purge stubs, the local number of its first event and the offset of the stubs.
     pub(crate) fn blocks(&self) -> Result<Vec<(u32, u32)>> {
         answer!(self, part => part.blocks())
     }
 
-    /// The same for the frame with an event. `None` if the event has a record.
+    /// The entry of [`Part::blocks`] for the frame that contains an event. `None` if the event has a record.
     pub(crate) fn block_of(&self, local: u32) -> Result<Option<(u32, u32)>> {
         match self {
             _ if !self.segment().header.is_thinned => Ok(None),
@@ -360,7 +355,7 @@ impl Part {
         }
     }
 
-    /// Events whose records are damaged, so that any filter may match them. Only a tail has some,
+    /// Events whose records are damaged, and which could therefore match any filter. Only tails have holes,
     /// because no index file is written for damaged frames.
     pub(crate) fn holes(&self) -> RoaringBitmap {
         match self {
@@ -422,8 +417,9 @@ impl Part {
         self.narrowed_candidates(filters, range, None)
     }
 
-    /// The same, without those that declared indexes rule out. These know events as they are stored now, so a
-    /// question about what a redacted event has matched must not use them.
+    /// Like [`Part::candidates`], but leaves out events that declared indexes rule out. Declared indexes reflect
+    /// the records as currently stored, so do not use them to find out what an event matched before it was
+    /// redacted.
     pub(crate) fn narrowed_candidates(
         &self,
         filters: &[Filter],
@@ -458,16 +454,16 @@ impl Part {
         lookups: &[Lookup],
         range: &Range<u32>,
         narrowing: Narrowing<'_>,
-    ) -> Result<Option<Listed>> {
+    ) -> Result<Option<LocalList>> {
         let Some(left) = narrowing.candidates(self, lookups, range)? else { return Ok(None) };
-        // The set of a fact is large, and the records are checked anyway.
+        // Skip the fact's set when there are few candidates: it is large, and the records are checked anyway.
         let are_few = left.len() as u64 <= intersect::FEW;
         if left.is_empty()
             || Criterion::of(filter).all(|one| are_few && matches!(one, Criterion::Fact(_)))
         {
             return Ok(Some(left));
         }
-        let Some(mut sets) = self.matching_sets(filter)? else { return Ok(Some(Listed::new())) };
+        let Some(mut sets) = self.matching_sets(filter)? else { return Ok(Some(LocalList::new())) };
         sets.push(RoaringBitmap::from_iter(left).into());
         Ok(Some(intersect::intersection(&sets, range.clone()).iter().collect()))
     }
@@ -487,7 +483,7 @@ impl Part {
             hits -= self.purged()?;
         }
         if filter.clock.is_some() {
-            // They have no clock.
+            // Purged events have no clock.
             hits -= self.places()?;
         }
         let found = match filter.clock.as_ref().filter(|_| !hits.is_empty()) {
@@ -518,8 +514,8 @@ impl Part {
         Ok(Some(all))
     }
 
-    /// All events but those of metadata streams and unowned entities outside a restriction. `None` if the part has
-    /// no such events.
+    /// All events except those of unowned entities and of metadata streams outside the restriction. `None` if
+    /// there is nothing to exclude.
     fn without_foreign(&self, within: &Restriction) -> Result<Option<RoaringBitmap>> {
         let of = |patterns: &[Pattern]| -> Result<RoaringBitmap> {
             Ok(intersect::intersection(
@@ -540,7 +536,7 @@ impl Part {
         Ok(Some(rest - foreign))
     }
 
-    /// The same, or the one set that declared indexes leave of a range.
+    /// Like `matching_sets`, but returns a single narrowed set if declared indexes serve the filter.
     fn narrowed_sets(
         &self,
         filter: &Filter,
@@ -556,8 +552,8 @@ impl Part {
         }
     }
 
-    /// Divides events by their zones: a zone may lie within the range of clocks, or at its edge.
-    /// The zones' outliers are decided by their own clocks.
+    /// Applies a clock range using the zone map. Events in zones entirely inside the range match for certain, and
+    /// those in partly overlapping zones must be checked. Outliers are decided by their own clocks.
     fn by_clock(&self, hits: RoaringBitmap, clock: &ClockRange) -> Result<Candidates> {
         let mut within = RoaringBitmap::new();
         let mut edge = RoaringBitmap::new();
@@ -578,11 +574,11 @@ impl Part {
                 }
             }
         }
-        let apart = self.apart()?;
-        if !apart.is_empty() {
-            within -= &apart;
-            edge -= &apart;
-            self.each_late(clock, |_, local| {
+        let outliers = self.outliers()?;
+        if !outliers.is_empty() {
+            within -= &outliers;
+            edge -= &outliers;
+            self.each_outlier(clock, |_, local| {
                 within.insert(local);
                 true
             })?;
@@ -595,24 +591,24 @@ impl Part {
         &self,
         filters: &[Filter],
         narrowing: Option<Narrowing<'_>>,
-    ) -> Result<ByNames<'_>> {
+    ) -> Result<NameMatches<'_>> {
         let all = 0..self.count();
         let sets = filters.iter().map(|filter| self.narrowed_sets(filter, &all, narrowing));
         let any_of = sets.filter_map(Result::transpose).collect::<Result<_>>()?;
-        Ok(ByNames { any_of, is_all: filters.is_empty() })
+        Ok(NameMatches { any_of, is_all: filters.is_empty() })
     }
 }
 
-/// The events of a part that have the names in any of some filters.
+/// The events of a part that match the names in any of several filters.
 #[derive(Debug)]
-pub(crate) struct ByNames<'a> {
+pub(crate) struct NameMatches<'a> {
     /// For each filter that any event can satisfy, the sets of events for each criterion.
     any_of: Vec<Vec<AnyOf<'a>>>,
     is_all: bool,
 }
 
-impl ByNames<'_> {
-    /// Whether no event has the names.
+impl NameMatches<'_> {
+    /// Whether it is already certain that no event matches.
     pub(crate) fn is_empty(&self) -> bool {
         self.any_of.is_empty() && !self.is_all
     }
@@ -622,7 +618,7 @@ impl ByNames<'_> {
         self.is_all || filters.any(|sets| sets.iter().all(|any_of| any_of.contains(local)))
     }
 
-    /// The events of a range.
+    /// The matching events within a range.
     pub(crate) fn within(&self, range: &Range<u32>) -> RoaringBitmap {
         let mut found = RoaringBitmap::new();
         if self.is_all {

@@ -21,23 +21,23 @@ use crate::positions::Positions;
 pub enum Coordinate {
     /// What an event is about.
     Entity,
-    /// What has happened.
+    /// What happened.
     Fact,
-    /// Where it belongs.
+    /// The scope that the event belongs to.
     Scope,
-    /// Its marks.
+    /// The event's tags.
     Tag,
 }
 
-/// Names that are asked of a part.
+/// A request for one page of a part's names.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NamePage<'a> {
     pub(crate) of: Coordinate,
-    /// How they begin.
+    /// Only names with this prefix are returned.
     pub(crate) prefix: &'a str,
-    /// The name before the first one.
+    /// Only names that sort after this one are returned.
     pub(crate) after: Option<&'a str>,
-    /// Most names to return.
+    /// Maximum number of names to return.
     pub(crate) limit: usize,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct CountedName {
     pub(crate) events: u64,
 }
 
-/// The events of a part that are counted.
+/// Selects which of a part's events count towards the totals of its names.
 #[derive(Debug)]
 pub(crate) struct Counted<'a> {
     /// Local numbers.
@@ -60,7 +60,7 @@ pub(crate) struct Counted<'a> {
     only: Option<&'a RoaringBitmap>,
     /// Whether every event of a file counts.
     is_all: bool,
-    /// The hidden events in the part's local numbers, once a large set needs them.
+    /// The hidden events as local numbers, computed when a large set first needs them.
     hidden_here: OnceCell<RoaringBitmap>,
 }
 
@@ -87,12 +87,12 @@ impl<'a> Counted<'a> {
         locals.filter(counts).count() as u64
     }
 
-    /// Number of the events of a set in a file that count.
+    /// Counts the selected events in a stored set.
     fn of_set(&self, value: &[u8]) -> u64 {
         match set::stored(value) {
-            Set::Stored(stored) if self.is_all => stored.len(),
-            Set::Held(held) if self.is_all => held.len(),
-            Set::Held(held) => self.among(held.iter()),
+            Set::StoredBitmap(stored) if self.is_all => stored.len(),
+            Set::InMemory(held) if self.is_all => held.len(),
+            Set::InMemory(held) => self.among(held.iter()),
             stored => {
                 let hidden = self.hidden_here.get_or_init(|| {
                     let end = self.base + u64::from(self.range.end);
@@ -171,7 +171,7 @@ impl Tail {
         }
     }
 
-    /// The names of all entities, in no order.
+    /// The names of all entities, unsorted.
     pub(crate) fn entities(&self) -> Vec<String> {
         let entries = self.entries.read();
         let names = entries.entities.iter().map(|(name, _)| name);

@@ -1,8 +1,8 @@
 //! The offsets of a part's records in a file.
 //!
-//! Offsets grow, so groups of 64 store their first one in full, and the distances to it in as few
-//! bytes as the largest distance needs. Two bytes are enough where events are smaller than a
-//! kibibyte.
+//! Offsets only increase, so each group of 64 stores its first offset in full and the others as
+//! distances from it, in as few bytes as the largest distance needs. Two bytes are enough when
+//! events are smaller than 1 KiB.
 
 use std::ops::Range;
 
@@ -47,13 +47,13 @@ impl OffsetRanges {
 
 /// Finds the number of bytes that distances need, before any is written.
 #[derive(Debug, Default)]
-pub(super) struct Widest {
+pub(super) struct DistanceWidth {
     count: u32,
     first: u32,
     distance: u32,
 }
 
-impl Widest {
+impl DistanceWidth {
     pub(super) fn see(&mut self, offset: u32) {
         if self.count.is_multiple_of(GROUP) {
             self.first = offset;
@@ -109,7 +109,7 @@ mod tests {
         let path = Path::new("/offsets");
         for (step, width) in [(3, 1), (344, 2), (20_000, 3), (4_000_000, 4)] {
             let offsets: Vec<u32> = (0..1000).map(|n| 4096 + n * step).collect();
-            let mut widest = Widest::default();
+            let mut widest = DistanceWidth::default();
             for offset in &offsets {
                 widest.see(*offset);
             }

@@ -8,7 +8,7 @@ use super::blocks::{BlockWriter, Blocks};
 use crate::codec::{u32_at, u64_at};
 use crate::error::Result;
 
-/// Events with one row.
+/// Number of events per row.
 const GROUP: u32 = 64;
 /// Bytes of a row: a bit for each event that has a record (8), and the number of records before (4).
 const ROW: usize = 12;
@@ -19,12 +19,12 @@ const BLOCK_ROW: usize = 8;
 #[derive(Debug, Clone, Default)]
 pub(super) struct PurgedRanges {
     pub(super) rows: Range<usize>,
-    /// Where the log has the stubs of these events.
+    /// The rows that locate these events' purge stubs in the log.
     pub(super) blocks: Range<usize>,
 }
 
 impl PurgedRanges {
-    /// Number of records before that of an event. `None` if it has none.
+    /// Number of records that precede an event's record. `None` if the event has no record.
     #[inline]
     pub(super) fn rank(&self, blocks: &Blocks, local: u32) -> Result<Option<u32>> {
         if self.rows.is_empty() {
@@ -53,14 +53,13 @@ impl PurgedRanges {
         Ok(purged)
     }
 
-    /// Where the log has purge stubs, as the local numbers of the first events of frames and the offsets of
-    /// blocks.
+    /// For each frame with purge stubs, the local number of its first event and the offset of the stubs.
     pub(super) fn blocks(&self, blocks: &Blocks) -> Result<Vec<(u32, u32)>> {
         let rows = blocks.get(self.blocks.clone())?;
         Ok(rows.chunks_exact(BLOCK_ROW).map(|row| (u32_at(row, 0), u32_at(row, 4))).collect())
     }
 
-    /// The block of the frame with an event.
+    /// The entry of [`PurgedRanges::blocks`] for the frame that contains an event.
     pub(super) fn block_of(&self, blocks: &Blocks, local: u32) -> Result<Option<(u32, u32)>> {
         let row = |nth: usize| {
             let at = self.blocks.start + nth * BLOCK_ROW;

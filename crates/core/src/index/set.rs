@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 use super::intersect::{ChunkBits, Set, put_bit};
 use crate::codec::{Reader, put_varint, u16_at, u32_at, u64_at};
 
-/// Most numbers of a set that is stored as a list.
+/// Sets with at most this many numbers are stored as lists.
 const LIST_MAX: u64 = 16;
 /// The first byte of a set that is stored as a list.
 const LIST: u8 = 1;
@@ -62,7 +62,7 @@ pub(super) fn read(stored: &[u8]) -> RoaringBitmap {
     set
 }
 
-/// Adds a stored set to another one, with each number raised by `shift`.
+/// Adds a stored set to `set`, with `shift` added to each number.
 pub(super) fn add(stored: &[u8], shift: u32, set: &mut RoaringBitmap) {
     let Some((kind, bytes)) = stored.split_first() else { return };
     if *kind == BITMAP {
@@ -70,7 +70,7 @@ pub(super) fn add(stored: &[u8], shift: u32, set: &mut RoaringBitmap) {
         if shift == 0 {
             *set |= bitmap;
         } else {
-            bitmap.into_iter().for_each(|local| raise(set, local.wrapping_add(shift)));
+            bitmap.into_iter().for_each(|local| push_or_insert(set, local.wrapping_add(shift)));
         }
         return;
     }
@@ -78,12 +78,12 @@ pub(super) fn add(stored: &[u8], shift: u32, set: &mut RoaringBitmap) {
     let mut last = shift;
     while let Some(step) = reader.varint() {
         last = last.wrapping_add(step as u32);
-        raise(set, last);
+        push_or_insert(set, last);
     }
 }
 
-/// Adds a number. It is usually the highest of the set, and then nothing has to be searched.
-fn raise(set: &mut RoaringBitmap, number: u32) {
+/// Inserts a number. It is usually the largest so far, which needs no search.
+fn push_or_insert(set: &mut RoaringBitmap, number: u32) {
     if set.try_push(number).is_err() {
         set.insert(number);
     }
@@ -91,7 +91,7 @@ fn raise(set: &mut RoaringBitmap, number: u32) {
 
 /// A stored bitmap that is read in place.
 #[derive(Debug)]
-pub(super) struct Stored<'a> {
+pub(super) struct StoredBitmap<'a> {
     /// The bitmap from the number of containers on.
     bytes: &'a [u8],
 }
@@ -100,13 +100,13 @@ pub(super) struct Stored<'a> {
 pub(super) fn stored(value: &[u8]) -> Set<'_> {
     match value.split_first() {
         Some((&BITMAP, bytes)) if u32_at(bytes, 0) == WITHOUT_RUNS => {
-            Set::Stored(Stored { bytes: bytes.get(WITHOUT_RUNS_LEN..).unwrap_or_default() })
+            Set::StoredBitmap(StoredBitmap { bytes: bytes.get(WITHOUT_RUNS_LEN..).unwrap_or_default() })
         }
-        _ => Set::Held(read(value)),
+        _ => Set::InMemory(read(value)),
     }
 }
 
-impl Stored<'_> {
+impl StoredBitmap<'_> {
     /// Number of containers.
     fn containers(&self) -> usize {
         u32_at(self.bytes, 0) as usize
@@ -117,8 +117,8 @@ impl Stored<'_> {
         u16_at(self.bytes, DESCRIPTORS_AT + nth * DESCRIPTOR_LEN)
     }
 
-    /// The number of a chunk's container. Most sets have one for each chunk, which the first guess
-    /// finds.
+    /// Finds the container of a chunk. Most sets have a container for every chunk, so the chunk's own
+    /// number is tried first.
     fn find(&self, chunk: u16) -> Option<usize> {
         let count = self.containers();
         let guess = usize::from(chunk);
@@ -180,7 +180,8 @@ impl Stored<'_> {
     /// Sets the bits of the chunk's events in the set.
     pub(super) fn put(&self, chunk: u16, words: &mut ChunkBits) {
         match self.find(chunk).map(|nth| self.container(nth)) {
-            // Not as `Locals`, whose searches and varying width would make a count take a third longer.
+            // Using `Locals` here would make counting a third slower, because of its searches and
+            // variable width.
             Some(Container::List(list)) => {
                 list.chunks_exact(2).for_each(|value| put_bit(words, u16_at(value, 0)));
             }
@@ -204,7 +205,7 @@ pub(super) fn local_number(stored: &[u8]) -> u32 {
     stored.iter().rev().fold(0, |local, byte| local << 8 | u32::from(*byte))
 }
 
-/// Numbers in ascending order that are read in place, as the events of an entity in a file.
+/// An ascending list of numbers that is read in place, such as an entity's postings in a file.
 #[derive(Debug)]
 pub(super) struct Locals<'a> {
     bytes: &'a [u8],
@@ -227,7 +228,7 @@ impl<'a> Locals<'a> {
         self.bytes.get(start..start + self.width).map_or(u32::MAX, local_number)
     }
 
-    /// The first place whose number is not below `local`.
+    /// The index of the first number that is at least `local`.
     fn first_from(&self, local: u32) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
@@ -246,7 +247,7 @@ impl<'a> Locals<'a> {
         nth < self.len() && self.at(nth) == local
     }
 
-    /// The places of a chunk's numbers.
+    /// The index range of the numbers in a chunk.
     pub(super) fn of_chunk(&self, chunk: u16) -> Range<usize> {
         let first = u32::from(chunk) << 16;
         let end = first.checked_add(1 << 16).map_or(self.len(), |next| self.first_from(next));
@@ -311,7 +312,7 @@ mod tests {
                     let value = values.next().unwrap();
                     any.push(match kind {
                         0 => Set::Locals(Locals::new(value, 4)),
-                        1 => Set::Held(numbers.clone()),
+                        1 => Set::InMemory(numbers.clone()),
                         _ => stored(value),
                     });
                 }

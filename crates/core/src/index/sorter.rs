@@ -1,5 +1,5 @@
-//! Sorts more rows than fit into the memory set aside for them. Sorted chunks go to a temporary
-//! file and are merged.
+//! An external merge sort for rows that exceed the memory budget. Sorted chunks are written to a
+//! temporary file and then merged.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,7 +22,8 @@ pub(super) struct Sorter<'a, const W: usize> {
     spill: Option<Arc<dyn File>>,
     /// End of each chunk in the temporary file.
     ends: Vec<u64>,
-    /// The hash of each chunk, if the rows are to get MACs. Somebody may change them in the file.
+    /// The hash of each chunk, if the output will get MACs. It detects tampering with the temporary
+    /// file.
     hashes: Option<Vec<blake3::Hash>>,
 }
 
@@ -117,7 +118,7 @@ struct Chunk<const W: usize> {
     rows: std::vec::IntoIter<[u64; W]>,
     at: u64,
     end: u64,
-    /// Hashes what was read of it.
+    /// Hashes the bytes read so far, for comparison with the hash taken when the chunk was written.
     read: Option<blake3::Hasher>,
 }
 

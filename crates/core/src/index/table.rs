@@ -1,8 +1,8 @@
 //! A sorted table of names with values in a derived file.
 //!
-//! It consists of the entries one after the other, the offset of every sixteenth entry (the
-//! restarts), and a hash table. A lookup by hash reads two blocks. Names with a common prefix are
-//! adjacent.
+//! A table has three sections: the entries in name order, the offset of every sixteenth entry (the
+//! *restarts*) for binary search, and a hash table. A lookup by hash reads two blocks. Names with a
+//! common prefix are adjacent.
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::fs::Fs;
 
 /// Entries from one restart to the next.
 const RESTART: usize = 16;
-/// Most bytes of an entry's two lengths.
+/// Maximum size of the two varint lengths at the start of an entry.
 const LENGTHS_MAX: usize = 10;
 
 /// The ranges of a table's sections in the file's body.
@@ -148,7 +148,7 @@ impl<'a> TableCursor<'a> {
     }
 }
 
-/// The half of a slot with the name's hash. The other half is the entry's offset.
+/// Masks the half of a slot that holds the name's hash. The other half is the entry's offset.
 const FINGERPRINT: u64 = 0xffff_ffff_0000_0000;
 
 fn fingerprint(store_id: [u8; 16], name: &[u8]) -> u64 {

@@ -1,8 +1,8 @@
-//! The index of the newest stretch of the log, in memory. It grows event by event until it becomes
-//! a run.
+//! The in-memory index of the newest events. It grows event by event until it is written out as a
+//! run.
 //!
-//! The writer adds events before they are durable. Readers stay below the watermark: they cut a
-//! tail's answers by position.
+//! The writer adds events before they are durable, so readers must discard any result at or above the
+//! watermark.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -45,7 +45,7 @@ pub(crate) struct EventKeys<'a> {
     pub(crate) previous: Option<u64>,
     /// Whether the store chose the clock.
     pub(crate) store_clock: bool,
-    /// The event was removed: it has no clock, and `id` is what remains of the id.
+    /// Whether the event was purged. If so, it has no clock, and `id` holds only the id's hashes.
     pub(crate) is_removed: bool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn keys_of(
 ) -> Result<()> {
     let tags = record.tags().map(|tag| segment.string(tag)).collect::<Result<Vec<_>>>()?;
     let tags: Vec<&str> = tags.iter().map(AsRef::as_ref).collect();
-    // Purged events are indexed without a fact, and no other event is.
+    // Only purged events are indexed under an empty fact.
     let is_removed = record.kept == Kept::Place;
     let fact = if is_removed { Cow::default() } else { segment.string(record.fact)? };
     use_keys(&EventKeys {
@@ -84,7 +84,7 @@ pub(crate) struct NameNumbers {
     pub(crate) scope: Option<u32>,
 }
 
-/// Local numbers. Up to four need no memory of their own.
+/// Local numbers. Up to four are stored inline.
 type Locals = SmallVec<[u32; 4]>;
 
 /// An entity of a tail.
@@ -118,12 +118,12 @@ impl TailEntity {
     }
 
     /// Local numbers of the events that are not damaged.
-    fn whole(&self) -> impl Iterator<Item = u32> {
+    fn intact(&self) -> impl Iterator<Item = u32> {
         self.postings.iter().copied().filter(|local| *local != LOST)
     }
 }
 
-/// The length of a purged event's clock, which has none.
+/// The length that marks a purged event, which has no clock.
 const NO_CLOCK: u8 = u8::MAX;
 
 /// Clocks, one after the other.
@@ -157,7 +157,7 @@ impl Clocks {
 /// The growing contents of a tail.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
-    /// Offset of each record; 0 if it is damaged, or if there is none any more.
+    /// Offset of each record, or 0 if it is damaged or was purged.
     pub(super) offsets: Vec<u32>,
     pub(super) entities: NameMap<TailEntity>,
     pub(super) facts: NameMap<RoaringBitmap>,
@@ -174,7 +174,8 @@ pub(crate) struct Entries {
     holes: RoaringBitmap,
     /// Events without a record.
     pub(super) purged: RoaringBitmap,
-    /// Where the log has their purge stubs: the first event of a frame, and the offset there.
+    /// For each frame with purge stubs, the local number of its first event and the offset of the
+    /// stubs.
     pub(super) blocks: Vec<(u32, u32)>,
     pub(super) removed: RemovedCount,
     /// Offsets of the frames with a tombstone.
@@ -198,8 +199,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// Creates an empty tail for the events from `start` of a segment on, whose first position is
-    /// `base`.
+    /// Creates an empty tail that starts at segment offset `start` and at position `base`.
     pub(crate) fn new(segment: &Arc<Segment>, base: u64, start: u64) -> Self {
         let entries = Entries { end: start, ..Entries::default() };
         let (segment, totals) = (Arc::clone(segment), OnceLock::new());
@@ -213,7 +213,7 @@ impl Tail {
         }
     }
 
-    /// Declares that nothing will be added any more.
+    /// Marks the tail as complete and records its final totals.
     pub(crate) fn finish(&self, totals: FrameTotals) {
         let _ = self.totals.set(totals);
     }
@@ -279,7 +279,8 @@ impl Tail {
         self.entries.read().purged.contains(local)
     }
 
-    /// Where the log has purge stubs.
+    /// For each frame with purge stubs, the local number of its first event and the offset of the
+    /// stubs.
     pub(crate) fn blocks(&self) -> Vec<(u32, u32)> {
         self.entries.read().blocks.clone()
     }
@@ -296,7 +297,7 @@ impl Tail {
         }
     }
 
-    /// Declares the segment covered up to the end of a frame.
+    /// Extends the range that the tail covers to the end of a frame.
     pub(crate) fn cover(&self, end: u64, frame_crc: u32) {
         let mut entries = self.entries.write();
         entries.end = end;
@@ -353,7 +354,7 @@ impl Tail {
         entries.entities.get(entry.slot).map(TailEntity::versions).unwrap_or_default()
     }
 
-    /// Number of an entity, which may be known by its placeholder.
+    /// Finds an entity's slot by its name or its placeholder.
     fn slot(&self, entries: &Entries, name: &str) -> Option<u32> {
         let header = &self.segment.header;
         entries.entities.find(name).or_else(|| {
@@ -451,7 +452,7 @@ impl Entries {
         for name in exact {
             let slot = self.entities.find(name.prefix());
             if let Some(entity) = slot.and_then(|slot| self.entities.get(slot)) {
-                hits.extend(entity.whole());
+                hits.extend(entity.intact());
             }
         }
         if wide.is_empty() {
@@ -465,7 +466,7 @@ impl Entries {
                     && Criterion::Entity(patterns).matches(pattern, name)
             });
             if is_wanted {
-                hits.extend(entity.whole());
+                hits.extend(entity.intact());
             }
         }
         hits
@@ -501,7 +502,7 @@ impl Entries {
         NameNumbers { entity: Some(slot), fact: Some(fact), scope: Some(scope) }
     }
 
-    /// The number of an event's entity, which is added if this is its first event in the tail.
+    /// Returns the slot of an event's entity, creating it if the entity is new to this tail.
     fn slot(&mut self, keys: &EventKeys<'_>) -> u32 {
         if let Some(slot) = self.entities.find(keys.entity) {
             return slot;
@@ -518,7 +519,7 @@ impl Entries {
             let next = entity.first_version + entity.postings.len() as u64 + entity.missing();
             let skipped = version.saturating_sub(next);
             let lost = if is_thinned && skipped > 0 {
-                let before = entity.whole().last().map_or(0, |before| before + 1);
+                let before = entity.intact().last().map_or(0, |before| before + 1);
                 skipped.min(self.holes.range_cardinality(before..local))
             } else {
                 skipped.min(self.holes.len())
@@ -542,7 +543,7 @@ impl Entries {
         self.clocks.push(clock);
         let zone = (local / ZONE_EVENTS) as usize;
         if zone > self.zones.len() {
-            // All events of the zones between were removed.
+            // The skipped zones contain only purged events, so they get an empty clock range.
             self.zones.resize(zone, (vec![u8::MAX; CLOCK_MAX_BYTES], Vec::new()));
         }
         if keys.store_clock

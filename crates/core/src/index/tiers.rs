@@ -1,13 +1,13 @@
 //! Decides when neighbouring files of different sizes are merged.
 
-/// Neighbours of one size that are merged.
+/// Number of adjacent files of one tier that triggers a merge.
 const FAN_OUT: usize = 4;
 
-/// Finds the first of the files to merge next, which are always the last ones.
+/// If a merge is due, returns the index of its first file. A merge always extends to the last file.
 ///
-/// Files up to `smallest` have the same size, and each further size is four times the one before. A
-/// merge is due when four of the last files have one size and no later file is larger. So there are
-/// at most three files of each size, and each row is rewritten about once for each size.
+/// Files below `smallest` form the lowest size tier, and each further tier is four times larger. A
+/// merge is due when four of the last files are in one tier and no later file is in a higher one.
+/// This leaves at most three files per tier, and rewrites each row about once per tier.
 pub(crate) fn first_to_merge(sizes: &[usize], smallest: usize) -> Option<usize> {
     let tier = |size: &usize| (size / smallest).checked_ilog(FAN_OUT).map_or(0, |tier| tier + 1);
     let largest = sizes.iter().map(tier).max()?;

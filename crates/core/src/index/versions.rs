@@ -3,12 +3,11 @@
 
 use crate::codec::{Reader, put_varint};
 
-/// Versions by the place of their events among those of the entity in a part.
+/// Maps the index of an event among its entity's postings in a part to its version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Versions {
     first: u64,
-    /// For each gap the place of the event after it, and the number of versions that are missing up to
-    /// there.
+    /// For each gap, the index of the event after it and the total number of versions missing up to there.
     gaps: Vec<(u32, u64)>,
 }
 
@@ -17,11 +16,11 @@ impl Versions {
         Self { first, gaps: Vec::new() }
     }
 
-    /// Adds a gap before the event at a place.
-    pub(super) fn skip(&mut self, place: u32, versions: u64) {
+    /// Adds a gap before the event at an index.
+    pub(super) fn skip(&mut self, index: u32, versions: u64) {
         let missing = self.missing() + versions;
         if versions > 0 {
-            self.gaps.push((place, missing));
+            self.gaps.push((index, missing));
         }
     }
 
@@ -30,24 +29,24 @@ impl Versions {
         self.gaps.last().map_or(0, |(_, missing)| *missing)
     }
 
-    /// The version of the event at a place.
+    /// The version of the event at an index.
     #[inline]
-    pub(crate) fn at(&self, place: u32) -> u64 {
+    pub(crate) fn at(&self, index: u32) -> u64 {
         let before = if self.gaps.is_empty() {
             0
         } else {
-            self.gaps.partition_point(|(after, _)| *after <= place)
+            self.gaps.partition_point(|(after, _)| *after <= index)
         };
         let missing = before.checked_sub(1).and_then(|nth| self.gaps.get(nth));
-        self.first + u64::from(place) + missing.map_or(0, |(_, missing)| *missing)
+        self.first + u64::from(index) + missing.map_or(0, |(_, missing)| *missing)
     }
 
-    /// Whether versions are missing right before the event at a place.
-    pub(crate) fn has_gap_before(&self, place: u32) -> bool {
-        self.gaps.binary_search_by_key(&place, |(after, _)| *after).is_ok()
+    /// Whether versions are missing directly before the event at an index.
+    pub(crate) fn has_gap_before(&self, index: u32) -> bool {
+        self.gaps.binary_search_by_key(&index, |(after, _)| *after).is_ok()
     }
 
-    /// The place of the first of `count` events that has at least this version.
+    /// The index of the first of `count` events whose version is at least `version`.
     pub(crate) fn place_of(&self, version: u64, count: u32) -> u32 {
         let (mut low, mut high) = (0, count);
         if self.gaps.is_empty() {
@@ -64,23 +63,24 @@ impl Versions {
     pub(super) fn extend(&mut self, count: u32, next: &Self) {
         self.skip(count, next.first.saturating_sub(self.at(count)));
         let mut missing = 0;
-        for (place, upto) in &next.gaps {
-            self.skip(count + place, upto - missing);
+        for (index, upto) in &next.gaps {
+            self.skip(count + index, upto - missing);
             missing = *upto;
         }
     }
 
-    /// Appends the gaps, the number of missing versions first. Most entities have none, and take no bytes.
+    /// Encodes the total of missing versions, followed by the gaps. Writes nothing if there are no gaps,
+    /// as for most entities.
     pub(super) fn put_gaps(&self, out: &mut Vec<u8>) {
         if self.gaps.is_empty() {
             return;
         }
         put_varint(out, self.missing());
-        let (mut place, mut missing) = (0, 0);
+        let (mut index, mut missing) = (0, 0);
         for (after, upto) in &self.gaps {
-            put_varint(out, u64::from(after - place));
+            put_varint(out, u64::from(after - index));
             put_varint(out, upto - missing);
-            (place, missing) = (*after, *upto);
+            (index, missing) = (*after, *upto);
         }
     }
 
@@ -91,12 +91,12 @@ impl Versions {
 
     /// Reads gaps as [`Versions::put_gaps`] writes them.
     pub(super) fn read(first: u64, gaps: &[u8]) -> Self {
-        let (mut versions, mut reader, mut place) =
+        let (mut versions, mut reader, mut index) =
             (Self::starting_at(first), Reader::new(gaps), 0);
         reader.varint();
         while let (Some(step), Some(missing)) = (reader.varint(), reader.varint()) {
-            place += step as u32;
-            versions.skip(place, missing);
+            index += step as u32;
+            versions.skip(index, missing);
         }
         versions
     }
@@ -107,19 +107,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_with_and_without_gaps_are_found_by_place_and_the_other_way_round() {
+    fn versions_with_and_without_gaps_are_found_by_index_and_the_other_way_round() {
         for gaps in [&[][..], &[(2, 5)], &[(1, 1), (2, 70_000), (9, 3)]] {
             let mut versions = Versions::starting_at(10);
-            for (place, missing) in gaps {
-                versions.skip(*place, *missing);
+            for (index, missing) in gaps {
+                versions.skip(*index, *missing);
             }
-            let all: Vec<u64> = (0..12).map(|place| versions.at(place)).collect();
+            let all: Vec<u64> = (0..12).map(|index| versions.at(index)).collect();
             let mut next = 10;
-            for place in 0..12 {
-                next += gaps.iter().find(|(after, _)| *after == place).map_or(0, |(_, more)| *more);
-                assert_eq!(all[place as usize], next);
-                assert_eq!(versions.place_of(next, 12), place);
-                assert_eq!(versions.place_of(next + 1, 12), place + 1);
+            for index in 0..12 {
+                next += gaps.iter().find(|(after, _)| *after == index).map_or(0, |(_, more)| *more);
+                assert_eq!(all[index as usize], next);
+                assert_eq!(versions.place_of(next, 12), index);
+                assert_eq!(versions.place_of(next + 1, 12), index + 1);
                 next += 1;
             }
             assert_eq!(versions.place_of(0, 12), 0);

@@ -9,7 +9,7 @@ use super::blocks::{BlockWriter, beside};
 use super::header::{
     FrameTotals, Header, Sections, Summary, local_bytes, put_entity, put_local, salt,
 };
-use super::offsets::{self, OffsetWriter, Widest};
+use super::offsets::{self, OffsetWriter, DistanceWidth};
 use super::table::{self, TableWriter};
 use super::tail::{Entries, Tail, TailEntity};
 use super::zones::{Zone, ZoneWriter};
@@ -71,8 +71,8 @@ pub(super) fn put_tombstone_offsets(
     Ok(start..out.position())
 }
 
-/// The clocks of a zone. A purged event gets that of a neighbour, so that it widens no zone. Empty if all
-/// events were removed; then the zone before goes on.
+/// The clocks of a zone, in which a purged event takes a neighbour's clock so that it does not widen the
+/// range. Empty if all events were purged, in which case the previous zone extends over them.
 fn without_gaps<'c>(clocks: &[Option<&'c [u8]>]) -> Vec<&'c [u8]> {
     let Some(mut last) = clocks.iter().flatten().copied().next() else { return Vec::new() };
     let own = |clock: Option<&'c [u8]>| {
@@ -93,7 +93,7 @@ impl<'a> Target<'a> {
         let has_record = |(local, _): &(u32, &u32)| purged.next_if_eq(local).is_none();
         let offsets: Vec<u32> =
             (0..).zip(&entries.offsets).filter(has_record).map(|(_, offset)| *offset).collect();
-        let mut widest = Widest::default();
+        let mut widest = DistanceWidth::default();
         for offset in &offsets {
             widest.see(*offset);
         }
@@ -105,31 +105,31 @@ impl<'a> Target<'a> {
     /// Writes the zones, and their outliers.
     fn clocks(&mut self, entries: &Entries, sections: &mut Sections) -> Result<()> {
         let mut writer = ZoneWriter::new(&self.out);
-        let mut late = Vec::new();
+        let mut outliers_by_clock = Vec::new();
         let mut all = entries.clocks.iter();
         for first in (0..entries.offsets.len() as u32).step_by(ZONE_EVENTS as usize) {
             let clocks: Vec<_> = all.by_ref().take(ZONE_EVENTS as usize).collect();
-            if let Some((zone, apart)) = Zone::summarize(first, &without_gaps(&clocks)) {
+            if let Some((zone, outliers)) = Zone::summarize(first, &without_gaps(&clocks)) {
                 writer.push(&mut self.out, &zone)?;
                 let clock = |local: u32| clocks.get((local - first) as usize).copied().flatten();
-                late.extend(apart.into_iter().filter_map(|local| Some((clock(local)?, local))));
+                outliers_by_clock.extend(outliers.into_iter().filter_map(|local| Some((clock(local)?, local))));
             }
         }
         sections.zones = writer.finish(&mut self.out)?;
         let mut value = Vec::new();
-        set::put(&mut value, &late.iter().map(|(_, local)| *local).collect());
+        set::put(&mut value, &outliers_by_clock.iter().map(|(_, local)| *local).collect());
         let start = self.out.position();
         self.out.push(&value)?;
-        sections.apart = start..self.out.position();
-        late.sort_unstable();
+        sections.outliers = start..self.out.position();
+        outliers_by_clock.sort_unstable();
         let mut table = self.table();
-        for same in late.chunk_by(|(a, _), (b, _)| a == b) {
+        for same in outliers_by_clock.chunk_by(|(a, _), (b, _)| a == b) {
             let Some((clock, _)) = same.first() else { continue };
             value.clear();
             set::put(&mut value, &same.iter().map(|(_, local)| *local).collect());
             table.push(&mut self.out, clock, &value)?;
         }
-        sections.late = table.finish(&mut self.out)?;
+        sections.outliers_by_clock = table.finish(&mut self.out)?;
         Ok(())
     }
 
@@ -242,6 +242,6 @@ mod tests {
         let ends: Vec<_> = zones.iter().map(|zone| (zone.min.clone(), zone.max.clone())).collect();
         let whole = |first, last| (clock_of(first), clock_of(last));
         assert_eq!(ends, [whole(0, 255), whole(256, 511), whole(512, 767), whole(768, 999)]);
-        assert_eq!(file.apart().unwrap().iter().collect::<Vec<_>>(), [300], "far ahead");
+        assert_eq!(file.outliers().unwrap().iter().collect::<Vec<_>>(), [300], "far ahead");
     }
 }

@@ -1,11 +1,10 @@
-//! Zones are runs of consecutive events with the range of their clocks. Some events are
-//! outliers in their zone.
+//! Zone maps let clock queries skip most of a part. A zone is a sequence of consecutive events with
+//! the range of their clocks. Outliers are stored separately, so that they do not widen that range.
 //!
-//! To find them, the longest subsequence of clocks that never fall is taken as the zone's own time.
-//! A clock is an outlier if its distance to that time is greater than the time's own length. If
-//! more than half of a zone would be outliers, it has no time of its own, and all its events
-//! stay together. So a single clock in 2099 makes no other event late, and neither does a night
-//! without events.
+//! A zone's *main range* is that of its longest non-decreasing subsequence of clocks. A clock is an
+//! outlier if its distance from the main range exceeds the width of that range. If more than half
+//! of the events would be outliers, none is treated as one. So a single clock in 2099 does not turn
+//! the events after it into outliers, and neither does a night without events.
 
 use std::ops::Range;
 
@@ -19,10 +18,10 @@ use crate::limits::CLOCK_MAX_BYTES;
 const ROW: usize = 8;
 /// Bytes of the local number at the start of a row.
 const START_LEN: usize = 4;
-/// Most bytes of a zone's clocks: two lengths and two clocks.
+/// Maximum size of a zone's clock range: two lengths and two clocks.
 const CLOCKS_MAX: usize = 2 * (1 + CLOCK_MAX_BYTES);
 
-/// Zones of a region.
+/// Number of zones per region.
 pub(super) const REGION_ZONES: usize = 64;
 
 /// Consecutive events of a part, and the range of their clocks.
@@ -47,7 +46,7 @@ impl Zone {
         clock.overlaps(&self.min, &self.max)
     }
 
-    /// Joins the zones of a part to regions.
+    /// Groups the zones of a part into regions.
     pub(super) fn regions(zones: &[Self]) -> Vec<Self> {
         let joined = |zones: &[Self]| {
             let (first, last) = (zones.first()?, zones.last()?);
@@ -58,8 +57,8 @@ impl Zone {
         zones.chunks(REGION_ZONES).filter_map(joined).collect()
     }
 
-    /// Makes the zone of these clocks, and lists the outliers. Returns `None`
-    /// without clocks.
+    /// Computes the zone for these clocks, and lists its outliers. Returns `None` if there are no
+    /// clocks.
     pub(super) fn summarize(first: u32, clocks: &[&[u8]]) -> Option<(Self, Vec<u32>)> {
         let (min, max) = (clocks.iter().min()?.to_vec(), clocks.iter().max()?.to_vec());
         let events = first..first + clocks.len() as u32;
@@ -67,28 +66,28 @@ impl Zone {
         if clocks.is_sorted() {
             return Some((whole, Vec::new()));
         }
-        let (low, high) = own_time(clocks, &whole);
-        let apart = |clock: &[u8]| {
+        let (low, high) = main_range(clocks, &whole);
+        let is_outlier = |clock: &[u8]| {
             let at = scalar(clock, &whole);
             at < low.saturating_sub(high - low) || at > high.saturating_add(high - low)
         };
         let locals: Vec<u32> = events
             .clone()
             .zip(clocks)
-            .filter(|(_, clock)| apart(clock))
+            .filter(|(_, clock)| is_outlier(clock))
             .map(|(local, _)| local)
             .collect();
         if locals.is_empty() || locals.len() * 2 > clocks.len() {
             return Some((whole, Vec::new()));
         }
-        let own = || clocks.iter().filter(|clock| !apart(clock));
+        let own = || clocks.iter().filter(|clock| !is_outlier(clock));
         let (min, max) = (own().min()?.to_vec(), own().max()?.to_vec());
         Some((Self { events, min, max }, locals))
     }
 }
 
-/// The first eight bytes of a clock after the prefix that all clocks have in common, as a number.
-/// It keeps the order.
+/// Converts a clock to a number, preserving order. Uses the first eight bytes after the prefix that
+/// all clocks of the zone share.
 fn scalar(clock: &[u8], whole: &Zone) -> u64 {
     let common = whole.min.iter().zip(&whole.max).take_while(|(a, b)| a == b).count();
     let mut bytes = [0; 8];
@@ -98,11 +97,11 @@ fn scalar(clock: &[u8], whole: &Zone) -> u64 {
     u64::from_be_bytes(bytes)
 }
 
-/// First and last clock of the longest subsequence that never falls, as numbers.
+/// The first and last clock of the longest non-decreasing subsequence, as numbers.
 ///
-/// An eighth at each end is left out, because a clock that is far too low fits before any
+/// An eighth is trimmed from each end, because an extreme clock at either end would extend any
 /// subsequence.
-fn own_time(clocks: &[&[u8]], whole: &Zone) -> (u64, u64) {
+fn main_range(clocks: &[&[u8]], whole: &Zone) -> (u64, u64) {
     let numbers: Vec<u64> = clocks.iter().map(|clock| scalar(clock, whole)).collect();
     // For each length, the lowest number that ends a subsequence of that length, and the number's
     // index.
@@ -137,7 +136,7 @@ impl ZoneRanges {
         self.rows.len() / ROW
     }
 
-    /// The number of the zone with an event.
+    /// The index of the zone that contains an event.
     pub(super) fn holding(&self, blocks: &Blocks, local: u32) -> Result<usize> {
         let (mut low, mut high) = (0, self.count());
         while low < high {
@@ -220,25 +219,25 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_far_ahead_stands_apart_and_makes_nothing_late() {
+    fn one_clock_far_ahead_is_the_only_outlier() {
         let mut clocks: Vec<u64> = (1000..1256).collect();
         clocks[17] = 4_000_000;
-        let (zone, apart) = summarize(&clocks);
-        assert_eq!(apart, [17]);
+        let (zone, outliers) = summarize(&clocks);
+        assert_eq!(outliers, [17]);
         assert_eq!((zone.min, zone.max), (bytes(1000), bytes(1255)));
     }
 
     #[test]
-    fn late_events_stand_apart_up_to_half_of_a_zone() {
+    fn late_events_are_outliers_up_to_half_of_a_zone() {
         let clocks: Vec<u64> =
             (0..256).map(|n| if n % 3 == 1 { n + 1 } else { 1_000_000 + n }).collect();
-        let (zone, apart) = summarize(&clocks);
-        assert_eq!(apart, (0..256).filter(|n| n % 3 == 1).collect::<Vec<_>>());
+        let (zone, outliers) = summarize(&clocks);
+        assert_eq!(outliers, (0..256).filter(|n| n % 3 == 1).collect::<Vec<_>>());
         assert_eq!(zone.min, bytes(1_000_000));
     }
 
     #[test]
-    fn a_pause_between_events_makes_nothing_late() {
+    fn a_pause_between_events_creates_no_outliers() {
         let clocks: Vec<u64> = (0..256).map(|n| if n < 40 { n } else { 1_000_000 + n }).collect();
         assert!(summarize(&clocks).1.is_empty());
         let mut clocks = clocks;

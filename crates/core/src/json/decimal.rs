@@ -2,12 +2,13 @@
 
 use smallvec::SmallVec;
 
-/// A number in a form that is the same for all its spellings. Its order is arbitrary, but total.
+/// A canonical form of a number, equal for all its spellings. The ordering is total, but not
+/// numeric.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Decimal {
     /// The power of ten by which the digits are multiplied.
     exponent: i64,
-    /// Without zeros at either end, so zero has none.
+    /// The digits without leading or trailing zeros. Empty for zero.
     digits: SmallVec<[u8; 24]>,
     is_negative: bool,
 }

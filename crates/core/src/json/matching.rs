@@ -7,46 +7,47 @@ use std::sync::{Arc, OnceLock};
 use smallvec::SmallVec;
 
 use super::decimal::Decimal;
-use super::scanner::{Begun, Scanner};
+use super::scanner::{Token, Scanner};
 use super::values::{Scalar, number};
 use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 
-/// Members that stored JSON must have. Its own form is JSON too: `{"total":3,"by":{"name":["ada",
-/// "bob"]}}`.
+/// A condition on the members of stored JSON. The condition is itself written as JSON, for example
+/// `{"total":3,"by":{"name":["ada","bob"]}}`.
 ///
-/// Each member must be there and equal, one of a list, or match in turn if it is an object. An
-/// array matches if one of its items matches as a whole. Values are equal if they are so in
-/// JavaScript (`===`) after `JSON.parse`.
+/// Every member of the condition must be present. Its stored value must equal the given scalar, equal one item
+/// of the given list, or match the given object recursively. A stored array matches an object if a single item
+/// matches all its members. Equality is that of JavaScript's `===` after `JSON.parse`.
 ///
-/// An *exact* number equals only the same value, in all its digits. It is written with a capital `E`,
-/// which JavaScript never does, or in a list as `{"rawJSON":"123"}`. Releases without exact numbers
-/// round the first form, and refuse the second.
+/// An *exact* number is compared in all its digits instead of as a double. It is written either with a capital
+/// `E`, which JavaScript never produces, or inside a list as `{"rawJSON":"123"}`. Releases without exact
+/// numbers round the first form and reject the second.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JsonMatch(Arc<Parsed>);
+pub struct JsonMatch(Arc<ParsedCondition>);
 
-/// Shared, because every read clones its filters.
+/// The contents of a condition. They are shared, because every read clones its filters.
 #[derive(Debug, Eq)]
-struct Parsed {
+struct ParsedCondition {
     json: Box<str>,
     members: Members,
-    /// A string with its quotes that occurs in all JSON that matches, unless that has escapes. It is set at the
-    /// first mismatch, because it saves nothing where all candidates match, as those of an index do.
+    /// A quoted string that must occur in any matching JSON without escapes, used to reject records quickly. It
+    /// is set at the first mismatch, because the search is wasted when all candidates match, as those from an
+    /// index do.
     needle: OnceLock<Option<String>>,
 }
 
-impl PartialEq for Parsed {
+impl PartialEq for ParsedCondition {
     fn eq(&self, other: &Self) -> bool {
         self.json == other.json
     }
 }
 
 impl JsonMatch {
-    /// Reads a condition. Errors name `field`.
+    /// Parses a condition. `field` is named in error messages.
     pub fn parse(json: &str, field: FilterField) -> Result<Self> {
         let mut scanner = Scanner::new(json.as_bytes());
         let parsed = match scanner.begin() {
-            Some(Begun::Object) => Members::parse(&mut scanner, field, 1)?,
+            Some(Token::Object) => Members::parse(&mut scanner, field, 1)?,
             _ => None,
         };
         let members = parsed.filter(|_| scanner.is_at_end()).ok_or_else(|| {
@@ -55,28 +56,28 @@ impl JsonMatch {
                 "is not an object of members with values to match",
             )
         })?;
-        Ok(Self(Arc::new(Parsed { json: json.into(), members, needle: OnceLock::new() })))
+        Ok(Self(Arc::new(ParsedCondition { json: json.into(), members, needle: OnceLock::new() })))
     }
 
-    /// The condition as it was read.
+    /// The condition's original JSON text.
     pub(crate) fn json(&self) -> &str {
         &self.0.json
     }
 
-    /// The values of which matching JSON has one at a path. `None` if the condition is not about that path.
+    /// The values that the condition accepts at a path. `None` if it does not test that path.
     pub(crate) fn values_at(&self, path: &[String]) -> Option<impl Iterator<Item = Scalar<'_>>> {
         let (last, parents) = path.split_last()?;
         let parent = parents.iter().try_fold(&self.0.members, |members, name| {
             match members.get(name)? {
-                Wanted::Members(below) => Some(below),
-                Wanted::OneOf(_) => None,
+                MemberCondition::Members(below) => Some(below),
+                MemberCondition::OneOf(_) => None,
             }
         })?;
-        let Wanted::OneOf(scalars) = parent.get(last)? else { return None };
+        let MemberCondition::OneOf(scalars) = parent.get(last)? else { return None };
         Some(scalars.iter())
     }
 
-    /// Number of paths at which it wants a value.
+    /// Number of paths at which the condition tests a value.
     pub(crate) fn paths(&self) -> usize {
         self.0.members.paths()
     }
@@ -86,7 +87,7 @@ impl JsonMatch {
         let (mut path, mut next) = (String::new(), self.0.members.first());
         while let Some((name, wanted)) = next.take() {
             path.extend([".", &String::from_utf8_lossy(name)]);
-            if let Wanted::Members(below) = wanted {
+            if let MemberCondition::Members(below) = wanted {
                 next = below.first();
             }
         }
@@ -95,7 +96,7 @@ impl JsonMatch {
 
     /// Whether stored bytes are JSON that matches.
     pub(crate) fn matches(&self, stored: &[u8]) -> bool {
-        let Parsed { members, needle, .. } = &*self.0;
+        let ParsedCondition { members, needle, .. } = &*self.0;
         let may_match = match needle.get() {
             // Searching for a string takes a tenth of the time of reading all values.
             Some(Some(needle)) => str::from_utf8(stored)
@@ -119,20 +120,20 @@ fn by_length(a: &[u8], b: &[u8]) -> Ordering {
 
 /// The conditions on the members of an object, sorted with [`by_length`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Members(Vec<(Box<[u8]>, Wanted)>);
+struct Members(Vec<(Box<[u8]>, MemberCondition)>);
 
 /// The condition on a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Wanted {
+enum MemberCondition {
     OneOf(Scalars),
     Members(Members),
 }
 
 impl Members {
     fn paths(&self) -> usize {
-        let paths_of = |(_, wanted): &(_, Wanted)| match wanted {
-            Wanted::OneOf(_) => 1,
-            Wanted::Members(below) => below.paths(),
+        let paths_of = |(_, wanted): &(_, MemberCondition)| match wanted {
+            MemberCondition::OneOf(_) => 1,
+            MemberCondition::Members(below) => below.paths(),
         };
         self.0.iter().map(paths_of).sum()
     }
@@ -143,7 +144,7 @@ impl Members {
             let reason = format!("is nested more than {FILTER_MAX_DEPTH} levels deep");
             return Err(Error::invalid(Argument::FilterField(field), reason));
         }
-        let mut members: Vec<(Box<[u8]>, Wanted)> = Vec::new();
+        let mut members: Vec<(Box<[u8]>, MemberCondition)> = Vec::new();
         loop {
             match scanner.has_next(b'}', members.is_empty()) {
                 Some(true) => {}
@@ -152,9 +153,9 @@ impl Members {
             }
             let Some(key) = scanner.key() else { return Ok(None) };
             let wanted = match scanner.begin() {
-                Some(Begun::Object) => Self::parse(scanner, field, depth + 1)?.map(Wanted::Members),
-                Some(Begun::Array) => Scalars::parse_list(scanner).map(Wanted::OneOf),
-                Some(scalar) => Scalars::new([(scalar, false)]).map(Wanted::OneOf),
+                Some(Token::Object) => Self::parse(scanner, field, depth + 1)?.map(MemberCondition::Members),
+                Some(Token::Array) => Scalars::parse_list(scanner).map(MemberCondition::OneOf),
+                Some(scalar) => Scalars::new([(scalar, false)]).map(MemberCondition::OneOf),
                 None => None,
             };
             let Some(wanted) = wanted else { return Ok(None) };
@@ -170,19 +171,19 @@ impl Members {
     }
 
     /// The member with the bytewise lowest key.
-    fn first(&self) -> Option<&(Box<[u8]>, Wanted)> {
+    fn first(&self) -> Option<&(Box<[u8]>, MemberCondition)> {
         self.0.iter().min_by_key(|(key, _)| key)
     }
 
-    fn get(&self, name: &str) -> Option<&Wanted> {
+    fn get(&self, name: &str) -> Option<&MemberCondition> {
         self.0.iter().find(|(key, _)| **key == *name.as_bytes()).map(|(_, wanted)| wanted)
     }
 
-    /// A string that one of the members must be, and that JSON may have without escapes.
+    /// Finds a member that accepts only one string, which needs no escaping, and returns that string.
     fn only_text(&self) -> Option<&str> {
         self.0.iter().find_map(|(_, wanted)| match wanted {
-            Wanted::Members(members) => members.only_text(),
-            Wanted::OneOf(scalars) => scalars.only_text(),
+            MemberCondition::Members(members) => members.only_text(),
+            MemberCondition::OneOf(scalars) => scalars.only_text(),
         })
     }
 
@@ -207,7 +208,7 @@ impl Members {
             let nth = members.binary_search_by(|(wanted, _)| by_length(wanted, &key));
             let wanted = nth.ok().and_then(|nth| members.get(nth).zip(matching.get_mut(nth)));
             if let Some(((_, wanted), matches)) = wanted {
-                // The last one of several members with the same key counts.
+                // If a key is repeated, its last value wins, as in `JSON.parse`.
                 *matches = wanted.matches_next(scanner)?;
             } else {
                 scanner.skip()?;
@@ -217,7 +218,7 @@ impl Members {
     }
 }
 
-impl Wanted {
+impl MemberCondition {
     fn len(&self) -> usize {
         match self {
             Self::OneOf(scalars) => scalars.len(),
@@ -229,7 +230,7 @@ impl Wanted {
         match self {
             Self::Members(members) => members.matches_next(scanner),
             Self::OneOf(scalars) => match scanner.begin()? {
-                open @ (Begun::Object | Begun::Array) => scanner.finish(open).map(|()| false),
+                open @ (Token::Object | Token::Array) => scanner.finish(open).map(|()| false),
                 scalar => Some(scalars.contain(scalar)),
             },
         }
@@ -240,7 +241,7 @@ impl Wanted {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Scalars {
     texts: Vec<Box<[u8]>>,
-    /// The bits of doubles, each with the digits that a stored number must have too, if it is exact.
+    /// Each number as the bits of a double. Exact numbers also carry the digits that a stored number must have.
     numbers: Vec<(u64, Option<Decimal>)>,
     has_true: bool,
     has_false: bool,
@@ -253,7 +254,7 @@ impl Scalars {
         let mut items = Vec::new();
         while scanner.has_next(b']', items.is_empty())? {
             items.push(match scanner.begin()? {
-                Begun::Object => (Self::parse_long_number(scanner)?, true),
+                Token::Object => (Self::parse_long_number(scanner)?, true),
                 item => (item, false),
             });
         }
@@ -261,31 +262,31 @@ impl Scalars {
     }
 
     /// Reads the rest of `{"rawJSON":"123"}`.
-    fn parse_long_number<'a>(scanner: &mut Scanner<'a>) -> Option<Begun<'a>> {
+    fn parse_long_number<'a>(scanner: &mut Scanner<'a>) -> Option<Token<'a>> {
         let is_named = scanner.has_next(b'}', true)? && *scanner.key()?.decoded() == *b"rawJSON";
-        let Begun::Text(text) = scanner.begin()? else { return None };
+        let Token::Text(text) = scanner.begin()? else { return None };
         let Cow::Borrowed(digits) = text.decoded() else { return None };
         let mut inner = Scanner::new(digits);
-        let number = inner.begin().filter(|value| matches!(value, Begun::Number(_)));
+        let number = inner.begin().filter(|value| matches!(value, Token::Number(_)));
         number.filter(|_| {
             is_named && inner.is_at_end() && scanner.has_next(b'}', false) == Some(false)
         })
     }
 
-    /// Each item comes with whether it is known to be exact.
-    fn new<'a>(items: impl IntoIterator<Item = (Begun<'a>, bool)>) -> Option<Self> {
+    /// Builds the set. The flag on each item is true if it is already known to be an exact number.
+    fn new<'a>(items: impl IntoIterator<Item = (Token<'a>, bool)>) -> Option<Self> {
         let mut scalars = Self::default();
         for (item, is_exact) in items {
             match item {
-                Begun::Text(text) => scalars.texts.push(text.decoded().into()),
-                Begun::Number(digits) => {
+                Token::Text(text) => scalars.texts.push(text.decoded().into()),
+                Token::Number(digits) => {
                     let exact = (is_exact || digits.contains(&b'E')).then(|| Decimal::of(digits));
                     scalars.numbers.push((number(digits)?, exact));
                 }
-                Begun::True => scalars.has_true = true,
-                Begun::False => scalars.has_false = true,
-                Begun::Null => scalars.has_null = true,
-                Begun::Object | Begun::Array => return None,
+                Token::True => scalars.has_true = true,
+                Token::False => scalars.has_false = true,
+                Token::Null => scalars.has_null = true,
+                Token::Object | Token::Array => return None,
             }
         }
         scalars.texts.sort_unstable();
@@ -326,18 +327,18 @@ impl Scalars {
         }
     }
 
-    fn contain(&self, value: Begun<'_>) -> bool {
+    fn contain(&self, value: Token<'_>) -> bool {
         match value {
-            Begun::Text(text) if !self.texts.is_empty() => {
+            Token::Text(text) if !self.texts.is_empty() => {
                 let text: Cow<'_, [u8]> = text.decoded();
                 self.texts.binary_search_by(|wanted| wanted.as_ref().cmp(&text)).is_ok()
             }
-            Begun::Number(digits) if !self.numbers.is_empty() => {
+            Token::Number(digits) if !self.numbers.is_empty() => {
                 number(digits).is_some_and(|bits| self.has_number(bits, digits))
             }
-            Begun::True => self.has_true,
-            Begun::False => self.has_false,
-            Begun::Null => self.has_null,
+            Token::True => self.has_true,
+            Token::False => self.has_false,
+            Token::Null => self.has_null,
             _ => false,
         }
     }

@@ -1,12 +1,12 @@
 //! Removes members from stored JSON.
 
-use super::scanner::{Begun, Scanner};
+use super::scanner::{Token, Scanner};
 
-/// The text of an object without its members of these names. Everything else stays unchanged.
-/// `None` if the text has none of them, or is no object.
+/// Returns a JSON object without the named top-level members, leaving the text of the others
+/// unchanged. Returns `None` if the JSON has none of those members, or is not an object.
 pub(crate) fn without_members(json: &[u8], names: &[String]) -> Option<Vec<u8>> {
     let mut scanner = Scanner::new(json);
-    let Begun::Object = scanner.begin()? else { return None };
+    let Token::Object = scanner.begin()? else { return None };
     let mut out = vec![b'{'];
     let (mut is_first, mut is_found) = (true, false);
     while scanner.has_next(b'}', is_first)? {

@@ -1,5 +1,9 @@
-//! Inspects stored JSON without building values. What is JSON, and what it means, is decided as
-//! by `JSON.parse`, so that a filter agrees with what programs see.
+//! Inspects stored JSON without building a value tree, because a query may have to test millions of
+//! payloads.
+//!
+//! Validity and equality follow `JSON.parse`, so a filter agrees with what a JavaScript program
+//! sees when it reads the event. `scanner` tokenises the bytes, `matching` evaluates filters,
+//! `values` extracts values for declared indexes, and `members` removes redacted members.
 
 mod decimal;
 mod matching;

@@ -1,6 +1,6 @@
 //! Reads JSON value by value. It uses no recursion, because stored JSON may be nested to any depth.
 //!
-//! Each method returns `None` if the bytes are not JSON. They have to be UTF-8.
+//! The input must be UTF-8. Parsing methods return `None` if it is not valid JSON.
 #![expect(
     clippy::inline_always,
     reason = "a token that is returned through memory stalls its reader"
@@ -10,9 +10,10 @@ use smallvec::SmallVec;
 
 use super::text::Text;
 
-/// The beginning of a value. Objects and arrays are open then, everything else is read to its end.
+/// The first token of a value. Objects and arrays have only been opened, while scalars have been read
+/// completely.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Begun<'a> {
+pub(super) enum Token<'a> {
     Object,
     Array,
     Text(Text<'a>),
@@ -33,30 +34,30 @@ impl<'a> Scanner<'a> {
         Self { rest: json }
     }
 
-    /// Begins the next value.
+    /// Reads the first token of the next value.
     #[inline(always)]
-    pub(super) fn begin(&mut self) -> Option<Begun<'a>> {
+    pub(super) fn begin(&mut self) -> Option<Token<'a>> {
         self.skip_space();
         let (first, after) = self.rest.split_first()?;
         match first {
             b'{' => {
                 self.rest = after;
-                Some(Begun::Object)
+                Some(Token::Object)
             }
             b'[' => {
                 self.rest = after;
-                Some(Begun::Array)
+                Some(Token::Array)
             }
-            b'"' => self.text().map(Begun::Text),
-            b't' => self.word(b"true").map(|()| Begun::True),
-            b'f' => self.word(b"false").map(|()| Begun::False),
-            b'n' => self.word(b"null").map(|()| Begun::Null),
-            _ => self.number().map(Begun::Number),
+            b'"' => self.text().map(Token::Text),
+            b't' => self.word(b"true").map(|()| Token::True),
+            b'f' => self.word(b"false").map(|()| Token::False),
+            b'n' => self.word(b"null").map(|()| Token::Null),
+            _ => self.number().map(Token::Number),
         }
     }
 
-    /// Whether an open object has another member, or an open array another item. Otherwise it is
-    /// closed by the bracket `end`. `is_first` says that nothing was read since it began.
+    /// Whether the open object or array has another element. If not, consumes the closing bracket `end`.
+    /// Pass `is_first` if no element has been read yet.
     #[inline]
     pub(super) fn has_next(&mut self, end: u8, is_first: bool) -> Option<bool> {
         self.skip_space();
@@ -66,7 +67,7 @@ impl<'a> Scanner<'a> {
         (is_first || self.take(b',')).then_some(true)
     }
 
-    /// Reads the key of an object's next member, whose value can be begun then.
+    /// Reads the key and colon of an object's next member, leaving the scanner at its value.
     #[inline(always)]
     pub(super) fn key(&mut self) -> Option<Text<'a>> {
         self.skip_space();
@@ -76,17 +77,17 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads the rest of a value that has begun.
-    pub(super) fn finish(&mut self, begun: Begun<'a>) -> Option<()> {
+    pub(super) fn finish(&mut self, token: Token<'a>) -> Option<()> {
         // The brackets that close the open values.
         let mut ends: SmallVec<[u8; 32]> = SmallVec::new();
-        let mut next = begun;
+        let mut next = token;
         loop {
             match next {
-                Begun::Object => ends.push(b'}'),
-                Begun::Array => ends.push(b']'),
+                Token::Object => ends.push(b'}'),
+                Token::Array => ends.push(b']'),
                 _ => {}
             }
-            let mut is_first = matches!(next, Begun::Object | Begun::Array);
+            let mut is_first = matches!(next, Token::Object | Token::Array);
             let end = loop {
                 let Some(end) = ends.last().copied() else { return Some(()) };
                 if self.has_next(end, is_first)? {
@@ -102,30 +103,30 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Reads the next value, whatever it is.
+    /// Skips the next value, checking its syntax.
     #[inline]
     pub(super) fn skip(&mut self) -> Option<()> {
         if self.rest.first() == Some(&b'"') {
             return self.text().map(drop);
         }
         match self.begin()? {
-            open @ (Begun::Object | Begun::Array) => self.finish(open),
+            open @ (Token::Object | Token::Array) => self.finish(open),
             _ => Some(()),
         }
     }
 
-    /// Reads the rest of a value that has begun. `each` reads the rest of it if it is an object, or of every
-    /// object among its items if it is an array. Arrays within arrays are searched in the same loop.
+    /// Finishes a value, calling `each` to read the members if it is an object. If it is an array, `each` is
+    /// called for every object in it, including those in nested arrays.
     pub(super) fn each_object(
         &mut self,
-        mut value: Begun<'a>,
+        mut value: Token<'a>,
         mut each: impl FnMut(&mut Self) -> Option<()>,
     ) -> Option<()> {
         let mut open = 0_usize;
         loop {
-            let mut is_first = matches!(value, Begun::Array);
+            let mut is_first = matches!(value, Token::Array);
             open += usize::from(is_first);
-            if let Begun::Object = value {
+            if let Token::Object = value {
                 each(self)?;
             }
             while open > 0 && !self.has_next(b']', std::mem::take(&mut is_first))? {
@@ -181,7 +182,7 @@ impl<'a> Scanner<'a> {
     fn number(&mut self) -> Option<&'a [u8]> {
         let start = self.rest;
         self.take(b'-');
-        // A zero stands alone.
+        // JSON allows no digits after a leading zero.
         if !self.take(b'0') {
             self.digits()?;
         }

@@ -1,6 +1,6 @@
-//! Strings of JSON, compared as JavaScript compares them: by UTF-16 code units, half surrogate
-//! pairs included. Decoded strings are UTF-8 in which a half of a pair has three bytes of its own
-//! (WTF-8). It has one form for each sequence of code units.
+//! JSON strings, compared as in JavaScript: by UTF-16 code units, including lone surrogates. Strings
+//! are decoded to WTF-8, which is UTF-8 with a three-byte form for each lone surrogate. Every sequence
+//! of code units therefore has exactly one decoded form.
 
 use std::borrow::Cow;
 
@@ -27,7 +27,7 @@ impl<'a> Text<'a> {
         Some((Self { raw, has_escapes }, rest.get(1..)?))
     }
 
-    /// The length of any string, and whether it has escapes.
+    /// The slow path: returns the string's length, and whether it has escapes.
     #[inline(never)]
     fn measure(bytes: &[u8]) -> Option<(usize, bool)> {
         let mut has_escapes = false;
@@ -123,7 +123,7 @@ fn escaped(bytes: &[u8]) -> Option<(u16, &[u8])> {
     Some((unit, after))
 }
 
-/// Adds a code point, which may be half of a surrogate pair.
+/// Appends a code point, which may be a lone surrogate.
 fn put(out: &mut Vec<u8>, code: u32) {
     if let Some(char) = char::from_u32(code) {
         out.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());

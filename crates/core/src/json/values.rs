@@ -1,8 +1,8 @@
-//! The values at a path of stored JSON, in the form in which declared indexes know them.
+//! Extracts the values at a path in stored JSON, for declared indexes.
 
 use std::borrow::Cow;
 
-use super::scanner::{Begun, Scanner};
+use super::scanner::{Token, Scanner};
 
 /// A value that is neither an object nor an array. Equal values have the same form, and so have
 /// numbers that round to the same double: an index only narrows, and the filter then compares all digits.
@@ -17,32 +17,32 @@ pub(crate) enum Scalar<'a> {
 }
 
 impl<'a> Scalar<'a> {
-    fn of(value: Begun<'a>) -> Option<Self> {
+    fn of(value: Token<'a>) -> Option<Self> {
         Some(match value {
-            Begun::Text(text) => Self::Text(text.decoded()),
-            Begun::Number(digits) => Self::Number(number(digits)?),
-            Begun::True => Self::True,
-            Begun::False => Self::False,
-            Begun::Null => Self::Null,
-            Begun::Object | Begun::Array => return None,
+            Token::Text(text) => Self::Text(text.decoded()),
+            Token::Number(digits) => Self::Number(number(digits)?),
+            Token::True => Self::True,
+            Token::False => Self::False,
+            Token::Null => Self::Null,
+            Token::Object | Token::Array => return None,
         })
     }
 }
 
-/// The bits of the double that the digits represent. Those of 0 and -0 are the same, as the numbers
-/// are equal.
+/// Parses a number to the bits of a double. Negative zero becomes zero, because the two are equal.
 pub(super) fn number(digits: &[u8]) -> Option<u64> {
     let number: f64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
     Some((number + 0.0).to_bits())
 }
 
-/// Calls `each` with all values that a filter on a path can match. It may get some more: those of duplicate
-/// members, and those before a syntax error.
+/// Calls `each` with every value that a filter on this path could match. It may also report values that cannot
+/// match: those of duplicate members, and those before a syntax error.
 pub(crate) fn each_value(json: &[u8], path: &[String], each: &mut impl FnMut(Scalar<'_>)) {
     let mut is_first = true;
     let _ = visit(&mut Scanner::new(json), path, &mut |value, left| {
         each(value);
-        // Most JSON has one value. Searching the rest after each of many would take quadratic time.
+        // There is usually one value, so stop early if the name does not occur again. Only check after the
+        // first value, because checking after each would take quadratic time.
         let rest = json.get(json.len() - left..)?;
         (!std::mem::take(&mut is_first) || may_have(rest, path.last()?)).then_some(())
     });
@@ -53,8 +53,8 @@ fn may_have(json: &[u8], name: &str) -> bool {
     std::str::from_utf8(json).map_or(true, |text| text.contains(name) || text.contains('\\'))
 }
 
-/// Reads the next value. The depth of the recursion is that of the path. `each` also gets the number of unread
-/// bytes, and stops the reading with `None`.
+/// Reads the next value, recursing no deeper than the path. `each` also receives the number of unread bytes,
+/// and returns `None` to stop.
 fn visit(
     scanner: &mut Scanner<'_>,
     path: &[String],

@@ -10,7 +10,7 @@ use crate::segment::Segment;
 /// refer to.
 #[derive(Debug, Default)]
 pub(super) struct CheckedFrames {
-    /// Serial number of the segment; 0 is none.
+    /// Serial number of the segment, or 0 before the first frame.
     serial: u32,
     offsets: Range<u32>,
     /// The last frame with a damaged definition, by serial number and offset.

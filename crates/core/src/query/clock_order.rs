@@ -19,12 +19,12 @@ use crate::filter::Filter;
 use crate::format::record::Kept;
 use crate::log::View;
 
-/// Events selected in the first pass, few enough that the first results come soon. Each further
-/// pass selects four times as many, up to [`SELECTION`].
+/// Number of events selected by the first pass. It is small so that the first results arrive
+/// quickly. Each further pass selects four times as many, up to [`SELECTION`].
 const FIRST_SELECTION: usize = 4096;
 const SELECTION: usize = 131_072;
 
-/// Longest clock that needs no memory of its own. Clocks made by the store have eight bytes.
+/// Maximum length of a clock that is stored inline. Store-generated clocks have eight bytes.
 const SHORT: usize = 14;
 
 /// A copy of a clock.
@@ -91,11 +91,11 @@ pub(super) struct ClockOrder {
     selected: IntoIter<(Key, Hit)>,
     /// Events to select in the next pass.
     most: usize,
-    /// What the pass under way has selected so far. Only one of the two is in use.
+    /// The state of a paused pass. Only one of the two fields is used, depending on the direction.
     forwards: Selection<Reverse<Key>>,
     reversed: Selection<Key>,
     finished: bool,
-    /// Records read to select.
+    /// Number of records read while selecting.
     pub(super) touched: u64,
 }
 
@@ -130,10 +130,10 @@ impl ClockOrder {
             })?;
             let clock = clock.flatten().ok_or_else(|| {
                 let reason = if spec.within.is_some() {
-                    "is no event within the limits of the token: begin with another event"
+                    "is not an event within the limits of the token: start at another event"
                 } else {
                     "is an event that compact() has removed, so it has no place in the order of \
-                     clocks: begin with another event"
+                     clocks: start at another event"
                 };
                 let argument = if spec.from.is_some() { Argument::From } else { Argument::After };
                 Error::invalid(argument, reason)
@@ -183,9 +183,9 @@ impl ClockOrder {
         count_by_indexes(view, parts, &positions, &self.filters, interrupt)
     }
 
-    /// Selects the next events in order. After a pause it goes on where it was.
+    /// Selects the next events in order, resuming a paused pass if there is one.
     fn select(&mut self, view: &View, interrupt: &Interrupt) -> Result<()> {
-        // An event whose clock is lost could have any place in this order.
+        // An event whose clock is lost could belong anywhere in the order.
         if let Some(hole) = view.first_hole(0) {
             return Err(view.hole_error(hole));
         }

@@ -12,10 +12,10 @@ use super::hit::{Hit, local_range, matches_found};
 use super::interrupt::Interrupt;
 use crate::error::{Error, Result};
 use crate::filter::{ClockRange, Filter, Pattern};
-use crate::index::{ByNames, Part, Zone};
+use crate::index::{NameMatches, Part, Zone};
 use crate::log::{View, record_of};
 
-/// A key in an order in which the first event that is read is the greatest.
+/// A sort key, ordered so that the event to return first is the greatest.
 pub(super) trait Rank: Ord {
     fn new(key: Key) -> Self;
     fn clock(&self) -> &Clock;
@@ -64,14 +64,14 @@ pub(super) struct Pass<'a, R> {
     selection: Selection<R>,
 }
 
-/// How far a pass has come. It outlasts a pause.
+/// The progress of a pass, which is kept while the read is paused.
 #[derive(Debug)]
 pub(super) struct Selection<R> {
     /// The selected events. The top is the last of them in reading order, which is the first to
     /// drop.
     kept: BinaryHeap<(Reverse<R>, usize, u32)>,
     visited_parts: usize,
-    /// Of the part that is being visited.
+    /// Number of regions visited in the current part.
     visited_regions: usize,
 }
 
@@ -83,7 +83,7 @@ impl<R: Rank> Default for Selection<R> {
 
 /// A part that a pass visits.
 #[derive(Clone, Copy)]
-struct Visited<'v> {
+struct VisitedPart<'v> {
     nth: usize,
     part: &'v Part,
 }
@@ -115,14 +115,15 @@ impl<'a, R: Rank> Pass<'a, R> {
     fn visit_parts(&mut self) -> Result<()> {
         let view = self.view;
         let holders = holders(view, &self.order.filters)?;
-        // If clocks follow positions, the first events found are then the selected ones.
+        // Visit parts in reading order. If clocks follow positions, the first events found then fill the heap,
+        // and later zones can be skipped.
         let parts = in_order(view.parts().len(), self.order.backwards);
         for nth in parts.skip(self.selection.visited_parts) {
             let is_holder = holders.as_ref().is_none_or(|holders| holders.contains(&nth));
             if let Some(part) = view.parts().get(nth).filter(|_| is_holder)
                 && let Some(range) = local_range(view, nth, &(0..view.end()))
             {
-                self.visit(Visited { nth, part }, &range)?;
+                self.visit(VisitedPart { nth, part }, &range)?;
             }
             self.selection.visited_parts += 1;
             self.selection.visited_regions = 0;
@@ -130,7 +131,7 @@ impl<'a, R: Rank> Pass<'a, R> {
         Ok(())
     }
 
-    fn visit(&mut self, visited: Visited<'_>, range: &Range<u32>) -> Result<()> {
+    fn visit(&mut self, visited: VisitedPart<'_>, range: &Range<u32>) -> Result<()> {
         let part = visited.part;
         let mut named = None;
         let regions = part.regions()?;
@@ -159,7 +160,7 @@ impl<'a, R: Rank> Pass<'a, R> {
                 self.interrupt.pause_if_due()?;
             }
         }
-        self.add_late(visited, range, named)
+        self.add_outliers(visited, range, named)
     }
 
     /// Whether a zone, or a region, may have events that are among the next ones.
@@ -176,7 +177,7 @@ impl<'a, R: Rank> Pass<'a, R> {
         !is_done && !is_too_late && (filters.is_empty() || filters.iter().any(is_asked))
     }
 
-    /// The last of the selected events in reading order, if there are enough of them.
+    /// The last selected event in reading order, once the heap is full.
     fn worst(&self) -> Option<&R> {
         let top = self.selection.kept.peek().filter(|_| self.selection.kept.len() == self.most);
         top.map(|(Reverse(worst), ..)| worst)
@@ -185,7 +186,7 @@ impl<'a, R: Rank> Pass<'a, R> {
     /// Selects among the events of a region that have the right names.
     fn add_region(
         &mut self,
-        visited: Visited<'_>,
+        visited: VisitedPart<'_>,
         events: Range<u32>,
         found: &RoaringBitmap,
     ) -> Result<()> {
@@ -205,11 +206,11 @@ impl<'a, R: Rank> Pass<'a, R> {
 
     /// Selects among the zones' outliers. Their list is sorted by clock, and is
     /// read only where it can have the next ones.
-    fn add_late(
+    fn add_outliers(
         &mut self,
-        visited: Visited<'_>,
+        visited: VisitedPart<'_>,
         range: &Range<u32>,
-        named: Option<ByNames<'_>>,
+        named: Option<NameMatches<'_>>,
     ) -> Result<()> {
         let part = visited.part;
         let last = self.order.last.as_ref().map(|(clock, _)| clock.bytes().to_vec());
@@ -217,31 +218,31 @@ impl<'a, R: Rank> Pass<'a, R> {
         let (from, to) = if self.order.backwards { (worst, last) } else { (last, worst) };
         let (asked_from, asked_to) = asked_clocks(&self.order.filters);
         let (from, to) = (from.max(asked_from), [to, asked_to].into_iter().flatten().min());
-        let mut late = Vec::new();
-        part.each_late(&ClockRange { from, to, ..ClockRange::default() }, |_, local| {
-            late.push(local);
+        let mut outliers = Vec::new();
+        part.each_outlier(&ClockRange { from, to, ..ClockRange::default() }, |_, local| {
+            outliers.push(local);
             true
         })?;
-        if late.is_empty() {
+        if outliers.is_empty() {
             return Ok(());
         }
         let named = match named {
             Some(named) => named,
             None => part.by_names(&self.order.filters, self.view.narrowing(self.view.end()))?,
         };
-        late.retain(|local| *local < range.end && named.contains(*local));
-        for nth in in_order(late.len(), self.order.backwards) {
+        outliers.retain(|local| *local < range.end && named.contains(*local));
+        for nth in in_order(outliers.len(), self.order.backwards) {
             self.interrupt.check()?;
-            late.get(nth).map_or(Ok(()), |local| self.add(visited, *local, None))?;
+            outliers.get(nth).map_or(Ok(()), |local| self.add(visited, *local, None))?;
         }
         Ok(())
     }
 
-    /// Selects an event if it matches, is still to be returned and among the next ones. An outlier of
-    /// the given zone is left out.
+    /// Adds an event to the selection if it matches, has not been returned yet and ranks high enough. Outliers
+    /// of `zone` are skipped, because `add_outliers` handles them.
     fn add(
         &mut self,
-        Visited { nth, part }: Visited<'_>,
+        VisitedPart { nth, part }: VisitedPart<'_>,
         local: u32,
         zone: Option<&Zone>,
     ) -> Result<()> {
@@ -252,8 +253,8 @@ impl<'a, R: Rank> Pass<'a, R> {
         let found = record_of(part, local)?;
         self.order.touched += 1;
         let clock = found.parse()?.clock;
-        let is_apart = |zone: &Zone| clock < zone.min.as_slice() || clock > zone.max.as_slice();
-        if zone.is_some_and(is_apart) {
+        let is_outlier = |zone: &Zone| clock < zone.min.as_slice() || clock > zone.max.as_slice();
+        if zone.is_some_and(is_outlier) {
             return Ok(());
         }
         let key = R::new((Clock::new(clock), position));
@@ -285,12 +286,12 @@ impl<'a, R: Rank> Pass<'a, R> {
     }
 }
 
-/// The places of a list in reading order.
+/// The indexes of a list in reading order.
 fn in_order(count: usize, backwards: bool) -> impl Iterator<Item = usize> {
     (0..count).map(move |nth| if backwards { count - 1 - nth } else { nth })
 }
 
-/// The lowest and the highest clock that any of the filters asks for, where all of them have a bound.
+/// The overall lower and upper clock bounds of the filters. A bound is `None` unless every filter has one.
 fn asked_clocks(filters: &[Filter]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
     let bounds = |bound: fn(&ClockRange) -> Option<&Vec<u8>>| {
         let all = filters.iter().map(|filter| filter.clock.as_ref().and_then(bound));

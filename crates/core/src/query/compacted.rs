@@ -10,8 +10,8 @@ use crate::index::Part;
 use crate::log::{View, record_of};
 use crate::positions::Positions;
 
-/// Selects the events that a compaction has removed from the files, or of which it has removed what was
-/// redacted.
+/// Selects the events that a compaction has purged or, for a redaction, whose redacted content it has
+/// purged.
 pub(crate) fn purged_from_files(
     view: &View,
     removal: &Removal,
@@ -51,7 +51,7 @@ pub(crate) fn has_content(record: &Record<'_>) -> bool {
     record.content_type != 0 || record.metadata_kind != MetadataKind::None
 }
 
-/// Whether nothing of what a decision removes is left in the files.
+/// Whether everything that a tombstone deletes or redacts has been purged from the files.
 pub(super) fn is_compacted(view: &View, block: &Tombstone) -> Result<bool> {
     if block.removal.hides() {
         let purged = purged_from_files(view, &block.removal, &block.positions)?;

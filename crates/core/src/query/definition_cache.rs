@@ -1,22 +1,23 @@
-//! Remembers definitions and frames that many records share, after they were read and checked.
-//! Published bytes do not change, so nothing has to be removed.
+//! Caches the string definitions and frame headers that have been checked, because many records share
+//! them. Published bytes never change, so entries need no invalidation.
 //!
-//! The tables have a fixed size. An entry that another one has displaced is read again.
+//! The tables have a fixed size. An evicted entry is simply read and checked again.
 
 use crate::error::Result;
 use crate::format::frame::FLAG_DEFINITIONS;
 use crate::log::FoundRecord;
 use crate::segment::Segment;
 
-/// Stretches that are remembered, a power of two.
+/// Number of cached stretches. Must be a power of two.
 const STRETCHES: usize = 1 << 14;
-/// Frames that are remembered, a power of two.
+/// Number of cached frames. Must be a power of two.
 const FRAMES: usize = 1 << 14;
-/// Bytes of a stretch of a segment. Definitions are adjacent, so a stretch has dozens of
-/// them.
+/// Size of a *stretch*, the range of a segment that one cache entry covers. Definitions are adjacent,
+/// so a stretch can hold dozens.
 const STRETCH: u32 = 256;
-/// Bytes for each bit of a stretch, fewer than the shortest definition has.
-const SHARED: u32 = 4;
+/// Number of bytes that one bit of an entry covers. It is less than the size of the shortest
+/// definition.
+const BYTES_PER_BIT: u32 = 4;
 
 /// The definitions and frames that records have referred to.
 #[derive(Debug)]
@@ -31,8 +32,8 @@ pub(super) struct DefinitionCache {
 struct Definitions {
     /// Key of the stretch; 0 if the entry is free.
     key: u64,
-    /// A bit for each place where a definition can start.
-    whole: u64,
+    /// One bit for each offset at which a definition can start, set if that definition is intact.
+    intact: u64,
 }
 
 /// The fields of a frame's header that reads need.
@@ -59,7 +60,7 @@ impl DefinitionCache {
     pub(super) fn has_definition(&self, segment: &Segment, reference: u32) -> bool {
         let (key, bit) = locate(segment, reference);
         let cached = self.definitions.get(stretch_slot(key));
-        cached.is_some_and(|cached| cached.key == key && cached.whole & bit != 0)
+        cached.is_some_and(|cached| cached.key == key && cached.intact & bit != 0)
     }
 
     /// Checks the definition of a string, unless it was checked before.
@@ -76,14 +77,14 @@ impl DefinitionCache {
         segment.string(reference)?;
         let (key, bit) = locate(segment, reference);
         if let Some(cached) = self.definitions.get_mut(stretch_slot(key)) {
-            let others = if cached.key == key { cached.whole } else { 0 };
-            *cached = Definitions { key, whole: others | bit };
+            let others = if cached.key == key { cached.intact } else { 0 };
+            *cached = Definitions { key, intact: others | bit };
         }
         Ok(())
     }
 
-    /// Whether the frame of a record is remembered. `distance` is that from the frame's start to
-    /// the record.
+    /// Whether a record's frame is cached. `distance` is the record's offset from the start of its
+    /// frame.
     pub(super) fn has_frame(&self, segment: &Segment, offset: u64, distance: u32) -> bool {
         let key = key(segment, offset.saturating_sub(distance.into()));
         self.frames.get(slot(key, FRAMES)).is_some_and(|(cached, _)| *cached == key)
@@ -117,11 +118,11 @@ impl DefinitionCache {
 #[inline]
 fn locate(segment: &Segment, reference: u32) -> (u64, u64) {
     let stretch = u64::from(reference / STRETCH);
-    (key(segment, stretch), 1 << (reference % STRETCH / SHARED))
+    (key(segment, stretch), 1 << (reference % STRETCH / BYTES_PER_BIT))
 }
 
-/// Names an offset in a segment for as long as the process lives. Offsets of records and strings
-/// have 32 bits.
+/// A key for a segment offset that is unique within the process. Offsets of records and strings fit
+/// into 32 bits.
 #[inline]
 fn key(segment: &Segment, offset: u64) -> u64 {
     u64::from(segment.serial) << 32 | offset & u64::from(u32::MAX)

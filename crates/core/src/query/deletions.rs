@@ -12,31 +12,31 @@ use crate::log::View;
 /// The deletions that are still to be listed.
 #[derive(Debug, Default)]
 pub(super) struct DeletionList {
-    /// Number of frames with blocks that are still to be checked; `None` before the first check.
+    /// Number of tombstone frames still to visit, or `None` before the first visit.
     left: Option<usize>,
-    /// Deletions that were taken back, or listed.
+    /// Ids of the deletions that were undone or already listed.
     done: HashSet<[u8; 16]>,
-    /// The time of the last one listed. A list that starts over leaves out newer ones.
+    /// The time of the last deletion listed. After a restart, newer ones are skipped.
     last_us: Option<u64>,
 }
 
 /// A deletion, and the time at which it was made.
-pub(super) type Listed = (u64, Tombstone);
+pub(super) type ListedDeletion = (u64, Tombstone);
 
 impl DeletionList {
-    pub(super) fn note_listed<'a>(&mut self, rows: impl Iterator<Item = &'a Listed>) {
+    pub(super) fn note_listed<'a>(&mut self, rows: impl Iterator<Item = &'a ListedDeletion>) {
         for (recorded_us, block) in rows {
             self.done.insert(block.id);
             self.last_us = Some(*recorded_us);
         }
     }
 
-    /// The list of those that are left, for a view whose frames may be others.
+    /// Restarts the list for a new view, whose frames may differ, without repeating deletions.
     pub(super) fn start_over(&mut self) -> Self {
         Self { left: None, ..std::mem::take(self) }
     }
 
-    pub(super) fn next(&mut self, view: &View) -> Result<Option<Listed>> {
+    pub(super) fn next(&mut self, view: &View) -> Result<Option<ListedDeletion>> {
         let frames = view.tombstone_frames();
         let left = self.left.get_or_insert(frames.len());
         while let Some(frame) = left.checked_sub(1).and_then(|nth| frames.get(nth)) {
@@ -56,7 +56,7 @@ impl DeletionList {
 }
 
 /// Packs deletions, each with whether a compaction has removed its events from the files.
-pub(super) fn pack(rows: &[(Listed, bool)], last: bool) -> Vec<u8> {
+pub(super) fn pack(rows: &[(ListedDeletion, bool)], last: bool) -> Vec<u8> {
     let mut out = list_header(rows.len(), last).to_vec();
     for ((recorded_us, block), is_compacted) in rows {
         let kind = match block.removal {
@@ -79,7 +79,7 @@ pub(super) fn pack(rows: &[(Listed, bool)], last: bool) -> Vec<u8> {
     out
 }
 
-/// Appends what a deletion covers. The extents follow the rows, where clients that do not know them never look.
+/// Appends the extent of a deletion. Extents come after all rows, so older clients ignore them.
 ///
 /// An extent has the first and the last position as f64 (NaN without events), the number of redacted tags as u32 (the
 /// largest for all), and a counted list of names: the redacted members, or the retention rule.

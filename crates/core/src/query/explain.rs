@@ -1,12 +1,13 @@
-//! What an explanation says about declared indexes.
+//! Adds information about declared indexes to the output of `explain()`.
 
 use crate::filter::Filter;
 use crate::log::View;
 
-/// Records that a query may read to match a member before an index is suggested.
+/// An index is suggested when a query reads more than this many records to match a member.
 const MANY_RECORDS: u64 = 100_000;
 
-/// Adds to a plan the indexes that serve its filters, or one that would.
+/// Extends a plan's description with the indexes that serve its filters, and suggests one if it
+/// would help.
 pub(super) fn with_indexes(plan: String, view: &View, filters: &[Filter], records: u64) -> String {
     let serving = |filter| view.declared().into_iter().flat_map(move |all| all.serving(filter));
     let mut names: Vec<_> = filters.iter().flat_map(serving).map(|index| &index.name).collect();

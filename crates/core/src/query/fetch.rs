@@ -1,7 +1,7 @@
 //! Fetches records that lie far apart, a group at a time, so that waits overlap.
 //!
-//! The disk is asked for a whole group before the first record is read. Then the pages of all
-//! records are looked up together, and a few records ahead are loaded into the processor's cache.
+//! A whole group is requested from the disk before its first record is read. The pages of all records are then
+//! touched together, and the next few records are prefetched into the CPU cache.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -22,9 +22,9 @@ use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{RecordPrefix, View, with_lost_position};
 use crate::segment::SHORT_RECORD;
 
-/// Hits of a group. The number keeps a disk busy, and a short read short.
+/// Number of hits per group: enough to keep a disk busy, without slowing down short reads.
 const GROUP: u64 = 128;
-/// Most hits of a small group.
+/// Maximum number of hits in a group that counts as small.
 const FEW: usize = 32;
 /// Records that are loaded into the processor's cache ahead of the one being packed. The processor
 /// handles only a few requests at a time, and drops the rest.
@@ -34,13 +34,13 @@ const NAME_GUESS: u64 = 64;
 
 /// A hit and the offset of its record; `None` if the record is damaged.
 #[derive(Debug, Clone, Copy)]
-struct Located<'a> {
+struct LocatedHit<'a> {
     part: &'a Part,
     hit: Hit,
     offset: Option<u32>,
 }
 
-impl<'a> Located<'a> {
+impl<'a> LocatedHit<'a> {
     fn prefix(&self) -> Result<RecordPrefix<'a>> {
         RecordPrefix::of(self.part, self.hit.local, self.offset)
     }
@@ -87,7 +87,7 @@ impl<'a> Located<'a> {
             && let Ok(offset) = part.offset(local)
         {
             let hit = Hit { part: nth, local, check: false };
-            Located { part, hit, offset }.ask_ahead(now);
+            LocatedHit { part, hit, offset }.ask_ahead(now);
         }
     }
 }
@@ -114,8 +114,7 @@ fn pack(
     Ok(true)
 }
 
-/// Prefetches what records refer to, unless it is remembered: the headers of their frames, and the names of their
-/// entities.
+/// Prefetches the frame headers and entity names that records refer to, unless they are cached.
 fn prefetch_references(prefixes: &[RecordPrefix<'_>], definitions: &DefinitionCache) {
     // All are looked up before any answer is used, so that the cache misses overlap.
     let mut known = [(true, true); FEW];
@@ -150,8 +149,8 @@ impl Fetch {
         self.next == self.group.len()
     }
 
-    /// Prepares the next group. Returns the list for its hits and the most that it takes. `wanted`
-    /// is the number of hits that the read can still use.
+    /// Starts a new group. Returns the list to fill with hits, and the maximum number to add. `wanted` is the
+    /// number of hits that the read can still use.
     pub(super) fn next_group(&mut self, wanted: u64) -> (&mut Vec<Hit>, usize) {
         self.clear();
         self.group.reserve(wanted.min(FEW as u64) as usize);
@@ -164,17 +163,17 @@ impl Fetch {
         self.is_asked = false;
     }
 
-    /// Drops the events that are hidden by now.
+    /// Drops hits whose events have been hidden since they were found.
     pub(super) fn invalidate(&mut self, view: &View) {
         self.group.drain(..self.next);
         self.next = 0;
         self.group.retain(|hit| !hit.is_hidden(view));
     }
 
-    /// Packs the matching events of the group, `most` at most, until the batch reaches `limit` bytes
-    /// or a record is damaged. Returns their number.
+    /// Packs up to `most` matching events of the group, stopping early if the batch reaches `limit` bytes or a
+    /// record is damaged. Returns the number packed.
     ///
-    /// The error of a damaged record comes with the next call, which begins with that record.
+    /// If events were packed before a damaged record, the next call reports its error.
     pub(super) fn pack_group(
         &mut self,
         view: &View,
@@ -218,7 +217,7 @@ impl Fetch {
 
     /// Finds the offsets of the remaining records of the group. An unknown offset ends the list,
     /// and becomes an error when it is the first.
-    fn locate<'a>(&self, view: &'a View) -> Result<Vec<Located<'a>>> {
+    fn locate<'a>(&self, view: &'a View) -> Result<Vec<LocatedHit<'a>>> {
         let left = self.group.get(self.next..).unwrap_or_default();
         let now = Some(Moment::now()).filter(|_| !wait_policy::must_not_wait());
         for hit in left {
@@ -230,7 +229,7 @@ impl Fetch {
         for hit in left {
             let part = view.parts().get(hit.part).ok_or_else(|| view.hole_error(view.end()))?;
             match part.offset(hit.local) {
-                Ok(offset) => located.push(Located { part, hit: *hit, offset }),
+                Ok(offset) => located.push(LocatedHit { part, hit: *hit, offset }),
                 Err(_) if !located.is_empty() => break,
                 Err(error) => return Err(error),
             }
@@ -241,7 +240,7 @@ impl Fetch {
 
 /// Reads the first bytes of records. An unreadable record ends the list, and becomes an error when
 /// it is the first.
-fn prefixes<'a>(located: &[Located<'a>]) -> Result<Vec<RecordPrefix<'a>>> {
+fn prefixes<'a>(located: &[LocatedHit<'a>]) -> Result<Vec<RecordPrefix<'a>>> {
     let mut prefixes = Vec::with_capacity(located.len());
     for one in located {
         match one.prefix() {
@@ -261,7 +260,7 @@ fn prefixes<'a>(located: &[Located<'a>]) -> Result<Vec<RecordPrefix<'a>>> {
 /// overlap.
 fn ask_ahead(
     view: &View,
-    group: &[Located<'_>],
+    group: &[LocatedHit<'_>],
     definitions: &DefinitionCache,
     previous_links: bool,
 ) {

@@ -1,5 +1,4 @@
-//! Turns a record into an event of a batch, with the link that it follows if the caller wants
-//! links.
+//! Adds a record to a batch, optionally with the link of the entity's previous event.
 
 use super::batch::{BatchBuilder, RecordContext};
 use super::checked_frames::CheckedFrames;
@@ -50,8 +49,8 @@ impl FoundEvent<'_> {
     }
 }
 
-/// Adds an event to a batch, unless it was removed. If `recent` is given, adds the link that the event
-/// follows too.
+/// Adds an event to a batch, unless it was purged. If `recent` is set, also adds the link of the
+/// entity's previous event.
 #[inline]
 pub(super) fn pack(
     view: &View,
@@ -63,7 +62,7 @@ pub(super) fn pack(
 ) -> Result<()> {
     let (position, segment) = (context.position, stored.0);
     if stored.2.kept == Kept::Place {
-        // A purged event is hidden, unless the frame that hides it was lost.
+        // Purged events are normally hidden, so this happens only if the tombstone's frame was lost.
         return Ok(());
     }
     as_seen(view, position, stored, |bytes, record, is_redacted| {

@@ -1,4 +1,4 @@
-//! Hits, which all plans return, and the check whether a hit's record matches.
+//! The hits that plans produce, and the checks of a hit's record against filters.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -24,7 +24,7 @@ pub(super) struct Hit {
 }
 
 impl Hit {
-    /// Whether readers do not see the event.
+    /// Whether the event is hidden from readers.
     #[inline]
     pub(super) fn is_hidden(&self, view: &View) -> bool {
         view.hides(self.position(view))
@@ -64,10 +64,10 @@ pub(super) fn count_by_indexes(
     Ok(Some(count))
 }
 
-/// The first missing position between a part, or the view's end, and the part before it, if it is
-/// within `positions`.
+/// The first position within `positions` that is missing between a part and its predecessor. An
+/// index past the last part stands for the end of the view.
 ///
-/// Only a damaged log has such gaps, and reads must not skip one in silence.
+/// Only a damaged log has such gaps, and reads must never skip one silently.
 pub(super) fn gap_beside(view: &View, part: usize, positions: &Range<u64>) -> Option<u64> {
     if !view.is_damaged() {
         return None;

@@ -1,5 +1,4 @@
-//! Stops a read in the middle of a step: for good if it is cancelled, or until its next step if this one
-//! has used up its time.
+//! Interrupts a read in the middle of a step, either to cancel it or to pause it when its time slice ends.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ impl Interrupt {
     /// Fails if the read was cancelled, or if the thread must not wait and has used up its time.
     pub(super) fn check(&self) -> Result<()> {
         if self.0.is_cancelled.load(Ordering::Relaxed) {
-            // The error reaches nobody, because a caller that cancels a read does not wait for it.
+            // The kind of error does not matter, because the caller no longer waits for a cancelled read.
             return Err(Error::Closed);
         }
         wait_policy::check_allowance()
@@ -46,8 +45,8 @@ impl Interrupt {
         result
     }
 
-    /// Fails with [`Error::Paused`] if the step has used up its time. The caller must have made progress since
-    /// its last call, and be able to go on from here when it is called again.
+    /// Fails with [`Error::Paused`] if the step's deadline has passed. Call it only after making progress, and
+    /// at a point from which the work can resume.
     pub(super) fn pause_if_due(&self) -> Result<()> {
         match *self.0.deadline.lock() {
             Some(deadline) if Instant::now() >= deadline => Err(Error::Paused),

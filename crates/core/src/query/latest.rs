@@ -18,12 +18,12 @@ const TOGETHER: usize = 128;
 pub struct Entities(Arc<str>);
 
 impl Entities {
-    /// Takes names with a NUL between each two.
+    /// Wraps names that are separated by NUL characters.
     pub fn joined(names: &str) -> Self {
         Self(names.into())
     }
 
-    /// Fails at the first name that no entity can have.
+    /// Fails at the first invalid entity name.
     pub(crate) fn check(&self) -> Result<()> {
         let check =
             |(index, name)| check_name(name, ENTITY_MAX_BYTES, || Argument::EntityAt(index));
@@ -42,22 +42,22 @@ pub(super) struct Latest {
     within: Option<Arc<Restriction>>,
     /// Offset of the first name that was not looked up.
     at: usize,
-    /// Positions that were found, the next one last, each with the offset after its name.
+    /// A stack of the positions found, each with the offset just after its entity's name.
     found: Vec<(u64, usize)>,
-    /// These offsets of the events that were given.
-    given: Vec<usize>,
+    /// For each event returned so far, the offset just after its entity's name.
+    returned: Vec<usize>,
 }
 
 impl Latest {
     pub(super) fn new(entities: Entities, within: Option<Arc<Restriction>>) -> Self {
-        Self { entities, within, at: 0, found: Vec::new(), given: Vec::new() }
+        Self { entities, within, at: 0, found: Vec::new(), returned: Vec::new() }
     }
 
-    /// Searches again for all but so many first events, because an entity whose event is hidden by now may
-    /// have an older one.
-    pub(super) fn go_on_after(&mut self, events: u64) {
-        self.given.truncate(events as usize);
-        self.at = self.given.last().copied().unwrap_or(0);
+    /// Keeps the first `events` results and repeats the lookup for the rest. An entity whose newest event has
+    /// since been hidden may have an older visible one.
+    pub(super) fn resume_after(&mut self, events: u64) {
+        self.returned.truncate(events as usize);
+        self.at = self.returned.last().copied().unwrap_or(0);
         self.found.clear();
     }
 
@@ -78,7 +78,7 @@ impl Latest {
             (self.found, self.at) = (found, at);
         }
         let Some((position, after)) = self.found.pop() else { return Ok(None) };
-        self.given.push(after);
+        self.returned.push(after);
         let (part, local) = view.locate(position).ok_or_else(|| view.hole_error(position))?;
         Ok(Some(Hit { part, local, check: false }))
     }

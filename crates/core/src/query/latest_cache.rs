@@ -13,7 +13,7 @@ use crate::format::record::{Kept, Record};
 use crate::log::View;
 use crate::segment::Segment;
 
-/// Sets of two entries that a thread has, for all its stores together. They take 1.5 MiB.
+/// Number of two-entry sets in each thread's cache, which all stores share. They take 1.5 MiB.
 const SETS: usize = 1 << 14;
 
 /// The newest event of an entity, as of a position.
@@ -26,8 +26,8 @@ struct Entry {
     location: Location,
 }
 
-/// What an eviction adds to the pressure. A hit takes twice as much, because it saves about twice what a miss
-/// costs. A call that bypasses the cache takes 1, so some calls still try it.
+/// The amount that an eviction adds to the pressure. A hit subtracts twice as much, because it saves about
+/// twice what a miss costs. A bypassed call subtracts 1, so the cache is retried now and then.
 const EVICTION: u32 = 16;
 /// The pressure above which the cache thrashes, and is bypassed.
 const THRASHING: u32 = 512 * EVICTION;
@@ -39,7 +39,7 @@ struct Cache {
 }
 
 impl Cache {
-    /// The entry of an entity, or the one that it may replace. `None` if the cache would only cost time.
+    /// Returns the entity's entry, or the entry to evict for it. Returns `None` while the cache is bypassed.
     fn entry(&mut self, hash: [u64; 2]) -> Option<&mut Entry> {
         if self.pressure > THRASHING {
             self.pressure -= 1;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::hit::matches_at;
-use super::redaction::takes_tag;
+use super::redaction::redacts_tag;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern, Restriction};
-use crate::index::{Candidates, Part, STAND_IN_START, stand_in};
+use crate::index::{Candidates, Part, PLACEHOLDER_START, stand_in};
 use crate::log::View;
 use crate::positions::Positions;
 
@@ -76,7 +76,7 @@ fn by_purged_tags(
         let Candidates { sure, maybe } = part.candidates(&[rest], 0..part.count())?;
         found.extend(((sure | maybe) & &untagged).iter().filter(|local| {
             let mut lists = view.tombstones().redactions_of(part.base() + u64::from(*local));
-            lists.any(|fields| filter.tags().any(|tag| takes_tag(segment, fields, tag)))
+            lists.any(|fields| filter.tags().any(|tag| redacts_tag(segment, fields, tag)))
         }));
     }
     Ok(found)
@@ -90,8 +90,8 @@ fn range_in(view: &View, part: &Part, positions: &Range<u64>) -> Option<Range<u3
     (start < end).then(|| (start - base) as u32..(end - base) as u32)
 }
 
-/// Selects the events of a part that match any of the filters. Of what a compaction has removed, only the
-/// entity can show that it does not match.
+/// Selects the events of a part that match any of the filters. Purged events can be ruled out only by their
+/// entity.
 fn matching_in(
     part: &Part,
     filters: &[Filter],
@@ -112,22 +112,22 @@ fn matching_in(
     Ok(matching)
 }
 
-/// The part of filters that is about entities, which may have lost their names in a part.
+/// Reduces filters to their entity conditions, extended to match the placeholders of purged names.
 fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     let store_id = part.segment().header.store_id;
     let nameless = |pattern: &Pattern| match pattern {
         Pattern::Exact(name) => Pattern::Exact(stand_in(store_id, name)),
-        _ => Pattern::Prefix(STAND_IN_START.to_owned()),
+        _ => Pattern::Prefix(PLACEHOLDER_START.to_owned()),
     };
     let entity = |patterns: &Vec<Pattern>| {
         patterns.iter().flat_map(|pattern| [pattern.clone(), nameless(pattern)]).collect()
     };
-    // A limited token counts only what is known to be of its entities.
+    // A limited token counts only events that are known to belong to its entities.
     let own = |within: &Restriction| {
         let patterns = within.entity.iter().flatten();
-        let stand_ins = patterns.clone().filter(|pattern| pattern.is_exact()).map(nameless);
+        let placeholders = patterns.clone().filter(|pattern| pattern.is_exact()).map(nameless);
         Arc::new(Restriction {
-            entity: Some(patterns.cloned().chain(stand_ins).collect()),
+            entity: Some(patterns.cloned().chain(placeholders).collect()),
             scope: None,
         })
     };

@@ -1,4 +1,4 @@
-//! Finds events that a follower never gets, because a retention rule has hidden them before it came to them.
+//! Finds the events that a follower missed because a retention rule expired them before it reached them.
 
 use std::ops::Range;
 
@@ -9,8 +9,8 @@ use crate::filter::{Filter, admits};
 use crate::log::View;
 use crate::positions::Positions;
 
-/// The events of a range that match any of the filters and that only retention rules hide. Of those that a
-/// compaction has removed, only entity and fact are known, so they count if these match.
+/// The events in a range that match any of the filters and are hidden only by retention rules. For purged
+/// events, only the entity and the fact are known, so only those are matched.
 pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Result<Positions> {
     let tombstones = view.tombstones();
     if tombstones.expired.is_empty() {
@@ -33,7 +33,7 @@ pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Res
             let matches = if !removed.contains(local) {
                 is_known_by_index || matches_at(view, position, filters)?
             } else if let Some(facts) = &facts {
-                // An older version has left no fact, so it may be any.
+                // Older releases did not keep the fact of a purged event, so assume that it matches.
                 let fact = view.fact_at(position)?;
                 fact.is_none_or(|fact| facts.iter().any(|names| admits(Some(names), &fact)))
             } else {

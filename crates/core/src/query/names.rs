@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::hit::local_range;
 use super::interrupt::Interrupt;
-use super::redaction::takes_tag;
+use super::redaction::redacts_tag;
 use super::restricted::newest_within;
 use crate::codec::{f64_at, u32_at};
 use crate::error::Result;
@@ -21,10 +21,10 @@ use crate::submission;
 
 /// Names requested from all parts together.
 const NAMES_AT_ONCE: usize = 4096;
-/// Fewest names requested from one part.
+/// Minimum number of names requested from one part.
 const NAMES_OF_A_PART: usize = 16;
 
-/// A name of a list, with what readers see of it.
+/// A listed name, with statistics about its visible events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedName {
     /// The name.
@@ -40,15 +40,16 @@ pub struct ListedName {
 pub(super) struct NameMerge {
     of: Coordinate,
     prefix: String,
-    /// The next name of each part that has one, the smallest on top, with the number of its events
-    /// there.
+    /// A min-heap of each part's next name, with the part's index and the name's event count in that
+    /// part.
     next: BinaryHeap<Reverse<(String, usize, u64)>>,
     parts: Vec<PartNames>,
     at_once: usize,
     within: Option<Arc<Restriction>>,
     /// A longer prefix, which all streams within the restriction have.
     tenant_prefix: Option<String>,
-    /// For each tag, the events that indexes count although it is redacted in them.
+    /// For each tag, the number of events that the indexes still count although the tag was redacted
+    /// from them.
     redacted: HashMap<String, u64>,
 }
 
@@ -57,9 +58,9 @@ pub(super) struct NameMerge {
 struct PartNames {
     names: IntoIter<CountedName>,
     exhausted: bool,
-    /// Its events within the restriction, if there is one.
+    /// The part's events within the restriction, if there is one.
     only: Option<RoaringBitmap>,
-    /// Whether some of these are of metadata streams.
+    /// Whether some of those events belong to metadata streams.
     has_metadata: bool,
 }
 
@@ -74,8 +75,8 @@ impl NameMerge {
         wanted: u64,
         within: Option<Arc<Restriction>>,
     ) -> Result<Self> {
-        // Numbers would not have the lost events. Entities are listed all the same, because they
-        // show what can still be read.
+        // Counts would silently omit lost events, so fail instead. Entities are still listed, because
+        // they show what can still be read.
         if of != Coordinate::Entity
             && let Some(hole) = view.first_hole(0)
         {
@@ -83,7 +84,7 @@ impl NameMerge {
         }
         let count = view.parts().len();
         let share = (NAMES_AT_ONCE / count.max(1)).max(NAMES_OF_A_PART);
-        // A tenant's entities are listed without passing over all others.
+        // Use the tenant's own prefix, to avoid iterating over other tenants' entities.
         let tenant = within.as_deref().filter(|_| of == Coordinate::Entity).and_then(|within| {
             let mut streams = within.streams().map(Pattern::prefix);
             let only = streams.next().filter(|only| only.starts_with(prefix))?;
@@ -135,7 +136,7 @@ impl NameMerge {
                         let tag = segment.string(tag)?;
                         let mut lists = view.tombstones().redactions_of(position);
                         if tag.starts_with(&self.prefix)
-                            && lists.any(|fields| takes_tag(segment, fields, &tag))
+                            && lists.any(|fields| redacts_tag(segment, fields, &tag))
                         {
                             *self.redacted.entry(tag.into_owned()).or_default() += 1;
                         }
@@ -175,8 +176,7 @@ impl NameMerge {
         Ok(None)
     }
 
-    /// Removes another part from the heap whose next name is this one too. Returns it with the number
-    /// of events there.
+    /// If the top of the heap has the same name, pops it and returns its part and event count.
     fn pop_same(&mut self, name: &str) -> Option<(usize, u64)> {
         let same = self.next.peek().is_some_and(|Reverse((other, ..))| other == name);
         if !same {
@@ -208,8 +208,8 @@ impl NameMerge {
     }
 }
 
-/// Version and position of the newest event of an entity that readers see. `holders` are the parts that
-/// know it.
+/// Version and position of an entity's newest visible event. `holders` are the parts that contain the
+/// entity.
 fn newest(
     view: &View,
     entity: &str,

@@ -1,13 +1,14 @@
-//! Divides what a follower reads between appends, so that it never gets a part of an append.
+//! Splits a follower's batch into parts that end at append boundaries, so that the follower sees each
+//! append whole. These parts are unrelated to the parts of an index.
 
 use super::batch::BatchBuilder;
 use crate::error::{Error, Result};
 use crate::log::{RecordPrefix, View};
 use crate::positions::Positions;
 
-/// Most events of a part. An append that has more may be divided.
+/// Maximum number of events in a part. Only a larger append may be split.
 const PART_EVENTS: usize = 512;
-/// Positions that one step goes through at most, so that a follower's place moves on even where
+/// Maximum number of positions that one step covers, so that a follower's position advances even when
 /// nothing matches.
 const STEP_POSITIONS: u64 = 1 << 18;
 
@@ -21,15 +22,16 @@ pub(super) struct Row {
 
 /// A part of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Part {
+pub(super) struct BatchPart {
     /// Number of the batch's events up to the end of the part.
     pub(super) events: usize,
-    /// Position up to which everything that matches has been returned with this part, plus one.
+    /// With this part, all matching events before this position have been returned.
     pub(super) next: u64,
 }
 
-impl Part {
-    /// The first bytes of the link of the event up to which it goes. Zeros if there is none, or it is lost.
+impl BatchPart {
+    /// The first bytes of the link of the event just before `next`. Zeros if there is no such event, or if
+    /// it is lost.
     pub(super) fn link(&self, view: &View) -> Result<[u8; 8]> {
         match self.next.checked_sub(1).map(|position| view.link_at(position)) {
             None => Ok([0; 8]),
@@ -39,7 +41,7 @@ impl Part {
     }
 }
 
-/// Events that a follower never gets, between two that it gets, or at the end of what it reads.
+/// Expired events that a follower missed, either between two delivered events or at the end of the batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Gap {
     /// Position of the last of them.
@@ -48,7 +50,7 @@ pub(super) struct Gap {
     pub(super) events: u32,
 }
 
-/// Cuts a view after the append that ends a step from `start` on.
+/// Limits a view to one step from `start`, extended to the end of an append.
 pub(super) fn step(view: View, start: u64) -> Result<View> {
     let last = start.saturating_add(STEP_POSITIONS);
     if last >= view.end() {
@@ -74,7 +76,7 @@ fn end_between(view: &View, position: u64, before: u64) -> Result<Option<u64>> {
     Ok(None)
 }
 
-/// Whether an append ends with the event at a position. One that is lost ends one too, so that the
+/// Whether the event at a position is the last of its append. A lost event counts as one, so that the
 /// search stops there.
 fn ends_append(view: &View, position: u64) -> Result<bool> {
     let Some((part, local)) = view.locate(position) else { return Ok(true) };
@@ -86,7 +88,8 @@ fn ends_append(view: &View, position: u64) -> Result<bool> {
     prefix.map(|prefix| prefix.ends_append()).or_else(|error| ends_if_lost(view, error))
 }
 
-/// A forger must not choose where appends end.
+/// Treats a corrupt record as the end of an append, except in a protected store, where an attacker could
+/// otherwise move append boundaries.
 fn ends_if_lost(view: &View, error: Error) -> Result<bool> {
     if matches!(error, Error::Corrupt { .. }) && !view.checks_macs() {
         Ok(true)
@@ -95,8 +98,8 @@ fn ends_if_lost(view: &View, error: Error) -> Result<bool> {
     }
 }
 
-/// Divides a batch that has everything that matches up to `next`.
-pub(super) fn divide(view: &View, batch: &BatchBuilder, next: u64) -> Result<Vec<Part>> {
+/// Splits a batch that contains all matching events before `next` into parts.
+pub(super) fn divide(view: &View, batch: &BatchBuilder, next: u64) -> Result<Vec<BatchPart>> {
     let mut parts = Vec::new();
     let mut first = 0;
     while batch.count() > first + PART_EVENTS {
@@ -104,11 +107,11 @@ pub(super) fn divide(view: &View, batch: &BatchBuilder, next: u64) -> Result<Vec
         first = part.events;
         parts.push(part);
     }
-    parts.push(Part { events: batch.count(), next });
+    parts.push(BatchPart { events: batch.count(), next });
     Ok(parts)
 }
 
-/// Groups missed events by the events of a batch between which they were.
+/// Groups missed events into the gaps between the events of a batch.
 pub(super) fn gaps(batch: &BatchBuilder, missed: &Positions) -> Vec<Gap> {
     let mut gaps: Vec<Gap> = Vec::new();
     let (mut next, mut in_gap) = (0, false);
@@ -128,7 +131,7 @@ pub(super) fn gaps(batch: &BatchBuilder, missed: &Positions) -> Vec<Gap> {
 
 /// The longest part from an event on that ends where an append ends. If the append fills the whole
 /// part, it is divided.
-fn last_end(view: &View, batch: &BatchBuilder, first: usize) -> Result<Part> {
+fn last_end(view: &View, batch: &BatchBuilder, first: usize) -> Result<BatchPart> {
     let most = first + PART_EVENTS;
     for events in (first + 1..=most).rev() {
         if let Some((last, following)) = batch.event(events - 1).zip(batch.event(events)) {
@@ -138,10 +141,10 @@ fn last_end(view: &View, batch: &BatchBuilder, first: usize) -> Result<Part> {
                 end_between(view, last.position + 1, following.position)?
             };
             if let Some(next) = next {
-                return Ok(Part { events, next });
+                return Ok(BatchPart { events, next });
             }
         }
     }
     let next = batch.event(most - 1).map_or(0, |last| last.position + 1);
-    Ok(Part { events: most, next })
+    Ok(BatchPart { events: most, next })
 }

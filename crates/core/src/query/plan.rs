@@ -28,7 +28,7 @@ pub(super) enum ReadPlan {
     Stream(Stream),
     /// The newest events of some entities.
     Latest(Latest),
-    /// The events at some positions, the next one last.
+    /// The events at specific positions, stored in reverse order.
     Positions(Vec<u64>),
     /// Events that match filters, one part after the other.
     Search(Search),
@@ -151,14 +151,14 @@ impl ReadPlan {
         }
     }
 
-    /// Skips some of these events.
+    /// Skips `count` of the events that `in_a_row` reported.
     pub(super) fn skip(&mut self, count: u64) {
         if let Self::Everything(everything) = self {
             everything.positions.start += count;
         }
     }
 
-    /// Notes that other events are hidden from now on.
+    /// Discards the cached range of visible positions after the tombstones have changed.
     pub(super) fn invalidate(&mut self) {
         if let Self::Everything(everything) = self {
             everything.visible = 0..0;
@@ -205,7 +205,7 @@ impl ReadPlan {
 pub(super) struct Everything {
     positions: Range<u64>,
     backwards: bool,
-    /// Positions of which none is hidden, in a forwards read.
+    /// A range of positions known to contain no hidden event. Used only when reading forwards.
     visible: Range<u64>,
     /// The part that is being read, and its range of positions.
     part: Option<(usize, Range<u64>)>,
@@ -303,8 +303,8 @@ fn versions_beside(
 
 /// Finds the position of the first event from a position on that matches any filter.
 ///
-/// `in_group` says whether an event matches whose record is not in the log yet, and `None` for all
-/// others.
+/// For an event that is still in the writer's current group and not yet in the log, `in_group`
+/// returns whether it matches. For all other events it returns `None`.
 pub(crate) fn first_match(
     view: &View,
     filters: &[Filter],

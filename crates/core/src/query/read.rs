@@ -1,4 +1,4 @@
-//! A single read of a fixed view of the log. It returns packed batches, counts, or explains itself.
+//! A read of a fixed view of the log, which produces packed batches, a count or an explanation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use super::batch::{BatchBuilder, packing};
 use super::explain::with_indexes;
 use super::interrupt::Interrupt;
 use super::parts;
-use super::running::Running;
+use super::running::ReadState;
 use super::scan::Scan;
 use super::spec::{Order, ReadSpec, Subject};
 use crate::error::{Error, Result};
@@ -25,20 +25,20 @@ use crate::tailer::Tailer;
 const FIRST_BATCH: usize = 256 << 10;
 /// Bytes of the largest batch. The caller decodes it in about a millisecond.
 const LARGEST_BATCH: usize = 1 << 20;
-/// Most events of an answer that a thread takes on if it must not wait.
+/// Maximum expected number of events for a read to run on a thread that must not wait.
 const SMALL_ANSWER: u64 = 128;
-/// Most strings in the filters of such a read.
+/// Maximum number of strings in the filters of such a read.
 const FEW_STRINGS: usize = 64;
-/// Entities whose newest events are looked up at once.
+/// Maximum number of entities in such a read of newest events.
 const FEW_ENTITIES: usize = 128;
-/// Events of a log that is so small that such a thread takes on any read.
+/// In a log with at most this many events, such a thread also runs unselective queries.
 const SMALL_LOG: u64 = 4096;
 
 const NOT_BEGUN: u64 = u64::MAX;
 
 /// Brings the definitions of declared indexes up to date.
 pub(crate) trait DefinitionSource: Send + Sync + std::fmt::Debug {
-    /// Unless they `must_be_current`, those of a moment ago will do.
+    /// Reloads the definitions. Unless `must_be_current` is set, recently loaded ones are good enough.
     fn load(&self, must_be_current: bool);
 }
 
@@ -51,12 +51,12 @@ pub struct Read {
     /// process, has published.
     tailer: Option<Arc<Tailer>>,
     spec: ReadSpec,
-    running: Mutex<Option<Running>>,
+    running: Mutex<Option<ReadState>>,
     /// Whether the last batch was returned, and `running` dropped.
     is_over: AtomicBool,
-    /// Position from which a follower's next step goes on; [`NOT_BEGUN`] before the first step.
-    place: AtomicU64,
-    /// The scan of its last step.
+    /// The position at which a follower's next step starts, or [`NOT_BEGUN`] before the first step.
+    resume_at: AtomicU64,
+    /// The scan state carried over from a follower's previous step.
     scan: Mutex<Scan>,
     batch_bytes: AtomicUsize,
     /// Whether batches have previous links, from the next one on.
@@ -85,7 +85,7 @@ impl Read {
             spec,
             running: Mutex::default(),
             is_over: AtomicBool::new(false),
-            place: AtomicU64::new(NOT_BEGUN),
+            resume_at: AtomicU64::new(NOT_BEGUN),
             scan: Mutex::default(),
             batch_bytes: AtomicUsize::new(FIRST_BATCH),
             has_needed_bucket: AtomicBool::new(false),
@@ -116,12 +116,12 @@ impl Read {
         }
         let limit = self.batch_bytes.load(Ordering::Relaxed);
         self.batch_bytes.store((limit * 4).min(LARGEST_BATCH), Ordering::Relaxed);
-        self.follow_on();
+        self.end_follower_step();
         if let Some(tailer) = &self.tailer
             && self.running.lock().is_some()
         {
-            // Another process may have deleted events since the last batch. A read that has begun
-            // needs nothing else of the writer, so it goes on after an error.
+            // Another process may have deleted events since the last batch. A running read needs nothing else from
+            // the writer, so a failed refresh is ignored.
             let _ = tailer.refresh(&self.shared);
         }
         let batch = self.stepping(|read, running| {
@@ -139,16 +139,17 @@ impl Read {
                 Ok(Some(builder.finish(running.finished, running.view.end())))
             })
         });
-        // The caller may pause for long, and the view would keep files that are replaced meanwhile.
-        self.follow_on();
+        // Release the view early. The caller may pause for a long time, and the view would keep replaced files on
+        // disk.
+        self.end_follower_step();
         if self.running.lock().take_if(|running| running.finished).is_some() {
             self.is_over.store(true, Ordering::Relaxed);
         }
         batch
     }
 
-    /// Writes the first batch to `out` and returns its length. It neither waits for the disk nor
-    /// works for long. Returns `None` if that is not possible; then the read has not begun.
+    /// Writes the first batch to `out` and returns its length, without blocking on the disk or running for long. If
+    /// that is not possible, returns `None` and leaves the read unstarted.
     pub fn next_now(&self, out: &mut [u8]) -> Result<Option<usize>> {
         debug_assert!(self.running.lock().is_none(), "it is the first step or none");
         if !self.is_small() {
@@ -177,9 +178,9 @@ impl Read {
         }
     }
 
-    /// Fills a batch. That of a follower is divided into parts, and is the last one if nothing more
-    /// is visible by now.
-    fn fill(&self, running: &mut Running, builder: &mut BatchBuilder, limit: usize) -> Result<()> {
+    /// Fills a batch. A follower's batch is also split into parts, and is marked as the last if it reaches the
+    /// watermark.
+    fn fill(&self, running: &mut ReadState, builder: &mut BatchBuilder, limit: usize) -> Result<()> {
         if self.spec.self_contained {
             builder.make_self_contained();
         }
@@ -203,11 +204,11 @@ impl Read {
         Ok(())
     }
 
-    /// Adds the rest of the append that the last event of a full batch belongs to, unless it is
-    /// large. Returns the position up to which the batch has everything that matches, plus one.
+    /// If a full batch ends inside an append, adds the rest of that append unless it is large. Returns the position
+    /// before which the batch contains every matching event.
     fn fill_append(
         &self,
-        running: &Running,
+        running: &ReadState,
         builder: &mut BatchBuilder,
         links: bool,
     ) -> Result<u64> {
@@ -225,14 +226,13 @@ impl Read {
         Ok(if rest.finished { end } else { last })
     }
 
-    /// Ends the last step of a follower, so that the next one begins after it and sees what is
-    /// visible then.
-    fn follow_on(&self) {
+    /// Ends a follower's current step, so that the next one starts after it with a fresh view.
+    fn end_follower_step(&self) {
         let mut running = self.running.lock();
         if self.spec.follows
             && let Some(step) = running.take_if(|running| !running.finished)
         {
-            self.place.store(step.next, Ordering::Relaxed);
+            self.resume_at.store(step.next, Ordering::Relaxed);
             *self.scan.lock() = step.scan.next_step();
         }
     }
@@ -248,7 +248,7 @@ impl Read {
             || self.running.lock().as_ref().is_some_and(|running| running.finished)
     }
 
-    /// Whether the read's description promises a quick answer.
+    /// Whether the read is likely to be quick enough for a thread that must not wait.
     fn is_small(&self) -> bool {
         let most = self.spec.limit.unwrap_or(u64::MAX);
         if self.spec.follows {
@@ -267,7 +267,7 @@ impl Read {
             Subject::Query(filters) => {
                 let strings = filters.iter().map(Filter::exact_strings).sum::<Option<usize>>();
                 let narrow = strings.is_some_and(|strings| strings <= FEW_STRINGS);
-                // The others have to be sorted.
+                // Other queries would need sorting.
                 let in_order = self.spec.order == Order::Position
                     || filters.iter().all(|filter| filter.entity.is_some());
                 // Without a declared index, any number of events may have to be inspected.
@@ -286,14 +286,14 @@ impl Read {
         }
     }
 
-    /// Whether each filter names a few entities or tags, as those of commands do. Like a stream, such a query mostly has
-    /// few events. A token's restriction only narrows it.
+    /// Whether each filter names only a few entities or tags, as is typical for commands. Like a stream read, such
+    /// a query usually has few results. A token's restriction can only narrow it further.
     fn is_selective(&self, filters: &[Filter]) -> bool {
         let names = filters.iter().map(Filter::selecting_strings).sum::<Option<usize>>();
         self.spec.order == Order::Position && names.is_some_and(|names| names <= FEW_STRINGS)
     }
 
-    /// Makes events come with their previous links, from the next batch on.
+    /// Includes each event's previous link, starting with the next batch.
     pub fn want_previous_links(&self) {
         self.previous_links.store(true, Ordering::Relaxed);
     }
@@ -310,15 +310,15 @@ impl Read {
         })
     }
 
-    /// Runs [`Read::next_into`] or [`Read::count`] for about the given time, so that a long search can take
-    /// turns with other work. Returns `None` if there is no result yet; the same call then goes on from
-    /// there. A batch may be shorter than it would be otherwise.
+    /// Runs [`Read::next_into`] or [`Read::count`] for about the given time, so that a long search can take turns
+    /// with other work. Returns `None` if there is no result yet; repeat the call to resume. A batch may be shorter
+    /// than usual.
     pub fn for_at_most<T>(
         &self,
         time: Duration,
         step: impl FnOnce(&Self) -> Result<T>,
     ) -> Result<Option<T>> {
-        // Each step of these is short anyway, and their callers rely on whole batches.
+        // These reads have short steps anyway, and their callers rely on complete batches.
         if self.spec.follows || matches!(self.spec.subject, Subject::Latest(_)) {
             return step(self).map(Some);
         }
@@ -351,7 +351,7 @@ impl Read {
         &self.spec.subject
     }
 
-    /// Collects the positions of all events, hidden or not. Only a read that has not begun can.
+    /// Collects the positions of all matching events, including hidden ones. The read must not have started.
     pub(crate) fn positions(&self) -> Result<Positions> {
         let positions = self.stepping(|_, running| {
             running.view = running.view.unveiled();
@@ -367,13 +367,12 @@ impl Read {
             let positions = Positions::from_sorted(positions);
             failed.map_or(Ok(positions), Err)
         });
-        // Whoever has asked may keep the read, which must not keep files that are replaced.
+        // The caller may keep the read, so drop the view to release any replaced files.
         *self.running.lock() = None;
         positions
     }
 
-    /// Collects the positions of the events that readers see, in reading order. Only a read that has not
-    /// begun can.
+    /// Collects the positions of the visible events, in reading order. The read must not have started.
     pub(crate) fn visible_positions(&self) -> Result<Vec<u64>> {
         self.stepping(|_, running| {
             let mut positions = Vec::new();
@@ -418,11 +417,11 @@ impl Read {
         }
     }
 
-    /// Runs a step of the read, which begins with the first step. If an index is damaged, it is
-    /// rebuilt, and the read goes on after the events that it has returned.
+    /// Runs one step, starting the read if necessary. If an index is damaged, it is rebuilt and the read resumes
+    /// after the last event returned.
     fn stepping<T: 'static>(
         &self,
-        mut step: impl FnMut(&Self, &mut Running) -> Result<T>,
+        mut step: impl FnMut(&Self, &mut ReadState) -> Result<T>,
     ) -> Result<T> {
         self.shared.check_open()?;
         let mut guard = self.running.lock();
@@ -475,28 +474,28 @@ impl Read {
     }
 
     /// Whether a step failed only because a file was replaced meanwhile.
-    fn was_replaced(&self, running: Option<&Running>, error: &Error) -> Result<bool> {
+    fn was_replaced(&self, running: Option<&ReadState>, error: &Error) -> Result<bool> {
         let fresh = self.shared.view();
         let view = running.map_or(&fresh, |running| &running.view);
         maintenance::was_replaced(&self.shared, view, error)
     }
 
-    fn begin(&self) -> Result<Running> {
+    fn begin(&self) -> Result<ReadState> {
         self.load_definitions(false);
         if let Some(tailer) = &self.tailer {
             tailer.refresh(&self.shared)?;
         }
         let view = self.shared.view();
         let head = view.end();
-        let place = self.place.load(Ordering::Relaxed);
+        let resume_at = self.resume_at.load(Ordering::Relaxed);
         if let Some(checkpoint) = &self.spec.checkpoint
-            && place == NOT_BEGUN
+            && resume_at == NOT_BEGUN
         {
             checkpoint.check(&view)?;
         }
         if self.spec.follows {
             return self
-                .begin_step(if place == NOT_BEGUN { self.spec.start() } else { place }, view);
+                .begin_step(if resume_at == NOT_BEGUN { self.spec.start() } else { resume_at }, view);
         }
         let recorded = self.spec.recorded_before_us.map(|time| view.recorded_before(time));
         let view = match recorded.transpose()?.or(self.spec.as_of) {
@@ -507,13 +506,13 @@ impl Read {
             Some(end) => view.cut(end),
             None => view,
         };
-        Running::new(&self.spec, view, &self.interrupt)
+        ReadState::new(&self.spec, view, &self.interrupt)
     }
 
     /// Begins a step of a follower at a position.
-    fn begin_step(&self, start: u64, view: View) -> Result<Running> {
+    fn begin_step(&self, start: u64, view: View) -> Result<ReadState> {
         if start > view.end() {
-            // The place is named as it was given: by the first event to read, or the last one before it.
+            // Report the position as the caller passed it: the first event to read, or the one before it.
             let given = if self.spec.from.is_some() { start } else { start - 1 };
             let (position, head) = (given, view.end().checked_sub(1));
             return Err(Error::PositionAhead { position, head, condition: None });
@@ -525,9 +524,9 @@ impl Read {
     }
 
     /// Begins to read the events of a view from a position on.
-    fn running_from(&self, start: u64, view: View) -> Result<Running> {
+    fn running_from(&self, start: u64, view: View) -> Result<ReadState> {
         let spec =
             ReadSpec { from: Some(start), after: None, checkpoint: None, ..self.spec.clone() };
-        Running::new(&spec, view, &self.interrupt)
+        ReadState::new(&spec, view, &self.interrupt)
     }
 }

@@ -10,7 +10,8 @@ use crate::filter::Restriction;
 /// thousand busy entities.
 const REMEMBERED: u64 = 1 << 15;
 
-/// Events in a row after which links are remembered. A shorter read would spend its time on the memory.
+/// The cache is allocated only after this many consecutive events, because the allocation would
+/// dominate a shorter read.
 const LONG_SCAN: u64 = 256;
 
 /// Links of the last events, by position.
@@ -21,9 +22,9 @@ pub(super) struct RecentLinks {
     start: u64,
     /// Position after the newest remembered event.
     end: u64,
-    /// The link of that event. In a stream, the next event follows it.
+    /// The link of the newest event. In a stream read, it is the next event's previous link.
     newest: Hash,
-    /// The restriction of the read, which gets no link of an event outside.
+    /// The read's restriction. Links of events outside it must not be returned.
     pub(super) within: Option<Arc<Restriction>>,
 }
 

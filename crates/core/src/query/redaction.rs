@@ -1,5 +1,5 @@
-//! Records of redacted events as readers see them: without payload and metadata, or without some
-//! members of these, or without tags.
+//! Applies redactions to records as they are read, by removing the payload and metadata, some of their
+//! members, or tags.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,8 @@ use crate::json::{is_json, without_members};
 use crate::log::View;
 use crate::segment::Segment;
 
-/// The record of an event without what was redacted. `None` if nothing was. Its CRC is not filled in.
+/// Builds an event's record without its redacted content, leaving the CRC unset. Returns `None` if no
+/// redaction applies.
 #[inline]
 pub(crate) fn redacted(
     view: &View,
@@ -42,7 +43,8 @@ pub(super) fn as_seen<T>(
     }
 }
 
-/// Bytes that an event's record has fewer without what was redacted; `None` if nothing of that is in it.
+/// The number of content bytes that applying its redactions would remove from a record. `None` if the
+/// record contains nothing that was redacted.
 pub(crate) fn redaction_saves(
     view: &View,
     segment: &Segment,
@@ -69,7 +71,7 @@ pub(crate) fn has_fields(segment: &Segment, record: &Record<'_>, fields: &[Field
 }
 
 /// Whether a tag is among these fields.
-pub(super) fn takes_tag(segment: &Segment, fields: &[Field], tag: &str) -> bool {
+pub(super) fn redacts_tag(segment: &Segment, fields: &[Field], tag: &str) -> bool {
     let own = Field::Tag(name_hash(segment.header.store_id, tag.as_bytes()));
     fields.contains(&own) || fields.contains(&Field::AllTags)
 }
@@ -79,7 +81,7 @@ fn tags_left(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result
     let takes_none = !fields.iter().any(Field::is_tag);
     let mut left = Vec::new();
     for tag in record.tags() {
-        if takes_none || !takes_tag(segment, fields, &segment.string(tag)?) {
+        if takes_none || !redacts_tag(segment, fields, &segment.string(tag)?) {
             left.push(tag);
         }
     }
@@ -112,7 +114,7 @@ fn remove(
     let is_whole = lists.iter().any(|fields| fields.is_empty());
     let fields = lists.concat();
     let members = members_in(&fields);
-    // A text without these members stays as it is.
+    // JSON that has none of these members is left unchanged.
     let rest = |json| without_members(json, &members).map_or(Cow::Borrowed(json), Cow::Owned);
     let tags = tags_left(segment, record, &fields)?;
     let (mut content_type, mut payload) = (record.content_type, Cow::Borrowed(record.payload));

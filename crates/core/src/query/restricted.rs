@@ -1,4 +1,4 @@
-//! What a restriction means for reads that do not go through filters.
+//! Applies a token's restriction to reads that do not use filters.
 
 use crate::error::Result;
 use crate::filter::Restriction;

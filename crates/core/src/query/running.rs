@@ -1,4 +1,4 @@
-//! A read that has begun. It finds its events in order and packs them into batches.
+//! The state of a read in progress, which finds events in order and packs them into batches.
 
 use std::sync::Arc;
 
@@ -24,19 +24,19 @@ const NAMES_PER_BATCH: u64 = 1024;
 /// Rows of a batch of deletions. Each is kept with its positions until the batch is complete.
 const DELETIONS_PER_BATCH: u64 = 64;
 /// Hits between two checks whether the read was cancelled.
-const HITS_PER_LOOK: u64 = 1024;
+const HITS_PER_CANCEL_CHECK: u64 = 1024;
 /// Hits between two checks whether the step has used up its time.
 const HITS_PER_PAUSE: u64 = 64;
 
 /// The state of a read that has begun.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub(super) struct Running {
+pub(super) struct ReadState {
     pub(super) view: View,
     pub(super) plan: ReadPlan,
     pub(super) filters: Vec<Filter>,
     within: Option<Arc<Restriction>>,
-    /// Whether every hit has to match the filters, because the plan does not know them.
+    /// Whether every hit must be checked against the filters, because the plan does not apply them.
     checks_all: bool,
     /// Number of events or names that are still wanted.
     pub(super) left: u64,
@@ -63,17 +63,17 @@ pub(super) struct Running {
     /// Links of the last events, for a read with previous links.
     pub(super) recent: Option<RecentLinks>,
     pub(super) finished: bool,
-    /// Position from which a follower goes on after this step.
+    /// The position at which a follower continues after this step.
     pub(super) next: u64,
     /// Whether a part of the view was replaced after the plan was made.
     pub(super) stale: bool,
-    /// The error of damage after events that are returned first.
+    /// An error that is deferred until the events before it have been returned.
     pub(super) failure: Option<Error>,
     follows: bool,
     pub(super) interrupt: Interrupt,
 }
 
-impl Running {
+impl ReadState {
     pub(super) fn new(spec: &ReadSpec, view: View, interrupt: &Interrupt) -> Result<Self> {
         Ok(Self::with_plan(ReadPlan::new(spec, &view)?, spec, view, interrupt))
     }
@@ -114,17 +114,17 @@ impl Running {
         }
     }
 
-    /// Makes a new plan after a part was replaced. It goes on after what was returned.
+    /// Makes a new plan if a part was replaced, resuming after the last result returned.
     ///
-    /// A plan that has returned an error cannot be used again, because the event that it failed on
-    /// may be lost to it.
+    /// A plan cannot be reused after an error, because it may already have advanced past the event
+    /// that failed.
     pub(super) fn start_over(&mut self, spec: &ReadSpec) -> Result<()> {
         if !self.stale {
             return Ok(());
         }
         let plan = match (&mut self.plan, &self.last) {
             (ReadPlan::Latest(latest), _) => {
-                latest.go_on_after(self.returned);
+                latest.resume_after(self.returned);
                 ReadPlan::Latest(latest.clone())
             }
             (plan, Some(last)) => plan.after(spec, &self.view, last)?,
@@ -135,7 +135,7 @@ impl Running {
         (again.returned, again.last) = (self.returned, self.last.take());
         again.finished = self.finished;
         again.after_name = self.after_name.take();
-        // A count of names goes on after the last one. A count of events begins again.
+        // A count of names resumes after the last name, whereas a count of events restarts.
         if matches!(again.plan, ReadPlan::NameMerge) {
             again.counted = self.counted;
         }
@@ -144,16 +144,17 @@ impl Running {
         Ok(())
     }
 
-    /// Leaves out from now on what is hidden by now.
+    /// Switches to the current tombstones, so that events hidden since the read began are left out.
     pub(super) fn adopt_tombstones(&mut self, tombstones: &Arc<TombstoneSet>) {
         if self.view.adopt_tombstones(tombstones) {
             if let ReadPlan::Latest(latest) = &mut self.plan {
-                latest.go_on_after(self.returned);
+                latest.resume_after(self.returned);
                 self.fetch.clear();
             }
             self.plan.invalidate();
             self.fetch.invalidate(&self.view);
-            // Its numbers have events that are hidden now. The next merge goes on after the last name.
+            // The merge's counts include events that are now hidden. A new merge resumes after the
+            // last name.
             self.merge = None;
         }
     }
@@ -170,7 +171,7 @@ impl Running {
                     continue;
                 };
                 if !matches_record(&self.view, part, hit.local, &self.filters)? {
-                    self.pause_now_and_then()?;
+                    self.pause_periodically()?;
                     continue;
                 }
             }
@@ -180,7 +181,7 @@ impl Running {
         Ok(None)
     }
 
-    fn pause_now_and_then(&self) -> Result<()> {
+    fn pause_periodically(&self) -> Result<()> {
         if self.hits.is_multiple_of(HITS_PER_PAUSE) {
             self.interrupt.pause_if_due()
         } else {
@@ -188,7 +189,7 @@ impl Running {
         }
     }
 
-    /// Counts the events. After a pause it goes on where it was.
+    /// Counts the events, resuming a paused count if there is one.
     pub(super) fn count(&mut self) -> Result<u64> {
         if self.hits == 0
             && let Some(count) = self.count_by_indexes()?
@@ -197,7 +198,7 @@ impl Running {
         }
         while self.next_hit()?.is_some() {
             self.counted += 1;
-            self.pause_now_and_then()?;
+            self.pause_periodically()?;
         }
         Ok(self.counted)
     }
@@ -212,7 +213,7 @@ impl Running {
 
     fn next_candidate(&mut self) -> Result<Option<Hit>> {
         self.hits += 1;
-        if self.hits.is_multiple_of(HITS_PER_LOOK) {
+        if self.hits.is_multiple_of(HITS_PER_CANCEL_CHECK) {
             self.interrupt.check()?;
         }
         self.plan.next(&self.view, &self.interrupt)
@@ -235,7 +236,7 @@ impl Running {
                     break;
                 }
                 Ok(added) => count += added,
-                // Events before damage, or before those that need the bucket, are returned first.
+                // Return the events packed so far before reporting damage or fetching from the bucket.
                 Err(error) if count > 0 && self.ends_batch(&error) => {
                     self.fetch.clear();
                     self.failure = Some(error);
@@ -338,7 +339,8 @@ impl Running {
     /// Finds the next group of candidates.
     fn look_ahead(&mut self) -> Result<()> {
         self.interrupt.check()?;
-        // Few of the candidates may match if payloads decide, so that many are fetched together.
+        // When the records decide, few candidates may match, so fetch a full group regardless of the
+        // limit.
         let decides_late = self.checks_all || self.filters.iter().any(Filter::reads_content);
         let (group, most) = self.fetch.next_group(if decides_late { u64::MAX } else { self.left });
         let found = self.plan.next_group(&self.view, &self.interrupt, group, most);
@@ -409,7 +411,7 @@ impl Running {
             self.after_name = Some(row.name);
             self.counted += 1;
             self.hits += 1;
-            self.pause_now_and_then()?;
+            self.pause_periodically()?;
         }
         Ok(self.counted)
     }

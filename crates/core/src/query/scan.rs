@@ -23,27 +23,27 @@ const PIECE: u64 = 2 << 20;
 /// The state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
-    following: Option<Following>,
+    following: Option<NextRecord>,
     /// Frames whose definitions are checked.
     checked: CheckedFrames,
-    /// The last segment requested from the disk, and the offset up to which it was.
+    /// The serial number of the segment being read ahead, and the offset up to which it was requested.
     requested: Option<(u32, u64)>,
 }
 
-/// The end of a record, where the next record begins if the frame has one.
+/// The location just after the last record read, where the frame's next record starts if there is one.
 #[derive(Debug, Clone, Copy)]
-struct Following {
+struct NextRecord {
     part: usize,
     position: u64,
     offset: u64,
     /// Offset of the frame.
     start: u64,
     frame: FrameInfo,
-    /// Length of the record before this place.
+    /// Length of the last record read.
     length: u64,
 }
 
-impl Following {
+impl NextRecord {
     /// Whether the next record is that of the event at this position.
     fn is(&self, part: usize, position: u64) -> bool {
         self.part == part && self.position == position && position < self.frame.end
@@ -51,8 +51,8 @@ impl Following {
 }
 
 impl Scan {
-    /// The scan for a follower's next step, in a view whose parts may be others. It knows which
-    /// definitions are checked, and what the disk was asked for.
+    /// Prepares the scan for a follower's next step, whose view may have different parts. It keeps the
+    /// checked definitions and the read-ahead state.
     pub(super) fn next_step(self) -> Self {
         Self { following: None, ..self }
     }
@@ -84,12 +84,12 @@ impl Scan {
         let length = (found.bytes().len() + segment.checksum.mac_len()) as u64;
         let (part, position, frame) = (hit.part, position + 1, *frame);
         let offset = found.offset + length;
-        self.following = Some(Following { part, position, offset, start, frame, length });
+        self.following = Some(NextRecord { part, position, offset, start, frame, length });
         Ok(())
     }
 
-    /// Packs up to `most` events after that hit, as long as they are in its frame, the batch is
-    /// below `limit` bytes and the records are whole. Returns their number.
+    /// Packs up to `most` further events from the same frame, while the batch is below `limit` bytes and
+    /// the records are intact. Returns the number packed.
     ///
     /// The error of a damaged record comes with the next call of [`Scan::pack_next`].
     pub(super) fn pack_following(
@@ -100,7 +100,7 @@ impl Scan {
         most: u64,
         limit: usize,
     ) -> u64 {
-        let Some(Following { part, position, offset, start, frame, length }) = &mut self.following
+        let Some(NextRecord { part, position, offset, start, frame, length }) = &mut self.following
         else {
             return 0;
         };
@@ -108,8 +108,7 @@ impl Scan {
             return 0;
         };
         self.checked.enter(segment, *start, frame);
-        // Where files are not mapped, reading in one piece copies it. Large records would be copied
-        // in vain.
+        // Without memory mapping, reading a range copies it, which would be wasted on large records.
         if *length > RUN / 2 {
             return 0;
         }
@@ -132,7 +131,8 @@ impl Scan {
             else {
                 break;
             };
-            // A protected segment copies the next piece before checking it, and that would wait for memory.
+            // A protected segment copies the next range before checking it. Prefetch it to avoid stalling
+            // on memory.
             if segment.checksum.mac().is_some() {
                 segment.prefetch_record(*offset + RUN);
             }

@@ -11,11 +11,11 @@ use super::interrupt::Interrupt;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::fs::wait_policy;
-use crate::index::{EntityEntry, LOST, Listed, Lookups, Part};
+use crate::index::{EntityEntry, LOST, LocalList, Lookups, Part};
 use crate::log::View;
 
-/// Most events of named entities in a part that are checked one by one. With more events, the
-/// bitmaps of the other coordinates are searched.
+/// If the named entities have at most this many events in a part, those are checked one by one. Otherwise the
+/// bitmaps are intersected.
 const FEW_EVENTS: u32 = 64;
 
 /// Parts whose declared indexes are prefetched together.
@@ -30,17 +30,17 @@ pub(super) struct Search {
     /// Parts that are still to be searched.
     parts: Range<usize>,
     backwards: bool,
-    /// Most events of named entities that are checked one by one.
+    /// Maximum number of events of named entities to check one by one.
     few: u32,
     /// The first position that readers do not see yet.
     watermark: u64,
     current: Option<(usize, PartHits)>,
-    used: Used,
+    used: SearchCounts,
 }
 
 /// Number of parts, by how they were searched.
 #[derive(Debug, Default, Clone, Copy)]
-struct Used {
+struct SearchCounts {
     bitmaps: u64,
     postings: u64,
 }
@@ -54,7 +54,7 @@ enum PartHits {
     /// The events of named entities or indexed values. All have to be checked, unless the filter names
     /// nothing but entities.
     Postings {
-        hits: <Listed as IntoIterator>::IntoIter,
+        hits: <LocalList as IntoIterator>::IntoIter,
         check: bool,
     },
 }
@@ -90,7 +90,7 @@ impl Search {
         // The additional last part has no events. It represents events that may be lost after the
         // last real part.
         let parts = 0..view.parts().len() + 1;
-        let (few, used) = (FEW_EVENTS, Used::default());
+        let (few, used) = (FEW_EVENTS, SearchCounts::default());
         let lookups = match (view.declared(), filters.as_slice()) {
             (Some(indexes), [filter]) => indexes.lookups(filter),
             _ => Lookups::new(),
@@ -108,8 +108,8 @@ impl Search {
         }
     }
 
-    /// Makes it a search of the writer, whose view goes beyond the watermark. It leaves only those candidates to
-    /// be checked that the indexes cannot decide, however many candidates that takes.
+    /// Adapts the search for the writer, whose view extends beyond the watermark. It always uses the bitmaps, so
+    /// that only candidates that the indexes cannot decide need a record check.
     pub(super) fn of_writer(self, watermark: u64) -> Self {
         Self { few: 0, watermark, ..self }
     }
@@ -129,7 +129,7 @@ impl Search {
             interrupt.check()?;
             let part = if self.backwards { self.parts.next_back() } else { self.parts.next() };
             let Some(part) = part else { return Ok(None) };
-            // The events that are lost before a part come before it, or after it in a backwards read.
+            // Report a gap of lost events at the point where the read reaches it, in either direction.
             if let Some(gap) = gap_beside(view, part, &self.positions) {
                 return Err(view.hole_error(gap));
             }
@@ -146,8 +146,8 @@ impl Search {
         }
     }
 
-    /// Prefetches from the declared indexes of a part and the next ones, unless an earlier call has.
-    /// A thread that may wait does not, because it would read the disk for parts that it may never reach.
+    /// Prefetches from the declared indexes of this part and the next ones, once per group of parts. A thread
+    /// that may wait skips this, because it would read the disk for parts that it may never reach.
     fn prefetch(&self, view: &View, part: usize) {
         let searched = (self.used.bitmaps + self.used.postings) as usize;
         if !self.lookups.is_empty()
@@ -220,14 +220,13 @@ impl Search {
     }
 }
 
-/// The events of the entities that a filter names, if it names any without a pattern and they have
-/// at most `few` events in the part.
+/// The events of a filter's entities in a part, if all are exact names and they have at most `few` events there.
 fn few_events(
     part: &Part,
     filter: &Filter,
     range: &Range<u32>,
     few: u32,
-) -> Result<Option<Listed>> {
+) -> Result<Option<LocalList>> {
     let Some(patterns) = &filter.entity else {
         return Ok(None);
     };
@@ -245,7 +244,7 @@ fn few_events(
     if entries.iter().map(|entry| entry.count).fold(0, u32::saturating_add) > few {
         return Ok(None);
     }
-    let mut hits = Listed::new();
+    let mut hits = LocalList::new();
     for entry in &entries {
         hits.extend(part.postings(entry, 0..entry.count)?);
     }
@@ -255,7 +254,7 @@ fn few_events(
     Ok(Some(hits))
 }
 
-/// Says that filters inspect records, too, if they do.
+/// The suffix of a plan's description for filters that must inspect records. Empty for other filters.
 pub(super) fn content(filters: &[Filter]) -> &'static str {
     let reads = filters.iter().any(Filter::reads_content);
     if reads { ", then payloads and metadata of the records that are left" } else { "" }

@@ -27,31 +27,31 @@ impl Source {
         Self { shared, replaced }
     }
 
-    /// Whether files were replaced since the source was made. It keeps them until it is dropped, so later
-    /// reads should have another one.
+    /// Whether files were replaced since the source was created. It keeps those files until it is dropped,
+    /// so later reads should use a new source.
     pub fn is_outdated(&self) -> bool {
         !self.replaced.is_empty()
     }
 
-    /// Says whether reads are under way whose events will use this source. While there are none, it does not
-    /// keep files that are made from now on, so an old event holds only files of its own time.
+    /// Sets whether any running read uses this source. While none does, the source does not retain newly
+    /// created files, so an old event keeps only the files that existed in its time.
     pub fn set_reading(&self, is_reading: bool) {
         self.replaced.limit_to(if is_reading { u32::MAX } else { Segment::next_serial() });
     }
 
-    /// Makes it keep no replaced files. It is then good for checkpoints only.
+    /// Stops the source from retaining replaced files. It can then be used only for checkpoints.
     pub fn keep_nothing(&self) {
         self.replaced.limit_to(0);
     }
 
-    /// The string that an event refers to by this number, in the segment with a serial number.
+    /// Resolves a string reference in the segment with the given serial number.
     pub fn text(&self, position: u64, serial: u32, reference: u32) -> Result<String> {
         maintenance::with_view(&self.shared, |view| {
             let part = view.locate(position).and_then(|(part, _)| view.parts().get(part));
             let part = part.ok_or_else(|| view.hole_error(position))?;
             let segment = part.segment();
             if segment.serial != serial {
-                // An event from an old segment has a source that is as old.
+                // The segment was replaced, but the source is as old as the event and has retained it.
                 return self.replaced.string(serial, reference)?.ok_or(Error::Closed);
             }
             self.look_for_cut(view, &[position])?;
@@ -59,8 +59,8 @@ impl Source {
         })
     }
 
-    /// Packs the event at a position again, as a batch of one, for a reader who has lost the memory that it
-    /// was read into. What was redacted since is missing. It never waits for the bucket.
+    /// Packs the event at a position again, as a batch of one, for a caller that has transferred the
+    /// original buffer away. Content redacted in the meantime is left out. Never waits for the bucket.
     pub fn event(&self, position: u64) -> Result<Vec<u8>> {
         match without_fetching(|| self.event_again(position)) {
             Err(Error::WouldFetch) => {
@@ -84,7 +84,7 @@ impl Source {
         })
     }
 
-    /// The place after an event, by its position and the first bytes of its link.
+    /// The checkpoint of an event: its position and the first bytes of its link.
     pub fn checkpoint(&self, position: u64) -> Result<Checkpoint> {
         let link = maintenance::with_view(&self.shared, |view| {
             self.look_for_cut(view, &[position])?;
@@ -94,7 +94,7 @@ impl Source {
         Ok(Checkpoint { position, link })
     }
 
-    /// The links that the events at these positions follow, 32 bytes each.
+    /// The previous link of each event at these positions, 32 bytes each.
     ///
     /// If reading all of them would wait or take long, returns only that of the first event, and
     /// waits for it.
@@ -131,9 +131,9 @@ impl Source {
         Ok(links)
     }
 
-    /// Checks whether the files of a closed store were cut meanwhile, because reading a map past
-    /// the end of its file ends the process. Nobody cuts the files of an open store unless a disk or
-    /// a person damages them.
+    /// Checks whether the files of a closed store have been truncated, because reading a mapping past the
+    /// end of its file crashes the process. The files of an open store are truncated only by a disk fault or
+    /// by hand.
     fn look_for_cut(&self, view: &View, positions: &[u64]) -> Result<()> {
         if self.shared.check_open().is_ok() {
             return Ok(());

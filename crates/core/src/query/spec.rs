@@ -28,15 +28,15 @@ pub enum Subject {
     Names {
         /// The coordinate.
         of: Coordinate,
-        /// The beginning of the names.
+        /// Only names with this prefix are listed.
         prefix: String,
-        /// The name after which to go on.
+        /// The name after which to resume.
         after: Option<String>,
     },
     /// The deletions that are in force, newest first.
     Deletions,
-    /// The newest event of each entity that has one. A long read may return an entity again, if events
-    /// are hidden or an index is replaced meanwhile; the later one counts.
+    /// The newest event of each entity that has one. A long read may return an entity twice if events are
+    /// hidden or an index is replaced meanwhile. The later result is then the valid one.
     Latest(Entities),
     /// The events at some positions, which are in ascending order. They are read forwards.
     Positions(Arc<[u64]>),
@@ -52,12 +52,13 @@ pub enum Order {
     Clock,
 }
 
-/// A place in the log, given by an event's position and the first bytes of its link.
+/// Identifies an event by its position and the first bytes of its link, so that a diverged log can be
+/// detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Its position.
+    /// The event's position.
     pub position: u64,
-    /// The first bytes of its link.
+    /// The first bytes of the event's link.
     pub link: [u8; 8],
 }
 
@@ -76,7 +77,7 @@ impl Checkpoint {
     pub(crate) fn check(&self, log: &View) -> Result<()> {
         let Self { position, link } = *self;
         let head = log.end().checked_sub(1);
-        // The link of a lost event is unknown, and its position has stayed.
+        // A lost event keeps its position but its link is unknown, so any link is accepted.
         let is_same = |own: Hash| own.starts_with(&link) || own == LOST_LINK;
         if head >= Some(position) && is_same(log.link_at(position)?) {
             return Ok(());
@@ -96,24 +97,24 @@ pub struct ReadSpec {
     pub order: Order,
     /// The first event to read, in reading order.
     pub from: Option<u64>,
-    /// The event after which to go on, in reading order.
+    /// The event after which to resume, in reading order.
     pub after: Option<u64>,
-    /// The event after which to go on, which the log must have. It replaces `after`, and is a
-    /// position even for the events of one entity.
+    /// The event after which to resume, which must exist in the log. It replaces `after`, and holds a
+    /// position even in a stream read.
     pub checkpoint: Option<Checkpoint>,
     /// Number of events of the log that the read sees; `None` for all events when the read begins.
     pub as_of: Option<u64>,
     /// The read sees only events that were recorded before this time, in microseconds since 1970.
     pub recorded_before_us: Option<u64>,
-    /// Most events to return.
+    /// Maximum number of events to return.
     pub limit: Option<u64>,
     /// Whether to read for a follower: in position order, in parts that end where appends end. Each
     /// batch sees what is visible when it is read.
     pub follows: bool,
-    /// Whether batches bring the strings and previous links of their events, so that these need no
-    /// [`super::Source`].
+    /// Whether batches include the strings and previous links of their events, so that no
+    /// [`super::Source`] is needed.
     pub self_contained: bool,
-    /// The only events that exist for the read. [`ReadSpec::restricted`] sets it.
+    /// Limits the read to a token's events. Set by [`ReadSpec::restricted`].
     pub within: Option<Arc<Restriction>>,
 }
 
@@ -146,7 +147,7 @@ impl ReadSpec {
         Self::decode_unrestricted(reader.rest())?.restricted(within)
     }
 
-    /// The same read of a log that has only the events within a restriction.
+    /// Restricts the read, as if the log contained only the permitted events.
     pub fn restricted(mut self, within: Arc<Restriction>) -> Result<Self> {
         match &mut self.subject {
             Subject::Query(filters) if !filters.is_empty() => within.narrow(filters),
@@ -182,7 +183,7 @@ impl ReadSpec {
         let malformed = || Error::invalid(Argument::Read, "is malformed");
         let mut reader = Reader::new(bytes);
         let header = reader.take(spec::BYTES).ok_or_else(malformed)?;
-        // NaN means a missing number, and -1 the place before position 0.
+        // NaN means that the number is absent, and -1 means "before position 0".
         let number = |argument: Argument, at: usize| -> Result<Option<i64>> {
             let value = f64_at(header, at);
             match position(value) {
@@ -207,7 +208,7 @@ impl ReadSpec {
         let last_ms = f64_at(header, spec::AS_OF);
         let (as_of, recorded_before_us) = match flags & spec_flag::AS_OF_TIME {
             0 => (end()?, None),
-            // A time with a fraction lies within the last microsecond that counts.
+            // For a fractional time, the microsecond that contains it is the last one included.
             _ if last_ms.fract() > 0.0 => (None, position((last_ms * 1000.0).floor() + 1.0)),
             _ => (None, end()?.map(|ms| ms.saturating_mul(1000))),
         };
@@ -225,7 +226,7 @@ impl ReadSpec {
             return Err(malformed());
         }
         if from.is_some() && (after.is_some() || checkpoint.is_some()) {
-            return Err(Error::invalid(Argument::After, "is given together with from; choose one"));
+            return Err(Error::invalid(Argument::After, "cannot be set together with from: use one of them"));
         }
         let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
         let (backwards, follows, self_contained) = (
@@ -249,7 +250,7 @@ impl ReadSpec {
         })
     }
 
-    /// The position after which to go on, for a read whose range is in positions.
+    /// The position after which to resume, for a read whose range is in positions.
     pub(super) fn after_position(&self) -> Option<u64> {
         self.checkpoint.map(|checkpoint| checkpoint.position).or(self.after)
     }
@@ -259,7 +260,7 @@ impl ReadSpec {
         self.from.or(self.after_position().map(|after| after + 1)).unwrap_or(0)
     }
 
-    /// The positions to read, of a query.
+    /// The range of positions that a query covers.
     pub(crate) fn positions(&self) -> Range<u64> {
         self.start()..self.as_of.unwrap_or(u64::MAX)
     }

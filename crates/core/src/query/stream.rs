@@ -12,8 +12,8 @@ use crate::positions::Positions;
 /// Events whose local numbers are looked up together.
 const AT_ONCE: u32 = 256;
 
-/// Parts without the entity that are asked before the key index. Asking it takes about as long as
-/// asking these parts.
+/// After searching this many parts without finding the entity, the read uses the key index, which takes
+/// about as long.
 const MISSES: usize = 4;
 
 /// Finds an entity's events by version.
@@ -24,9 +24,9 @@ pub(super) struct Stream {
     backwards: bool,
     /// Whether the read has asked for the entity's newest event.
     has_open_end: bool,
-    holders: Holders,
-    /// For a forwards read, the parts still to come, the next one last. A part that cannot be asked
-    /// has an error.
+    holders: EntityParts,
+    /// For a forwards read, a stack of the parts still to read. A part that could not be searched is
+    /// represented by its error.
     collected: Option<Vec<Result<(usize, EntityEntry)>>>,
     current: Option<Postings>,
     /// The version that has to come next. A backwards read may begin with a lower version than
@@ -76,20 +76,20 @@ impl Postings {
 
 /// Finds the parts with events of an entity, from the newest to the oldest.
 ///
-/// Such a part knows the position of the entity's event before it, so parts between them are not
-/// asked. To find the first one, and where a compaction has removed that event, some parts are asked,
-/// and then the key index.
+/// Each such part stores the position of the entity's previous event, so the parts in between are skipped.
+/// That pointer is not available for the newest part, or when a compaction has purged the event. A few parts
+/// are then searched in turn before falling back to the key index.
 #[derive(Debug)]
-struct Holders {
-    /// Only parts below this number are still to be asked.
+struct EntityParts {
+    /// Only parts below this index remain to be searched.
     below: usize,
     /// Position of the entity's newest event in those parts, if it is known.
     previous: Option<u64>,
-    /// Number of parts that were asked in vain.
+    /// Number of parts searched without finding the entity.
     misses: usize,
 }
 
-impl Holders {
+impl EntityParts {
     fn next(&mut self, view: &View, entity: &str) -> Result<Option<(usize, EntityEntry)>> {
         if let Some((part, _)) = self.previous.take().and_then(|position| view.locate(position)) {
             self.below = self.below.min(part + 1);
@@ -100,8 +100,7 @@ impl Holders {
             let Some(index) = index else {
                 continue;
             };
-            // A part between two holders could be damaged. Then the entity has a hole there, which
-            // must not be skipped.
+            // In a damaged log, a skipped part could hide a hole in the stream, so every part is searched.
             let may_skip = !view.is_damaged();
             let Some(entry) = index.entity(entity)? else {
                 self.misses += 1;
@@ -135,7 +134,7 @@ impl Stream {
             has_open_end: versions.end == u64::MAX,
             versions,
             backwards,
-            holders: Holders { below: view.parts().len(), previous: None, misses: 0 },
+            holders: EntityParts { below: view.parts().len(), previous: None, misses: 0 },
             collected: None,
             current: None,
             first: None,
@@ -181,8 +180,8 @@ impl Stream {
         }
     }
 
-    /// Whether versions that are missing before the event at a position are lost. A compaction may also have
-    /// left no record of them.
+    /// Whether the versions missing before the event at a position were lost to damage, rather than purged
+    /// by a compaction.
     fn has_lost_before(&self, view: &View, position: u64) -> bool {
         let skipped = match self.last {
             Some(last) if self.backwards => position..last,
@@ -280,8 +279,8 @@ impl Stream {
         self.collected.as_mut().and_then(Vec::pop).transpose()
     }
 
-    /// Number of events on an undamaged log. Versions have no gaps, so the newest one determines it if
-    /// nothing is hidden.
+    /// Counts the events in an undamaged log. If nothing is hidden or purged, versions have no gaps, so the
+    /// newest version determines the count.
     pub(super) fn count(&mut self, view: &View) -> Result<u64> {
         let hidden = &view.tombstones().hidden;
         if !hidden.is_empty() || view.is_thinned() {

@@ -40,12 +40,12 @@ impl StringTable {
         self.part_links.extend_from_slice(&link);
     }
 
-    /// Bytes so far, about.
+    /// The approximate size in bytes so far.
     pub(super) fn length(&self) -> usize {
         self.texts.len() + size_of_val(self.rows.as_slice())
     }
 
-    /// Puts it at the end of a batch.
+    /// Appends the table to a batch.
     pub(super) fn append_to(mut self, out: &mut Vec<u8>) {
         let start = out.len() as u32;
         out.extend_from_slice(&self.part_links);

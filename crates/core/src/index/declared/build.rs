@@ -1,4 +1,4 @@
-//! Makes the value files of parts, from the log or from the files of smaller parts.
+//! Builds the value files of a part, either from the log or by merging the value files of smaller parts.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use crate::fs::{Moment, borrowing};
 use crate::index::keys::Pace;
 use crate::index::{Criterion, IndexFile};
 
-/// Bytes of log that are read between two calls of the pace, and requested from the disk at a time.
+/// Bytes of log read between two calls of `pace`. Also the unit of read-ahead.
 const STEP_BYTES: u64 = 2 << 20;
 
 impl DeclaredIndexes {
-    /// Writes the value files that a part lacks. `sources` are the parts that it was merged from, if any. An index
-    /// that one of them lacks is left to a later call.
+    /// Writes a part's missing value files. `sources` are the parts that it was merged from, if any. If a source
+    /// lacks the file for an index, that index is left for a later call.
     pub(crate) fn write_files(
         &self,
         part: &IndexFile,

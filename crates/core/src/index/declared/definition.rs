@@ -1,4 +1,4 @@
-//! What a declared index is on, and the hashes under which it lists events.
+//! The definition of a declared index, and the hashing of the values that it indexes.
 
 use std::hash::Hasher;
 
@@ -27,10 +27,10 @@ pub struct IndexDefinition {
     pub name: String,
     /// `payload`, `metadata` or `id`, and the path of members below it.
     pub on: Vec<String>,
-    /// The facts of the events that it has; empty for all.
+    /// The facts whose events are indexed. Empty means all facts.
     pub facts: Vec<String>,
     field: Field,
-    /// The path of members, and the same with other spellings of the last one.
+    /// The indexed member path, followed by one path for each alias of its last member.
     paths: Vec<Vec<String>>,
     /// Identifies its files. Definitions that differ only in their names share them.
     pub(super) key: u64,
@@ -38,8 +38,8 @@ pub struct IndexDefinition {
 }
 
 impl IndexDefinition {
-    /// Reads a value of the state log: three lists of texts, which are `on`, `facts`, and other spellings of the
-    /// last member. `None` if it is of a later version.
+    /// Decodes a definition from the state log. It consists of three string lists: `on`, `facts`, and the
+    /// aliases of the last member. Returns `None` for a definition in a newer format.
     pub(crate) fn decode(store_id: [u8; 16], name: &str, value: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(value);
         let mut texts = || {
@@ -63,7 +63,7 @@ impl IndexDefinition {
         (reader.remaining() == 0).then_some(Self { name, on, facts, field, paths, key, store_id })
     }
 
-    /// The facts as a part looks them up. `None` for all.
+    /// The indexed facts as patterns for an index lookup. `None` means all facts.
     pub(super) fn fact_patterns(&self) -> Option<Vec<Pattern>> {
         (!self.facts.is_empty()).then(|| self.facts.iter().map(Pattern::from).collect())
     }
@@ -72,7 +72,8 @@ impl IndexDefinition {
         self.facts.iter().any(|own| own == fact)
     }
 
-    /// The hashes under which all events that match a filter are listed. `None` if the index does not serve it.
+    /// The hashes to look up in order to find every event that matches a filter. `None` if this index cannot
+    /// serve the filter.
     pub(super) fn wanted_by(&self, filter: &Filter) -> Option<SmallVec<[u32; 4]>> {
         let is_indexed = |fact: &Pattern| fact.is_exact() && self.has_fact(fact.prefix());
         if !self.facts.is_empty() && !filter.fact.as_ref()?.iter().all(is_indexed) {
@@ -89,7 +90,8 @@ impl IndexDefinition {
         Some(values.map(|value| self.hash_of(&value)).collect())
     }
 
-    /// Calls `each` with the hashes of a record. Its content type is left to the check of the filter.
+    /// Calls `each` with the hash of every indexed value in a record. The content type is ignored here, because
+    /// the filter checks it later.
     pub(super) fn each_hash(&self, record: &Record<'_>, mut each: impl FnMut(u32)) {
         if record.kept == Kept::Place {
             return;

@@ -1,5 +1,6 @@
-//! A value file: one declared index over consecutive positions of a segment. Its body is sorted rows of 8 bytes, with
-//! a hash in the high half, and the event's distance from the first position in the low half.
+//! A value file stores one declared index for a range of positions in a segment. Its body consists of sorted 8-byte
+//! rows. The high half of a row is a hash, and the low half is the event's position relative to the start of the
+//! range.
 //!
 //! The range of hashes is divided evenly into buckets. A directory follows the rows: the number of the first row of
 //! each bucket, and then the number of all rows, 4 bytes each.
@@ -28,15 +29,15 @@ const ENTRY: usize = size_of::<u32>();
 const BUCKET_ROWS: usize = 8;
 /// Bounds the directory, which is in memory while a file is written.
 const MAX_BUCKETS: usize = 1 << 18;
-/// Ends the name of every value file.
+/// The suffix of every value file's name.
 pub(crate) const VALUE_FILE_ENDING: &str = ".values";
 
-/// Begins the names of a segment's value files, unfinished ones too.
+/// The name prefix of a segment's value files, including unfinished ones.
 pub(crate) fn value_files_of(segment: &Segment) -> String {
     format!("v{:010}-{}-", segment.header.number, segment.header.generation)
 }
 
-/// What a value file is of. Its name says the same.
+/// The segment, definition and positions that a value file covers. The file's name encodes all three.
 #[derive(Debug, Clone)]
 pub(super) struct Coverage {
     segment: Arc<Segment>,
@@ -60,7 +61,7 @@ impl Coverage {
         format!("{}{start}-{end}{VALUE_FILE_ENDING}", self.name_start())
     }
 
-    /// The coverages of those files that have all of this one.
+    /// Selects the file names whose range contains this one, and returns their coverages.
     pub(super) fn wider(&self, names: Vec<String>) -> impl Iterator<Item = Self> {
         let name_start = self.name_start();
         names.into_iter().filter_map(move |name| {
@@ -120,7 +121,7 @@ impl ValueFile {
         Some(Self { coverage, path, bytes, identity, rows, fs: Arc::clone(fs) })
     }
 
-    /// Whether it keeps the disk space of a file that was removed, or replaced by a new one.
+    /// Whether this handle still holds the disk space of a file that was removed or replaced.
     pub(super) fn holds_removed_file(&self) -> bool {
         self.rows.is_open()
             && match self.fs.open(&self.path, OpenMode::Read) {
@@ -139,14 +140,14 @@ impl ValueFile {
         for rows in open() {
             rows.blocks.prefetch(rows.entries(hash), None);
         }
-        // The search meets the same errors.
+        // Errors are ignored here, because the lookup itself will report them.
         let starts = open().filter_map(|rows| Some((rows, rows.bucket(hash).ok()?.start)));
         for (rows, start) in starts.collect::<SmallVec<[_; 16]>>() {
             rows.blocks.prefetch(start * ROW..(start + BUCKET_ROWS + 1) * ROW, None);
         }
     }
 
-    /// Calls `each` with those of some positions that are listed under a hash.
+    /// Calls `each` with every position in `positions` that is listed under a hash.
     pub(super) fn find(
         &self,
         hash: u32,
@@ -191,7 +192,8 @@ fn row(hash: u32, distance: u64) -> u64 {
     u64::from(hash) << 32 | distance
 }
 
-/// The header has the file's name, the end and the CRC of the last frame that it covers, and the number of rows.
+/// Opens a value file and checks it against the log. Its header holds the file's name, the end offset and CRC of
+/// the last frame covered, and the number of rows.
 fn open_rows(fs: &dyn Fs, path: &Path, coverage: &Coverage) -> Result<Rows> {
     let stale = || Error::StaleIndex { path: path.to_owned() };
     let opened = Blocks::open(fs, path, MAGIC, salt(&coverage.segment, coverage.key))?;
@@ -210,7 +212,7 @@ pub(super) struct ValueWriter<'a> {
     name: String,
     out: BlockWriter<'a>,
     rows: Sorter<'a, 1>,
-    /// Each row has bytes of its own in the segment, so they are fewer than 2^32.
+    /// Number of rows. Each row corresponds to distinct bytes of the segment, so there are fewer than 2^32.
     count: usize,
 }
 

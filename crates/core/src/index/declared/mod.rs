@@ -1,7 +1,9 @@
-//! Declared indexes, which list events by the hash of a member's value, or of their id.
+//! Declared indexes are the secondary indexes that users create. They list events by the hash of a JSON member's
+//! value or of the event's id, so that a query on that value need not read every record.
 //!
-//! Invariant: an index only narrows. Every candidate is still checked on its record, and a part whose file is
-//! missing or damaged has all its events as candidates. So no result depends on an index.
+//! Invariant: a declared index only narrows the set of candidates. Every candidate is still checked against its
+//! record, and if a part's file is missing or damaged, all its events are candidates. Results therefore never
+//! depend on a declared index.
 
 mod build;
 mod definition;
@@ -29,13 +31,14 @@ pub(crate) use file::{VALUE_FILE_ENDING, value_files_of};
 
 /// The open value files of a part, by the keys of their definitions.
 pub(super) type ValueFiles = Mutex<HashMap<u64, Arc<ValueFile>>>;
-/// The same for a tail, which is indexed in memory when a query needs it.
-pub(super) type TailValues = Mutex<HashMap<u64, InMemory>>;
+/// A tail's declared indexes, by the keys of their definitions. They are built in memory when a query needs
+/// them.
+pub(super) type TailValues = Mutex<HashMap<u64, TailValueIndex>>;
 
-/// Local numbers of the events of a part that an index lists. Mostly they are few.
-pub(crate) type Listed = SmallVec<[u32; 8]>;
+/// The local numbers that a lookup found in a part. There are usually only a few.
+pub(crate) type LocalList = SmallVec<[u32; 8]>;
 
-/// What a filter asks of one index. It is the same for all parts.
+/// The hashes that a filter looks up in one declared index. They are the same for all parts.
 #[derive(Debug)]
 pub(crate) struct Lookup {
     /// The key of the definition.
@@ -44,7 +47,8 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// Announces that some parts are about to be searched, if that is for a single value. It opens no file.
+    /// Prefetches from the parts that are about to be searched. Applies only to single-value lookups, and never
+    /// opens a file.
     pub(crate) fn prefetch<'a>(&self, parts: impl Iterator<Item = &'a Part>) {
         let &[hash] = self.hashes.as_slice() else { return };
         let open = parts.filter_map(|part| match part {
@@ -59,8 +63,8 @@ pub(crate) type Lookups = SmallVec<[Lookup; 1]>;
 
 /// One declared index of a tail.
 #[derive(Debug, Default)]
-pub(super) struct InMemory {
-    /// Number of events that it has.
+pub(super) struct TailValueIndex {
+    /// Number of the tail's events indexed so far.
     count: u32,
     events: HashMap<u32, SmallVec<[u32; 4]>>,
 }
@@ -84,15 +88,15 @@ pub(crate) struct DeclaredIndexes {
 /// A declared index, and how far it is built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexStatus {
-    /// What it is on.
+    /// The index's definition.
     pub definition: IndexDefinition,
-    /// The first position that it lacks.
+    /// The first position that is not indexed yet.
     pub next_position: u64,
     /// Bytes of its rows.
     pub size_bytes: u64,
-    /// Bytes of log that it has.
+    /// Bytes of log that are indexed.
     pub indexed_bytes: u64,
-    /// Bytes of log that it lacks.
+    /// Bytes of log that are not indexed yet.
     pub missing_bytes: u64,
 }
 
@@ -100,7 +104,7 @@ pub struct IndexStatus {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Narrowing<'a> {
     pub(crate) indexes: &'a DeclaredIndexes,
-    /// Events from this position on may still be taken back, so they are not indexed.
+    /// Events from this position on may still be rolled back, so they are not indexed.
     pub(crate) watermark: u64,
 }
 
@@ -111,8 +115,8 @@ impl Narrowing<'_> {
         part: &Part,
         lookups: &[Lookup],
         range: &Range<u32>,
-    ) -> Result<Option<Listed>> {
-        let mut left: Option<Listed> = None;
+    ) -> Result<Option<LocalList>> {
+        let mut left: Option<LocalList> = None;
         for Lookup { key, hashes } in lookups {
             let Some(definition) = self.indexes.definition(*key) else { continue };
             let found = match part {
@@ -139,10 +143,10 @@ impl Narrowing<'_> {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<Listed> {
+    ) -> Option<LocalList> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
         let mut values = lock(&tail.values)?;
-        let InMemory { count, events } = values.entry(definition.key).or_default();
+        let TailValueIndex { count, events } = values.entry(definition.key).or_default();
         let facts = (*count < published).then(|| definition.fact_patterns()).flatten();
         let of_facts = facts.map(|facts| tail.with(&Criterion::Fact(&facts)));
         for local in *count..published {
@@ -163,7 +167,7 @@ impl Narrowing<'_> {
             let before = locals.partition_point(|local| *local < range.start);
             locals.iter().skip(before).take_while(|local| **local < range.end)
         });
-        let mut found = Listed::new();
+        let mut found = LocalList::new();
         for local in listed {
             wait_policy::check_allowance().ok()?;
             found.push(*local);
@@ -200,7 +204,7 @@ impl DeclaredIndexes {
         self.definitions.iter().filter_map(lookup).collect()
     }
 
-    /// Whether an index serves a filter, and none is asked for more than so many values.
+    /// Whether some index serves a filter, and no lookup needs more than `values` hashes.
     pub(crate) fn serves(&self, filter: &Filter, values: usize) -> bool {
         let most = self.lookups(filter).iter().map(|lookup| lookup.hashes.len()).max();
         most.is_some_and(|most| most <= values)
@@ -212,10 +216,10 @@ impl DeclaredIndexes {
         definition: &IndexDefinition,
         hashes: &[u32],
         range: &Range<u32>,
-    ) -> Option<Listed> {
+    ) -> Option<LocalList> {
         let (file, base) = (self.file_of(part, definition)?, part.base());
         let positions = base + u64::from(range.start)..base + u64::from(range.end);
-        let mut found = Listed::new();
+        let mut found = LocalList::new();
         let mut add = |position| found.push((position - base) as u32);
         let result = hashes.iter().try_for_each(|hash| file.find(*hash, &positions, &mut add));
         if matches!(result, Err(Error::StaleIndex { .. })) && !wait_policy::must_not_wait() {
@@ -229,8 +233,8 @@ impl DeclaredIndexes {
         result.ok().map(|()| found)
     }
 
-    /// The value file of a part. For a run it may be a wider one, because a reader in another process keeps runs
-    /// that the writer has merged since.
+    /// Opens the value file of a part. For a run it may be a file with a wider range, because a reader in
+    /// another process keeps using runs that the writer has since merged.
     fn file_of(&self, part: &IndexFile, definition: &IndexDefinition) -> Option<Arc<ValueFile>> {
         let mut files = lock(&part.values)?;
         let known = files.get(&definition.key);
@@ -257,7 +261,7 @@ impl DeclaredIndexes {
         !self.definitions.iter().any(|definition| self.lacks(part, definition))
     }
 
-    /// Frees what a part has of indexes that were deleted.
+    /// Releases a part's files and memory for indexes that were deleted.
     pub(crate) fn release_deleted(&self, part: &Part) {
         let is_declared = |key: &u64| self.definition(*key).is_some();
         match part {
@@ -270,7 +274,7 @@ impl DeclaredIndexes {
     pub(crate) fn release_removed(parts: &[Part]) {
         for part in parts {
             let Part::File(part) = part else { continue };
-            // Queries need the lock, so the disk is asked without it.
+            // Check the disk without holding the lock, which queries need.
             let open: Vec<_> = part.values.lock().values().cloned().collect();
             for removed in open.iter().filter(|file| file.holds_removed_file()) {
                 part.values.lock().retain(|_, file| !Arc::ptr_eq(file, removed));
@@ -284,7 +288,7 @@ impl DeclaredIndexes {
         files.map(|file| file.path.clone()).collect()
     }
 
-    /// How far each index is built, in a log that ends before a position. Tails count as indexed.
+    /// The build progress of each index, for a log that ends before position `end`. Tails count as indexed.
     pub(crate) fn status(&self, parts: &[Part], end: u64) -> Vec<IndexStatus> {
         let status = |definition: &IndexDefinition| {
             let (mut next_position, mut indexed_bytes, mut missing_bytes) = (end, 0, 0);
@@ -310,12 +314,13 @@ impl DeclaredIndexes {
     }
 }
 
-/// `None` if the thread must not wait, and would have to: the holder may be reading the disk.
+/// Takes the lock. On a thread that must not wait, returns `None` if the lock is held, because its holder may be
+/// reading the disk.
 fn lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
     if wait_policy::must_not_wait() { mutex.try_lock() } else { Some(mutex.lock()) }
 }
 
-/// Calls `each` with the hashes of the record at an offset, which is checked like any other.
+/// Reads and verifies the record at an offset, and calls `each` with the hashes of its indexed values.
 fn each_hash_at(
     segment: &Segment,
     offset: u64,

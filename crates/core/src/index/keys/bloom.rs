@@ -7,9 +7,9 @@ use crate::index::hash::scaled;
 
 /// Bytes of a line.
 pub(super) const LINE: usize = 64;
-/// Hashes for each line, with ten bits each.
+/// Number of hashes per line, allowing ten bits for each.
 const HASHES_PER_LINE: usize = LINE * 8 / 10;
-/// Bits set for each hash. With them, about one of a hundred other hashes passes the filter.
+/// Number of bits set per hash, for a false positive rate of about 1%.
 const BITS: u32 = 6;
 /// A file with fewer rows has no filter, because a lookup without one costs about the same.
 const ROWS_MIN: usize = 64;
@@ -26,7 +26,8 @@ pub(super) fn line_of(hash: u64, lines: usize) -> usize {
 
 /// The bits of a hash within its line.
 fn bits_of(hash: u64) -> impl Iterator<Item = usize> {
-    // The upper bits have chosen the line. The multiplication spreads the lower ones over the word.
+    // The upper bits already selected the line. Multiplying spreads the lower bits over the whole
+    // word.
     let mixed = (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mixed = mixed ^ mixed >> 29;
     (0..BITS).map(move |nth| (mixed >> (nth * 9)) as usize % (LINE * 8))

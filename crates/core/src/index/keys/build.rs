@@ -1,4 +1,4 @@
-//! Makes files of the key index, from a part or from neighbouring files.
+//! Builds key index files, either from a part or by merging adjacent files.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::segment::Segment;
 
 /// Records that are prefetched together.
 const LINKED_AT_ONCE: usize = 64;
-/// Rows between two calls of the pace.
+/// Number of rows between two calls of `pace`.
 const PACE_ROWS: usize = 1 << 14;
 
-/// A function that long work calls at regular intervals, so that more urgent work can run in
-/// between. An error from it ends the work.
+/// A callback that long-running work invokes regularly, so that more urgent work can run in between.
+/// Returning an error aborts the work.
 pub(crate) type Pace<'a> = &'a mut dyn FnMut() -> Result<()>;
 
 /// Writes and opens the file of a family that covers a part.
@@ -87,8 +87,8 @@ pub(crate) fn from_part(
     Ok(KeyFile::open(fs, &path, owner, family, positions))
 }
 
-/// Calls `each` with the hashes of the ids of purged events, which only the log has, and the events' local
-/// numbers.
+/// Calls `each` with the id hashes and local numbers of purged events. These hashes exist only in the
+/// log's purge stubs.
 fn each_removed_id(part: &IndexFile, mut each: impl FnMut(u64, u32) -> Result<()>) -> Result<()> {
     for (first, offset) in part.blocks()? {
         let mut ids = Vec::new();
@@ -138,7 +138,7 @@ fn words_of(link: &Hash) -> [u64; 4] {
     std::array::from_fn(|nth| u64_at(link, nth * 8))
 }
 
-/// Counts a row, and calls the pace at its interval.
+/// Counts a row, and calls `pace` every [`PACE_ROWS`] rows.
 fn paced(rows: &mut usize, pace: Pace<'_>) -> Result<()> {
     *rows += 1;
     if rows.is_multiple_of(PACE_ROWS) { pace() } else { Ok(()) }
@@ -172,8 +172,8 @@ pub(crate) fn merge(
     Ok(KeyFile::open(fs, &path, owner, family, positions))
 }
 
-/// Makes a file again for a log of which segments were written again. Its last frame may be elsewhere
-/// now, and `link_of` returns the links that have changed.
+/// Rewrites a file after the segments that it covers were rewritten. Its last frame may have moved, and
+/// `link_of` returns any link that has changed.
 pub(crate) fn renew(
     fs: &dyn Fs,
     owner: &Owner,
@@ -209,7 +209,7 @@ struct MergeCursor<'a, const W: usize> {
     file: &'a KeyFile,
     /// Number of the next block.
     block: usize,
-    /// Rows that are left of the block before it.
+    /// The unread rows of the current block.
     rows: &'a [u8],
     /// The row that comes next.
     row: Option<[u64; W]>,

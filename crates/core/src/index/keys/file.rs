@@ -1,9 +1,8 @@
 //! A file of the key index. It contains rows sorted by hash, the first hash of each block of rows
 //! (the fences), and a filter.
 //!
-//! A lookup without a result touches one cache line of the filter. A lookup with a result also
-//! touches a line of the fences, which take a five-hundredth of the space of the rows, and one
-//! block of rows.
+//! A miss usually touches one cache line of the Bloom filter. A hit also touches one line of the
+//! fences, which take a five-hundredth of the space of the rows, and one block of rows.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -26,7 +25,7 @@ const GUESSED_NEAR: usize = 2;
 /// Bytes read back at once to build the filter.
 const READ_BACK: usize = 64 << 10;
 
-/// The events that a file covers, and the frame by which it is matched with the log.
+/// The events that a file covers, and the frame used to check that the file still matches the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Coverage {
     /// Positions of the events.
@@ -50,7 +49,8 @@ impl Coverage {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Owner {
     pub(crate) store_id: [u8; 16],
-    /// The keys that may protect them, of which the first one writes. Empty if MACs are not checked.
+    /// The keys that may have protected the files. New files use the first. Empty if MACs are not
+    /// checked.
     pub(crate) keys: Arc<[FileKey]>,
 }
 
@@ -58,8 +58,8 @@ pub(crate) struct Owner {
 #[derive(Debug)]
 struct Contents {
     blocks: Blocks,
-    /// Whether every derived id also has its row under [`crate::index::ANY_ENTITY`]. It has none in
-    /// files of version 0.1.
+    /// Whether every derived id also has a row under [`crate::index::ANY_ENTITY`]. Files written by
+    /// early 0.1 builds lack those rows.
     finds_derived: bool,
 }
 
@@ -79,8 +79,7 @@ pub(crate) struct KeyFile {
     filter_at: usize,
     /// Lines of the filter; 0 in a small file.
     lines: usize,
-    /// Whether a block turned out to be damaged. The parts answer instead, until the file is made
-    /// again.
+    /// Set when a damaged block is found. Lookups then use the parts until the file is rebuilt.
     damaged: AtomicBool,
 }
 
@@ -174,8 +173,8 @@ impl KeyFile {
         same.map(|(contents, ..)| contents).ok_or_else(|| self.stale())
     }
 
-    /// The error of a file that is damaged, or lacks what is asked of it. Parts then answer, until
-    /// it is made again.
+    /// The error for a file that is damaged or lacks required rows. Lookups then use the parts until
+    /// the file is rebuilt.
     pub(super) fn stale(&self) -> Error {
         Error::StaleIndex { path: self.path.clone() }
     }
@@ -238,7 +237,7 @@ impl KeyFile {
         Ok(())
     }
 
-    /// Announces that hashes will be looked up soon.
+    /// Prefetches what is needed to look up these hashes.
     ///
     /// Each step of a lookup needs the result of the one before. So all hashes go through a step
     /// together: first the filter, then the fences, then the rows.
@@ -261,8 +260,7 @@ impl KeyFile {
             let first = self.fences_at + guess.saturating_sub(LINE);
             blocks.prefetch(first..(first + 3 * LINE).min(end), None);
         }
-        // All ranges are computed before the first is prefetched. Then the processor looks up their
-        // pages together.
+        // Compute all ranges before prefetching any, so that the CPU overlaps their page lookups.
         let row = |hash: &u64| {
             let (rows, guess) = self.guess(*hash).ok()?;
             let first = rows.start + guess.saturating_sub(GUESSED_NEAR);
@@ -283,8 +281,8 @@ impl KeyFile {
         Ok(bloom::may_have(self.blocks()?.get(at..at + LINE)?, hash))
     }
 
-    /// Returns the rows of the block that a hash falls into, and a guess which of them it is. The
-    /// range is empty if the hash is below all rows.
+    /// Returns the rows of the block that would contain a hash, and an estimate of its index among
+    /// them. The range is empty if the hash is below all rows.
     fn guess(&self, hash: u64) -> Result<(Range<usize>, usize)> {
         let per_block = self.family.rows_per_block();
         let fences = self.count.div_ceil(per_block);
@@ -321,7 +319,7 @@ fn open_blocks(
         let last_frame_crc = reader.u32()?;
         let (segment, end) = (reader.u64()?, reader.u64()?);
         let count = usize::try_from(reader.u64()?).ok()?;
-        // Version 0.1 ends here, and passes over what follows.
+        // This field is optional. Early 0.1 builds neither write nor read it.
         let finds_derived = reader.u32().is_some_and(|flag| flag == 1) || count == 0;
         let coverage = Coverage { positions, segment, end, last_frame_crc };
         Some((Contents { blocks, finds_derived }, coverage, count))

@@ -1,12 +1,12 @@
-//! The key index finds the newest event of an entity and the event with a caller-given id, over the
-//! whole log, without asking one part after the other.
+//! The key index finds an entity's newest event, or the event with a caller-supplied id, across the
+//! whole log without searching every part in turn.
 //!
-//! Each file covers consecutive positions. A new file is made from each run. Neighbours are merged
-//! when there are several of a size, so there are at most about log2(n) files, and each row is
-//! rewritten about log4(n) times. A lookup asks newer files first, so the newest row wins.
+//! Each file covers consecutive positions, and a new file is built from each run. Adjacent files
+//! are merged once several have a similar size, so there are at most about log2(n) files, and each
+//! row is rewritten about log4(n) times. Lookups search newer files first, so the newest row wins.
 //!
-//! All files are derived from the log. Where one is missing or damaged, the parts answer, and it is
-//! made again in the background.
+//! All files are derived from the log. If one is missing or damaged, lookups fall back to the parts
+//! while it is rebuilt in the background.
 
 mod bloom;
 mod build;
@@ -23,8 +23,8 @@ use crate::index::EntityHead;
 pub(crate) use build::{Pace, from_part, merge, renew};
 pub(crate) use file::{Coverage, KeyFile, Owner};
 
-/// Most rows of a file of the smallest size. Neighbouring files with fewer rows together are merged
-/// at once, so a log with few entities has one file.
+/// Maximum number of rows in the smallest size tier. Adjacent files with fewer rows in total are
+/// merged immediately, so a log with few entities has a single file.
 const SMALLEST_ROWS: usize = 32_768;
 
 /// The two kinds of files, by the rows that they contain.
@@ -104,7 +104,7 @@ impl KeyIndex {
         true
     }
 
-    /// Adds a file in place of all that overlap it, and returns those.
+    /// Adds a file, and removes and returns the files that it overlaps.
     pub(crate) fn adopt(&mut self, file: Arc<KeyFile>) -> Vec<Arc<KeyFile>> {
         let own = file.positions().clone();
         let overlaps = |other: &Arc<KeyFile>| {
@@ -117,7 +117,8 @@ impl KeyIndex {
         replaced
     }
 
-    /// The files to merge next among those from a position on, if a merge is due.
+    /// The files to merge next, if a merge is due. Only files that start at or after `from` are
+    /// considered.
     pub(crate) fn due(&self, from: u64) -> Option<Vec<Arc<KeyFile>>> {
         let mut next = None;
         let touching = self.files.iter().rev().take_while(|file| {
@@ -141,7 +142,7 @@ impl KeyIndex {
     }
 }
 
-/// Joins the words of a row to a hash.
+/// Reassembles a link from the four words of a row.
 fn hash_of(words: [u64; 4]) -> Hash {
     let mut hash = GENESIS;
     hash.as_chunks_mut().0.iter_mut().zip(words).for_each(|(to, word)| *to = word.to_le_bytes());
@@ -180,7 +181,7 @@ pub(crate) fn positions_of(file: &KeyFile, hash: u64, derived: bool) -> Result<V
     Ok(found)
 }
 
-/// Marks a file as damaged if a lookup found it so. The next lookup leaves it out.
+/// Marks the file as damaged if a lookup failed because of it, so that later lookups skip it.
 fn note_damage(file: &KeyFile, result: Result<()>) -> Result<()> {
     if matches!(result, Err(Error::StaleIndex { .. })) {
         file.give_up();

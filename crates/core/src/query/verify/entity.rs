@@ -67,14 +67,14 @@ impl Verification {
         Ok(true)
     }
 
-    /// Reports lost versions of the entity, and goes on with the next one that is not lost. Returns
-    /// false if there is none.
+    /// Reports lost versions of the entity, and resumes at the next intact one. Returns false if
+    /// there is none.
     fn skip_lost(&mut self, error: Error) -> Result<bool> {
         let Target::Entity { plan, spec, .. } = &mut self.target else {
             return Ok(false);
         };
         let Subject::Stream(entity) = &spec.subject else { return Ok(false) };
-        let next = match next_whole(&self.view, entity, spec.from.unwrap_or(0)) {
+        let next = match next_intact(&self.view, entity, spec.from.unwrap_or(0)) {
             // The entity's further events cannot be found either, so the verification ends here.
             Err(Error::Corrupt { .. }) => None,
             next => next?,
@@ -89,7 +89,7 @@ impl Verification {
         Ok(next.is_some())
     }
 
-    /// Rebuilds a damaged index, and goes on with the entity's next event.
+    /// Rebuilds a damaged index, and resumes at the entity's next event.
     fn start_over(&mut self, path: &Path) -> Result<()> {
         maintenance::rebuild(&self.shared, &self.view, path, &Unobserved)?;
         self.view = self.shared.view().unveiled().cut(self.view.end());
@@ -100,8 +100,8 @@ impl Verification {
     }
 }
 
-/// The first version of an entity from `from` on whose position an index knows.
-fn next_whole(view: &View, entity: &str, from: u64) -> Result<Option<u64>> {
+/// The entity's first version at or after `from` whose position is in an index.
+fn next_intact(view: &View, entity: &str, from: u64) -> Result<Option<u64>> {
     for part in view.parts() {
         let Some(entry) = part.entity(entity)?.filter(|entry| entry.last_version() >= from) else {
             continue;

@@ -15,12 +15,12 @@ pub(super) struct CheckedEvent {
     pub(super) version: u64,
     /// Whether its MAC was checked.
     pub(super) is_authentic: bool,
-    /// Position of its previous event if that one is lost, and the entity of both.
+    /// If the previous event is lost, its position and the entity's name.
     pub(super) lost_previous: Option<(u64, String)>,
 }
 
 /// The event that another one is linked to.
-enum Previous {
+enum PreviousEvent {
     Event(u64, Hash),
     /// A compaction has left no record of the event.
     Removed(Hash),
@@ -31,8 +31,8 @@ enum Previous {
 }
 
 /// Checks that an event's link matches its digest and the link of the entity's previous event. If
-/// the previous event is lost, everything but the link is checked. The link is taken as given too if
-/// something that it was made of was removed by a compaction, or lost.
+/// the previous event is lost, everything but the link is checked. The link is also accepted
+/// unchecked if any of its inputs was purged or lost.
 pub(super) fn check_event(
     digester: &mut Digester,
     shared: &Shared,
@@ -74,9 +74,9 @@ pub(super) fn check_event(
         0 if record.version == 0 => GENESIS,
         0 => return broken("an event is not the first of its entity, but linked to none"),
         back => match previous_of(shared, position, back, &entity)? {
-            Previous::Event(version, hash) if version + 1 == record.version => hash,
-            Previous::Removed(hash) => hash,
-            Previous::Lost(position) => {
+            PreviousEvent::Event(version, hash) if version + 1 == record.version => hash,
+            PreviousEvent::Removed(hash) => hash,
+            PreviousEvent::Lost(position) => {
                 let lost_previous = Some((position, entity.into_owned()));
                 return Ok(CheckedEvent { version: record.version, is_authentic, lost_previous });
             }
@@ -93,21 +93,21 @@ pub(super) fn check_event(
 
 /// Finds the event `back` positions earlier. Positions do not change, so a newer view, in which a
 /// damaged index was rebuilt, finds it too.
-fn previous_of(shared: &Shared, position: u64, back: u64, entity: &str) -> Result<Previous> {
-    let Some(previous) = position.checked_sub(back) else { return Ok(Previous::Foreign) };
+fn previous_of(shared: &Shared, position: u64, back: u64, entity: &str) -> Result<PreviousEvent> {
+    let Some(previous) = position.checked_sub(back) else { return Ok(PreviousEvent::Foreign) };
     let store_id = shared.store_id;
     let found = maintenance::with_view(shared, |view| {
         if let Some(purge_stub) = view.purge_stub(previous)? {
-            return Ok(Previous::Removed(purge_stub.link));
+            return Ok(PreviousEvent::Removed(purge_stub.link));
         }
         let found = view.with_outline(previous, |segment, outline| {
             let same = is_same_entity(store_id, &segment.string(outline.entity)?, entity);
-            Ok(same.then_some(Previous::Event(outline.version, outline.link)))
+            Ok(same.then_some(PreviousEvent::Event(outline.version, outline.link)))
         })?;
-        Ok(found.flatten().unwrap_or(Previous::Foreign))
+        Ok(found.flatten().unwrap_or(PreviousEvent::Foreign))
     });
     match found {
-        Err(Error::Corrupt { .. }) => Ok(Previous::Lost(previous)),
+        Err(Error::Corrupt { .. }) => Ok(PreviousEvent::Lost(previous)),
         found => found,
     }
 }

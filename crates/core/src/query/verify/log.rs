@@ -10,7 +10,7 @@ use crate::format::record::Record;
 use crate::log::View;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
 
-/// Bytes that a step checks.
+/// Number of bytes that one step checks.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// The point in a segment up to which its frames are verified.
@@ -20,12 +20,12 @@ pub(super) struct FrameCursor {
     /// Whether the segment was sealed when the cursor was made, so that a seal has to come at the
     /// end.
     sealed: bool,
-    sums: Sums,
+    sums: SegmentTotals,
 }
 
 /// Totals over the frames of a segment so far.
 #[derive(Debug)]
-struct Sums {
+struct SegmentTotals {
     running: RunningHash,
     frames: u64,
     next_position: u64,
@@ -155,7 +155,7 @@ impl FrameCursor {
         Ok(Self {
             sealed,
             scanner: Scanner::new(segment, HEADER_PAGE, segment.end()),
-            sums: Sums {
+            sums: SegmentTotals {
                 running: segment.first_hash()?,
                 frames: 0,
                 next_position: segment.header.base_position,
@@ -172,7 +172,7 @@ fn check_next(
     view: &View,
     segment: &Segment,
     seal: &Frame<'_>,
-    at: &Sums,
+    at: &SegmentTotals,
 ) {
     let follows = |next: &&Arc<Segment>| next.header.follows(&segment.header);
     let Some(next) = view.segments().iter().find(follows) else { return };
@@ -194,7 +194,7 @@ fn check_frame(
     view: &View,
     segment: &Segment,
     frame: &Frame<'_>,
-    at: &mut Sums,
+    at: &mut SegmentTotals,
 ) -> Result<()> {
     let header = &frame.header;
     let length = u64::from(header.length);

@@ -1,4 +1,6 @@
-//! Verifies every CRC, seal, digest and link.
+//! Implements `verify()`. Ordinary reads check only the records that they touch, so damage elsewhere
+//! can go unnoticed. A verification checks every CRC, seal, digest and link, of the whole log or of
+//! one entity.
 //!
 //! It reads files by system calls instead of maps, and works in steps, so that it can report
 //! progress and be cancelled at any moment.
@@ -25,7 +27,7 @@ use crate::log::{Losses, Shared, View};
 use crate::maintenance;
 use crate::segment::{HEADER_PAGE, Segment};
 
-use again::Mark;
+use again::RestartPoint;
 use event::CheckedEvent;
 use log::FrameCursor;
 pub use report::{VerifyProgress, VerifyReport};
@@ -38,9 +40,10 @@ pub struct Verification {
     target: Target,
     digester: Digester,
     report: VerifyReport,
-    /// The entries of the report's damage by segment and offset, and how many of them are entered.
-    places: (HashMap<(u64, u64), usize>, usize),
-    mark: Mark,
+    /// Maps a segment and offset to its entry in the report's damage list. The second value is the
+    /// number of entries mapped so far.
+    damage_index: (HashMap<(u64, u64), usize>, usize),
+    mark: RestartPoint,
     bytes: u64,
     total: u64,
     skips_cold: bool,
@@ -71,7 +74,7 @@ impl Verification {
                     ReadPlan::new(&spec, &view)?.count(&view, &Interrupt::default())
                 };
                 let total = match maintenance::with_view(&shared, count) {
-                    // The damage belongs into the report, and does not end the verification.
+                    // The damage will appear in the report, and must not abort the verification.
                     Err(Error::Corrupt { .. }) => None,
                     total => total?,
                 };
@@ -80,17 +83,17 @@ impl Verification {
                 (Target::Entity { spec, plan, total: total.unwrap_or(0) }, 0)
             }
         };
-        // Opening has reported damage that no scan can reach.
+        // Start with the damage found when the store was opened, some of which a scan cannot reach.
         let damage = if entity.is_none() { shared.damage() } else { Vec::new() };
         let report = VerifyReport { ok: true, damage, ..VerifyReport::default() };
-        let (digester, mark) = (Digester::default(), Mark::new(&report));
+        let (digester, mark) = (Digester::default(), RestartPoint::new(&report));
         Ok(Self {
             shared,
             view,
             target,
             digester,
             report,
-            places: Default::default(),
+            damage_index: Default::default(),
             mark,
             bytes: 0,
             total,
@@ -117,7 +120,7 @@ impl Verification {
             Target::Entity { .. } => self.step_entity(),
         });
         let failed = done.is_err() || self.has_new_damage();
-        if failed && self.begins_again()? || !done? {
+        if failed && self.restart_if_replaced()? || !done? {
             return Ok(None);
         }
         self.shared.report(&self.report.damage);
@@ -147,7 +150,7 @@ impl Verification {
             Target::Log { .. } => None,
         };
         match maintenance::with_view(&self.shared, |view| view.losses(&view.lost(), entity)) {
-            // The report has that damage.
+            // That damage is already in the report.
             Err(Error::Corrupt { .. }) => Ok(Losses::default()),
             losses => losses,
         }
@@ -162,16 +165,16 @@ impl Verification {
         VerifyProgress { events: self.report.events, bytes: self.bytes, share: share.min(1.0) }
     }
 
-    /// Adds damage to the report, or completes the entry for the same place.
+    /// Adds damage to the report, merging it into an existing entry for the same segment and offset.
     fn damaged(&mut self, damage: Damage) {
         let all = &mut self.report.damage;
-        let place = |one: &Damage| (one.segment, one.offset);
-        // One lost string can damage a million events, so they are not searched one by one.
-        for (nth, one) in all.iter().enumerate().skip(self.places.1) {
-            self.places.0.entry(place(one)).or_insert(nth);
+        let location = |one: &Damage| (one.segment, one.offset);
+        // One lost string can damage a million events, so a linear search would be too slow.
+        for (nth, one) in all.iter().enumerate().skip(self.damage_index.1) {
+            self.damage_index.0.entry(location(one)).or_insert(nth);
         }
-        self.places.1 = all.len();
-        match self.places.0.get(&place(&damage)).and_then(|nth| all.get_mut(*nth)) {
+        self.damage_index.1 = all.len();
+        match self.damage_index.0.get(&location(&damage)).and_then(|nth| all.get_mut(*nth)) {
             Some(entry) => {
                 entry.positions = damage.positions.or(entry.positions);
                 damage.entities.into_iter().for_each(|name| names::add(&mut entry.entities, name));
@@ -186,7 +189,7 @@ impl Verification {
         }
     }
 
-    /// Counts events without a record. What is left of them is intact.
+    /// Counts purged events, whose stubs are intact.
     fn count_removed(&mut self, segment: &Segment, purge_stubs: &PurgeStubs<'_>) {
         let count = u64::from(purge_stubs.count());
         self.report.events += count;
@@ -202,7 +205,8 @@ impl Verification {
         let has_it = |damage: &&mut Damage| {
             damage.positions.is_some_and(|(from, to)| (from..=to).contains(&lost))
         };
-        // An event that lacks a string has an entry of its own, near the end. Other entries are few.
+        // An event with a damaged string has its own entry near the end, so the search can stop
+        // there. There are few other entries.
         for damage in self.report.damage.iter_mut().rev().filter(has_it) {
             names::add(&mut damage.entities, entity.clone());
             if damage.is_of_string() {

@@ -1,4 +1,4 @@
-//! Finds the entities of lost events, as far as indexes know them.
+//! Finds the entities of lost events, as far as the indexes record them.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use crate::index::{Coordinate, Counted, NamePage, Part};
 use crate::log::View;
 use crate::positions::Positions;
 
-/// Most names in one damage, enough to see who is affected.
+/// Maximum number of entity names in one damage entry, enough to show who is affected.
 pub(super) const NAMED_MAX: usize = 100;
 /// Names requested from an index at a time.
 const PAGE: usize = 1000;
@@ -28,7 +28,7 @@ pub(super) fn of_positions(view: &View, from: u64, to: u64) -> Vec<String> {
         };
         let events = local(from)..local(to);
         if !events.is_empty() {
-            // A damaged index names no entities.
+            // If the index is damaged too, its entities are left out.
             let _ = of_part(part, events, &mut found);
         }
     }

@@ -25,8 +25,8 @@ pub struct VerifyReport {
     pub authenticated: u64,
     /// Number of entities whose first event is intact.
     pub entities: u64,
-    /// Every damaged stretch.
+    /// Every damaged range.
     pub damage: Vec<Damage>,
-    /// Events that earlier damage has taken. They are no damage any more.
+    /// Events lost to earlier damage that has been repaired. They no longer count as damage.
     pub lost: Losses,
 }
