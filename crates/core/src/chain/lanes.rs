@@ -1,8 +1,8 @@
-//! BLAKE3 over many short inputs side by side, one in each lane of the vector registers. It is
-//! about five times as fast as one input after another, with the same results.
+//! Hashes many short inputs with BLAKE3 at once, one in each SIMD lane. This is about five times as
+//! fast as hashing them one by one, with the same results.
 //!
-//! The library's function for it is public for benchmarks only (`blake3::platform`), so the version
-//! of the library is pinned, and the tests compare the results with its stable interface.
+//! The library exposes this function only for benchmarks (`blake3::platform`). Its version is
+//! therefore pinned, and the tests compare the results with its stable interface.
 
 use blake3::IncrementCounter;
 use blake3::platform::{MAX_SIMD_DEGREE, Platform, le_bytes_from_words_32, words_from_le_bytes_32};
@@ -11,7 +11,7 @@ use super::{DIGEST_CONTEXT, Hash, content_hash};
 
 /// Bytes of a BLAKE3 block.
 pub(crate) const BLOCK: usize = 64;
-/// Most inputs that are hashed at once.
+/// The maximum number of inputs that are hashed at once.
 pub(crate) const LANES: usize = MAX_SIMD_DEGREE;
 /// Blocks of a BLAKE3 chunk. A longer input is a tree, which no lane can hash.
 const CHUNK_BLOCKS: usize = 16;
@@ -42,11 +42,10 @@ enum Mode {
     Digest,
 }
 
-/// Inputs with the same number of full blocks that wait until every lane has one, each with the
-/// index of its result.
-type Waiting<'a> = Vec<(usize, &'a [u8])>;
+/// A batch of inputs with the same number of full blocks, each with the index of its result.
+type LaneBatch<'a> = Vec<(usize, &'a [u8])>;
 
-/// Hashes side by side.
+/// Hashes several inputs at once in SIMD lanes.
 #[derive(Debug)]
 pub(crate) struct Lanes {
     platform: Platform,
@@ -87,16 +86,16 @@ impl Lanes {
         }
     }
 
-    /// Hashes every input. The whole blocks of inputs up to a chunk go into lanes, grouped by their
-    /// number, and by whether a rest follows them. `alone` hashes the other inputs.
+    /// Hashes every input. Inputs of up to one chunk are batched by their number of full blocks,
+    /// and by whether a partial block follows. `alone` hashes the others singly.
     fn hash_all<'a>(
         &self,
         mode: Mode,
         inputs: impl Iterator<Item = &'a [u8]>,
         alone: impl Fn(&[u8]) -> Hash,
     ) -> Vec<Hash> {
-        let mut whole: [Waiting<'a>; CHUNK_BLOCKS] = Default::default();
-        let mut with_rest: [Waiting<'a>; CHUNK_BLOCKS - 1] = Default::default();
+        let mut whole: [LaneBatch<'a>; CHUNK_BLOCKS] = Default::default();
+        let mut with_rest: [LaneBatch<'a>; CHUNK_BLOCKS - 1] = Default::default();
         let mut out = Vec::with_capacity(inputs.size_hint().0);
         for input in inputs {
             let blocks = input.len() / BLOCK;
@@ -127,7 +126,7 @@ impl Lanes {
     }
 
     /// Hashes the waiting inputs, all of `blocks` full blocks, and stores the results.
-    fn flush(&self, mode: Mode, blocks: usize, waiting: &mut Waiting<'_>, out: &mut [Hash]) {
+    fn flush(&self, mode: Mode, blocks: usize, waiting: &mut LaneBatch<'_>, out: &mut [Hash]) {
         let hashed = match blocks {
             1 => self.gather::<64>(mode, waiting),
             2 => self.gather::<128>(mode, waiting),
@@ -155,7 +154,7 @@ impl Lanes {
         waiting.clear();
     }
 
-    fn gather<const N: usize>(&self, mode: Mode, waiting: &Waiting<'_>) -> Output {
+    fn gather<const N: usize>(&self, mode: Mode, waiting: &LaneBatch<'_>) -> Output {
         let mut lanes = [&[0; N]; LANES];
         for (lane, (_, input)) in lanes.iter_mut().zip(waiting) {
             if let Some(input) = input.first_chunk() {
@@ -167,7 +166,7 @@ impl Lanes {
         self.compress(mode, lanes.get(..waiting.len()).unwrap_or_default(), last)
     }
 
-    /// Hashes the rest of an input. `state` is the result of its full blocks.
+    /// Hashes an input's final partial block. `state` is the result of its full blocks.
     fn finish(&self, mode: Mode, state: &Hash, rest: &[u8]) -> Hash {
         let mut block = [0; BLOCK];
         for (to, from) in block.iter_mut().zip(rest) {

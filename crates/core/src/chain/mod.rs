@@ -1,5 +1,8 @@
-//! The hash chain of an entity. Each event has a digest, and a link over the digest and the link
-//! before it. docs/format.md, "Digest and link", specifies both for other implementations.
+//! The hash chain that makes changes to an entity's history detectable.
+//!
+//! Each event has a digest of its fields, and a link, which is the hash of the previous event's
+//! link and that digest. Changing an event therefore changes every later link of its entity.
+//! docs/format.md, "Digest and link", specifies both for other implementations.
 
 mod lanes;
 
@@ -21,7 +24,7 @@ pub const GENESIS: Hash = [0; 32];
 /// Context string of the digest's key derivation (BLAKE3's derive-key mode).
 const DIGEST_CONTEXT: &str = "tetralog 2026-11-21 event digest, algorithm 1";
 
-/// The form in which an event's metadata was given.
+/// The type of an event's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetadataKind {
     /// There is none.
@@ -55,15 +58,15 @@ impl MetadataKind {
 /// The fields that an event's digest covers: all but its position.
 #[derive(Debug, Clone)]
 pub struct Digestible<'a> {
-    /// Entity.
+    /// The name of the event's entity.
     pub entity: &'a str,
     /// Version: the event's number within the entity.
     pub version: u64,
-    /// Fact.
+    /// The event's type.
     pub fact: &'a str,
-    /// Scope.
+    /// The event's scope.
     pub scope: &'a str,
-    /// Clock.
+    /// The event's clock, as bytes.
     pub clock: &'a [u8],
     /// The event's id.
     pub id: [u8; 16],
@@ -82,8 +85,8 @@ pub struct Digestible<'a> {
 }
 
 impl Digestible<'_> {
-    /// Appends the canonical encoding, padded with zeros to whole BLAKE3 blocks of 64 bytes. Whole
-    /// blocks let the digests of several events be computed side by side.
+    /// Appends the canonical encoding, padded with zeros to whole BLAKE3 blocks of 64 bytes. The
+    /// padding lets several digests be computed in parallel SIMD lanes.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         put_u64(out, self.version);

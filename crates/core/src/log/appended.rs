@@ -1,4 +1,4 @@
-//! Events by the ids that callers supplied, and the appends that they came with.
+//! Looks up events by caller-supplied ids, and finds the appends that contained them.
 
 use hashbrown::HashMap;
 
@@ -17,14 +17,14 @@ pub struct Appended {
     pub position: u64,
     /// Entity and version of each event.
     pub events: Vec<(String, u64)>,
-    /// Whether readers do not see all of them any more.
+    /// Whether any of the events is now hidden from readers.
     pub deleted: bool,
 }
 
 impl View {
-    /// Finds the position of an entity's event with an id that the caller supplied. A derived id can be
-    /// looked up under [`ANY_ENTITY`]. The key index answers for the positions that it covers, parts
-    /// for the rest.
+    /// Finds the position of an entity's event by its caller-supplied id. A derived id can be
+    /// looked up under [`ANY_ENTITY`]. The search uses the key index where it exists, and the parts
+    /// elsewhere.
     pub(crate) fn find_id(&self, entity: &str, id: &[u8; 16]) -> Result<Option<u64>> {
         let Some(store_id) = self.store_id() else { return Ok(None) };
         let hash = id_hash(store_id, entity, id);
@@ -32,7 +32,7 @@ impl View {
         while upto > 0 {
             let found = if let Some(file) = self.layout.ids.covering(upto - 1) {
                 match keys::positions_of(file, hash, entity == ANY_ENTITY) {
-                    // The damaged file is no longer used, so the next round asks another index.
+                    // The damaged file is now excluded, so the next iteration uses another index.
                     Err(Error::StaleIndex { .. }) => continue,
                     found => {
                         upto = file.positions().start;
@@ -74,7 +74,7 @@ impl View {
         })
     }
 
-    /// The version of an event that has an id of the caller.
+    /// The version of an event that has a caller-supplied id.
     pub(crate) fn version_with_id(&self, position: u64) -> Result<u64> {
         match self.purge_stub(position)? {
             Some(purge_stub) => Ok(purge_stub.id.map_or(0, |id| id.version)),
@@ -90,9 +90,9 @@ impl View {
         }
     }
 
-    /// The entity of each event of the append with an idempotency key. An event without a record is
-    /// identified by the hash of its id, if an earlier event of the append names its entity. Otherwise the
-    /// name is empty.
+    /// Returns the entity of each event in the append with this idempotency key. A purged event's
+    /// entity is recovered from the hash of its id, if an earlier event of the append has the same
+    /// entity. Otherwise its name is empty.
     pub(crate) fn entities_of(
         &self,
         append: Appended,
@@ -122,7 +122,8 @@ impl View {
         Ok(entities)
     }
 
-    /// Finds the append with a derived id. Of an event without a record, the entity's name is empty.
+    /// Finds the append that contains a derived id. Purged events without a record have an empty
+    /// entity name.
     pub(crate) fn appended(&self, id: &[u8; 16]) -> Result<Option<Appended>> {
         let Some(found) = self.find_id(ANY_ENTITY, id)? else { return Ok(None) };
         let (mut first, mut last) = (found, found);

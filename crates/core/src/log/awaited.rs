@@ -1,5 +1,6 @@
-//! The names that waiting followers match. New events are compared with them while they are
-//! indexed, when their names are available.
+//! Finds out which waiting followers a new event may concern. Followers are registered under the
+//! names in their filters. Each event is matched while it is indexed, when its names are at hand,
+//! so its record need not be read again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,28 +13,28 @@ use smallvec::SmallVec;
 use crate::filter::{Filter, Pattern};
 use crate::index::EventKeys;
 
-/// Most events that are noted for followers before they check.
+/// The maximum number of matches to buffer until the followers collect them.
 const MAX_FOUND: usize = 4096;
 
-/// The numbers of followers.
+/// A short list of follower ids.
 pub(crate) type Ids = SmallVec<[u32; 2]>;
 
-/// The events that the followers of a store wait for.
+/// The followers that are waiting for new events, and the events that matched them.
 #[derive(Debug, Default)]
 pub(crate) struct Awaited {
-    /// Whether anybody waits, so that the writer need not lock if nobody does.
+    /// Whether any follower is waiting. If not, the writer skips the lock.
     is_any: AtomicBool,
-    names: Mutex<AwaitedNames>,
+    names: Mutex<FollowerIndex>,
 }
 
-/// Followers by a name that an event needs to have for them.
+/// Followers, indexed by a name that a matching event must have.
 #[derive(Debug, Default)]
-struct AwaitedNames {
-    entities: ByName,
-    facts: ByName,
-    scopes: ByName,
-    tags: ByName,
-    /// Followers that no single name decides about.
+struct FollowerIndex {
+    entities: FollowersByName,
+    facts: FollowersByName,
+    scopes: FollowersByName,
+    tags: FollowersByName,
+    /// Followers whose filters require no particular name. Every event may concern them.
     others: Ids,
     /// Positions of events that were compared with the names.
     compared: Range<u64>,
@@ -41,15 +42,15 @@ struct AwaitedNames {
     found: Vec<(u64, Ids)>,
 }
 
-/// The followers of one coordinate.
+/// Followers, indexed by the exact value or a prefix of one event field.
 #[derive(Debug, Default)]
-struct ByName {
+struct FollowersByName {
     exact: HashMap<String, Ids>,
     /// By the length of a prefix, so that a name is looked up once for each length.
     prefixes: BTreeMap<usize, HashMap<String, Ids>>,
 }
 
-impl ByName {
+impl FollowersByName {
     fn add_followers_of(&self, name: &str, wanted: &mut Ids) {
         if !self.exact.is_empty() {
             wanted.extend(self.exact.get(name).into_iter().flatten().copied());
@@ -79,7 +80,7 @@ impl ByName {
 }
 
 impl Awaited {
-    /// Compares the event that is indexed at a position with the names, if anybody waits.
+    /// Matches a newly indexed event against the waiting followers, if there are any.
     pub(crate) fn compare(&self, position: u64, event: &EventKeys<'_>) {
         if self.is_any.load(Ordering::Relaxed) {
             self.names.lock().compare(position, event);
@@ -97,19 +98,19 @@ impl Awaited {
     pub(crate) fn add(&self, id: u32, filters: &[Filter]) {
         let mut names = self.names.lock();
         names.change(filters, |ids| ids.push(id));
-        // Events that were compared before may be for this follower too.
+        // Events that were compared earlier may match the new follower, so discard those results.
         names.clear_all();
         self.is_any.store(true, Ordering::Relaxed);
     }
 
-    /// Removes a follower. `is_last` says that nobody else waits.
+    /// Removes a follower. `is_last` means that no other follower is waiting.
     pub(crate) fn remove(&self, id: u32, filters: &[Filter], is_last: bool) {
         self.names.lock().change(filters, |ids| ids.retain(|other| *other != id));
         self.is_any.store(!is_last, Ordering::Relaxed);
     }
 
-    /// Finds the first event from a position on that followers may want, and these followers. They
-    /// are `None` if nobody has compared the event yet.
+    /// Returns the first position at or after `position` that may concern followers, and their ids.
+    /// The ids are `None` if the event there has not been compared yet.
     pub(crate) fn next_from(&self, position: u64) -> (u64, Option<Ids>) {
         let mut names = self.names.lock();
         if !names.compared.contains(&position) {
@@ -127,7 +128,7 @@ impl Awaited {
     }
 }
 
-impl AwaitedNames {
+impl FollowerIndex {
     fn compare(&mut self, position: u64, event: &EventKeys<'_>) {
         if self.compared.end != position || self.found.len() == MAX_FOUND {
             self.clear_all();
@@ -148,7 +149,7 @@ impl AwaitedNames {
     fn wanted_by(&self, event: &EventKeys<'_>) -> Ids {
         let mut wanted = self.others.clone();
         let mut add =
-            |followers: &ByName, name: &str| followers.add_followers_of(name, &mut wanted);
+            |followers: &FollowersByName, name: &str| followers.add_followers_of(name, &mut wanted);
         add(&self.entities, event.entity);
         add(&self.facts, event.fact);
         add(&self.scopes, event.scope);
@@ -156,8 +157,8 @@ impl AwaitedNames {
         wanted
     }
 
-    /// Changes the lists in which a follower with these filters is listed, one or more for each
-    /// filter.
+    /// Applies `change` to every list in which a follower with these filters belongs. Each filter
+    /// has one or more lists.
     fn change(&mut self, filters: &[Filter], change: impl Fn(&mut Ids)) {
         if filters.is_empty() {
             change(&mut self.others);
@@ -166,7 +167,7 @@ impl AwaitedNames {
             let is_exact = |patterns: &&[Pattern]| patterns.iter().all(Pattern::is_exact);
             let has_prefix =
                 |patterns: &&[Pattern]| patterns.iter().all(|one| !one.prefix().is_empty());
-            // Tenants share facts and tags, so their limits distinguish them best.
+            // Tenants share facts and tags, so the restrictions of their tokens are more selective.
             let within = filter.within.as_deref();
             let own_entities = within.and_then(|own| own.entity.as_deref()).filter(has_prefix);
             let own_scopes = within.and_then(|own| own.scope.as_deref()).filter(has_prefix);
@@ -209,7 +210,7 @@ mod tests {
 
     #[test]
     fn an_event_concerns_only_the_followers_of_its_tenant() {
-        let mut names = AwaitedNames::default();
+        let mut names = FollowerIndex::default();
         let filters = ["a/*", "ab/*", "a/1", "ä*"].map(|entity| {
             let own =
                 Arc::new(Restriction { entity: Some(vec![Pattern::entity(entity)]), scope: None });

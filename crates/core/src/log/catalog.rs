@@ -1,12 +1,11 @@
-//! The catalog: one small file with everything that opening has to know of sealed segments, of the
-//! active segment's runs and of the key index, so that opening touches none of their files. It is
-//! derived data: it is believed only as far as it fits the log, and without it the files themselves
-//! are read.
+//! The catalog is one small file that summarises the sealed segments, the active segment's runs and
+//! the key index, so that opening a store need not touch their files. It is derived data: it is
+//! trusted only if it matches the log, and without it the files themselves are read.
 //!
-//! The catalog lists segments from the first on, and holds the salt of the segment after the last
-//! of them. Salts are random, and a segment is begun only once the segments before it are final. So
-//! if the log has the segment with that salt, it has the listed segments too. Checks that opening
-//! leaves out are made when a file is first touched.
+//! The catalog lists a prefix of the segments, and the salt of the segment that follows them. Salts
+//! are random, and a segment is started only when all earlier ones are final. So a log that has the
+//! segment with that salt also has the listed ones. The checks that opening skips are made when
+//! each file is first used.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -30,17 +29,17 @@ const MAGIC: [u8; 8] = *b"TETRACAT";
 const VERSION: u32 = 3;
 /// The version in a protected store. It has the headers of protected segments too, and a MAC before its CRC.
 const PROTECTED_VERSION: u32 = 4;
-/// Upper limit of a catalog's bytes: more than any store needs.
+/// The largest catalog that is read, which is more than any store needs.
 const MAX_BYTES: u64 = 1 << 30;
 
 /// A sealed segment with its index.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Sealed {
+struct SealedSegment {
     header: SegmentHeader,
     summary: Summary,
 }
 
-/// A file of the key index: the stretch that it covers, and its number of rows.
+/// A key index file's coverage and number of rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ListedKeyFile {
     family: Family,
@@ -53,11 +52,11 @@ struct ListedKeyFile {
 pub(crate) struct Catalog {
     store_id: [u8; 16],
     /// Consecutive segments, from the first on.
-    sealed: Vec<Sealed>,
+    sealed: Vec<SealedSegment>,
     /// Salt of the segment after the sealed ones.
     next_salt: [u8; 8],
-    /// The headers of all these segments that are protected. A repair cannot make a lost one again, because
-    /// nothing else has all of its salt.
+    /// The headers of the protected segments among these. Repair could not reconstruct a lost one,
+    /// because the full salt is stored nowhere else.
     protected: Vec<SegmentHeader>,
     /// Runs of that segment, from its first frame on.
     runs: Vec<Summary>,
@@ -77,7 +76,7 @@ impl Catalog {
                 break;
             }
             let (header, summary) = (segment.header.clone(), file.summary().clone());
-            sealed.push(Sealed { header, summary });
+            sealed.push(SealedSegment { header, summary });
         }
         let next = layout.segments.get(sealed.len())?;
         let mut own = layout.parts.iter().filter(|part| Arc::ptr_eq(part.segment(), next));
@@ -109,8 +108,8 @@ impl Catalog {
         if is_empty { None } else { Some(catalog) }
     }
 
-    /// Reads the catalog of a store. `None` if none fits the manifest and the names of the store's
-    /// files.
+    /// Reads the store's catalog. Returns `None` unless it matches the manifest and the files that
+    /// exist.
     pub(crate) fn read(
         shared: &Shared,
         manifest: &Manifest,
@@ -118,7 +117,7 @@ impl Catalog {
     ) -> Option<Self> {
         let macs = shared.derived_macs(MAGIC);
         let catalog = Self::load(&*shared.fs, &shared.runs_directory(), macs.as_ref())?;
-        let listed = |(sealed, listed): (&Sealed, &(u64, u64))| {
+        let listed = |(sealed, listed): (&SealedSegment, &(u64, u64))| {
             let (number, generation) = *listed;
             let name = file_name(number, generation);
             let index = Path::new(&name).with_extension("idx");
@@ -137,8 +136,8 @@ impl Catalog {
         Self::decode(&read_all(&*file, MAX_BYTES).ok()?, macs)
     }
 
-    /// The headers in the catalog of a store, whether it fits the store's files or not. Nothing is
-    /// authenticated, but a protected header has its own MAC.
+    /// Returns the headers in a store's catalog, even if it does not match the store's files. The
+    /// catalog is not authenticated here, but a protected header has its own MAC.
     pub(crate) fn headers(fs: &dyn Fs, runs: &Path) -> impl Iterator<Item = SegmentHeader> + use<> {
         let Self { sealed, protected, .. } = Self::load(fs, runs, None).unwrap_or_default();
         protected.into_iter().chain(sealed.into_iter().map(|sealed| sealed.header))
@@ -165,7 +164,7 @@ impl Catalog {
         next.header.salt == self.next_salt && next.header.base_position == base
     }
 
-    /// Whether the file of each segment has the header page that the catalog says, undamaged.
+    /// Whether every segment's file has an undamaged header page that matches the catalog.
     pub(crate) fn has_header_pages(&self, shared: &Shared) -> bool {
         let is_whole =
             |segment: &Segment| segment.file().is_ok() && segment.header_damage().is_none();
@@ -175,7 +174,7 @@ impl Catalog {
     /// Returns the segments and their indexes, without opening any file.
     pub(crate) fn segments(&self, shared: &Shared) -> Vec<(Arc<Segment>, Part)> {
         let (fs, folder) = (&shared.fs, shared.segments_directory());
-        let segment = |Sealed { header, summary }: &Sealed| {
+        let segment = |SealedSegment { header, summary }: &SealedSegment| {
             let path = folder.join(file_name(header.number, header.generation));
             let (next, end) = (summary.next_position(), summary.extent.end);
             let segment =
@@ -208,7 +207,7 @@ impl Catalog {
     pub(crate) fn write(&self, shared: &Shared) -> Result<()> {
         let (fs, runs) = (&*shared.fs, shared.runs_directory());
         if !self.protected.is_empty() {
-            // It may be the first file there.
+            // The catalog may be the first file in that directory.
             fs.create_dir_all(&runs).at(&runs)?;
         }
         let path = path(&runs);
@@ -240,7 +239,7 @@ impl Catalog {
                 .for_each(|header| out.extend(header.encode().iter().take(FIELDS_LEN)));
         }
         put_u32(&mut out, self.sealed.len() as u32);
-        for Sealed { header, summary } in &self.sealed {
+        for SealedSegment { header, summary } in &self.sealed {
             put_u64(&mut out, header.number);
             put_u64(&mut out, header.generation);
             put_u64(&mut out, header.base_log_index);
@@ -264,13 +263,13 @@ impl Catalog {
             self.summaries().for_each(|summary| put_u32(&mut out, summary.tombstone_count));
         }
         if is_compacted {
-            let flags = self.sealed.iter().map(|Sealed { header, .. }| {
+            let flags = self.sealed.iter().map(|SealedSegment { header, .. }| {
                 u32::from(header.is_compacted)
                     | u32::from(header.is_thinned) << 1
                     | u32::from(header.is_salvaged) << 2
             });
             flags.for_each(|flags| put_u32(&mut out, flags));
-            for Sealed { header, summary } in
+            for SealedSegment { header, summary } in
                 self.sealed.iter().filter(|sealed| sealed.header.is_thinned)
             {
                 put_u64(&mut out, header.first_number);
@@ -305,9 +304,9 @@ impl Catalog {
             })
             .collect::<Option<_>>()?;
         let mut next_position = 0;
-        let mut sealed: Vec<Sealed> = (0..reader.u32()?)
+        let mut sealed: Vec<SealedSegment> = (0..reader.u32()?)
             .map(|_| {
-                let sealed = Sealed::read(&mut reader, store_id)?;
+                let sealed = SealedSegment::read(&mut reader, store_id)?;
                 let follows = sealed.header.base_position == next_position;
                 next_position = sealed.summary.next_position();
                 Some(sealed).filter(|_| follows)
@@ -343,7 +342,7 @@ impl Catalog {
                 sealed.summary.removed = RemovedCount::read(&mut reader)?;
             }
         }
-        for Sealed { header, .. } in &mut sealed {
+        for SealedSegment { header, .. } in &mut sealed {
             let nth = protected.binary_search_by_key(&header.number, |own| own.number).ok();
             header.protected = nth.and_then(|nth| protected.get(nth)?.protected);
         }
@@ -351,7 +350,7 @@ impl Catalog {
     }
 }
 
-impl Sealed {
+impl SealedSegment {
     fn read(reader: &mut Reader<'_>, store_id: [u8; 16]) -> Option<Self> {
         let (number, generation, base_log_index) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let (salt, created_us) = (reader.array()?, reader.u64()?);

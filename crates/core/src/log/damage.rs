@@ -1,4 +1,4 @@
-//! The known damage of the log. Nothing is appended to a log that has lost something.
+//! Tracks the damage found in the log. A damaged log accepts no appends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Damage, Error};
 
-/// Ends the reason of damage with which deletions may be lost.
+/// Appended to the reason of any damage that may have destroyed tombstones.
 const LOST_DELETIONS: &str =
     "; deletions may be lost with it, so that deleted events are seen again";
 
@@ -16,7 +16,7 @@ const LOST_DELETIONS: &str =
 pub(super) struct FoundDamage {
     known: Mutex<Vec<Damage>>,
     any: AtomicBool,
-    /// Whether deletions may be lost with it.
+    /// Whether the damage may have destroyed tombstones.
     loses_deletions: AtomicBool,
 }
 
@@ -33,7 +33,8 @@ impl FoundDamage {
         self.loses_deletions.load(Ordering::Acquire)
     }
 
-    /// Records that deletions may be lost, and says so in the damage that may have taken them.
+    /// Records that tombstones may be lost, and adds a warning to each damage that could be the
+    /// cause.
     pub(super) fn note_lost_deletions(&self, may_have_taken: impl Fn(&Damage) -> bool) {
         for damage in self.known.lock().iter_mut().filter(|damage| may_have_taken(damage)) {
             self.loses_deletions.store(true, Ordering::Release);
@@ -46,14 +47,14 @@ impl FoundDamage {
     /// Records damage of the log. From then on nothing is appended.
     pub(super) fn report(&self, found: &[Damage]) {
         let mut known = self.known.lock();
-        let place = |one: &Damage| (one.segment, one.offset);
-        let mut places: HashMap<_, _> = known.iter().map(place).zip(0..known.len()).rev().collect();
+        let location = |one: &Damage| (one.segment, one.offset);
+        let mut index_by_location: HashMap<_, _> = known.iter().map(location).zip(0..known.len()).rev().collect();
         for damage in found {
             let named = |known: &Damage| covers(known, damage) || overlap(known, damage);
             if damage.length == 0 && known.iter().any(named) {
                 continue;
             }
-            let nth = *places.entry(place(damage)).or_insert(known.len());
+            let nth = *index_by_location.entry(location(damage)).or_insert(known.len());
             match known.get_mut(nth).filter(|_| damage.length > 0) {
                 Some(known) => {
                     known.positions = known.positions.or(damage.positions);
@@ -95,7 +96,7 @@ fn overlap(one: &Damage, other: &Damage) -> bool {
     first <= to && from <= last
 }
 
-/// Whether the positions of `damage` are among those of `known`, in the same segment.
+/// Whether `known` includes all positions of `damage`, in the same segment.
 fn covers(known: &Damage, damage: &Damage) -> bool {
     known.segment == damage.segment
         && match (known.positions, damage.positions) {

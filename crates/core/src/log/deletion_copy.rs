@@ -1,7 +1,8 @@
-//! A second copy of all blocks that hide events or show them again, in the file `segments/deletions`.
+//! Keeps a second copy of every tombstone in the file `segments/deletions`, so that damage to the
+//! log does not make deleted events visible again. A block is one frame's tombstone.
 //!
-//! It counts only where the log is damaged, and only as far as it is of the same log. So it never
-//! contradicts a log that is intact, which it is made from again when it lacks something.
+//! The copy is consulted only where the log is damaged, and only if it belongs to the same log. It
+//! therefore never overrides an intact log. An incomplete copy is rebuilt from the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,20 +29,20 @@ const PROTECTED_VERSION: u32 = 2;
 /// Upper limit of the file's bytes.
 const MAX_BYTES: u64 = 4 << 30;
 
-/// A block of the log, apart from its frame.
+/// A tombstone, with enough information to locate it in the log without its frame.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CopiedBlock {
-    /// Position of the first event that came with the block or after it.
+    /// The position of the first event written with or after the tombstone.
     pub(crate) base: u64,
-    /// The beginning of the link of the event before that, which distinguishes the log from others. Zeros if
-    /// there is none, or it could not be read.
+    /// The first bytes of the preceding event's link, which identify the log. They are zero if
+    /// there is no such event or it could not be read.
     pub(crate) link: [u8; 8],
     pub(crate) recorded_us: u64,
     pub(crate) block: Tombstone,
 }
 
 impl CopiedBlock {
-    /// Names the block within its log.
+    /// Identifies the tombstone within its log.
     pub(crate) fn key(&self) -> ([u8; 16], bool) {
         (self.block.id, self.block.is_undone)
     }
@@ -74,9 +75,9 @@ struct Contents {
     blocks: Vec<CopiedBlock>,
     /// The offset after each block.
     ends: Vec<usize>,
-    /// Whether nothing follows the blocks that cannot be read.
+    /// Whether the whole file could be read.
     is_whole: bool,
-    /// Whether a writer would compute for each block the MAC that it has.
+    /// Whether every block's MAC was computed with the current key.
     is_current: bool,
     bytes: Vec<u8>,
     has_other_name: bool,
@@ -113,7 +114,7 @@ fn encode(shared: &Shared, start: u64, blocks: &[CopiedBlock]) -> Vec<u8> {
     out
 }
 
-/// Reads the file; `None` if there is none of this store.
+/// Reads the file. Returns `None` if it is missing or belongs to another store.
 fn read(shared: &Shared) -> Option<Contents> {
     let file = shared.fs.open(&path(shared), OpenMode::Read).ok()?;
     let bytes = read_all(&*file, MAX_BYTES).ok()?;
@@ -147,14 +148,14 @@ fn read(shared: &Shared) -> Option<Contents> {
     })
 }
 
-/// How far the copy of a log that is open for writing goes: its number of blocks, and its bytes. `None`
-/// if it has to be made again.
+/// The writer's handle on the copy, which holds its number of blocks and its length in bytes, or
+/// `None` if it must be rebuilt.
 #[derive(Debug, Default)]
 pub(crate) struct DeletionCopy(Option<(usize, u64)>);
 
 impl DeletionCopy {
-    /// Opens the copy of a whole log, and completes it if the last process could not. A log that never
-    /// hid anything has none.
+    /// Opens the copy of an undamaged log, and rebuilds it if it is incomplete. A log without
+    /// tombstones has no copy.
     pub(crate) fn open(shared: &Shared) -> Self {
         let view = shared.view();
         let Some(last) = view.tombstone_frames().last() else { return Self(None) };
@@ -173,8 +174,8 @@ impl DeletionCopy {
         copy
     }
 
-    /// Adds the blocks that the log has got since. It is not synced, and a failure is left to the next
-    /// time: the log has the blocks.
+    /// Appends the log's new tombstones to the copy. The log already has them, so the file is not
+    /// synced, and after a failure the next call tries again.
     pub(crate) fn update(&mut self, shared: &Shared) {
         let view = shared.view();
         let (known, length) = self.0.take().unwrap_or_default();
@@ -185,14 +186,14 @@ impl DeletionCopy {
         }
         let added = borrowing(|| {
             let blocks: Result<Vec<_>> =
-                new.iter().map(|place| view.copied_block(*place)).collect();
+                new.iter().map(|address| view.copied_block(*address)).collect();
             add(shared, length, &blocks?).at(&path(shared))
         });
         self.0 = added.ok().map(|length| (known + new.len(), length));
     }
 }
 
-/// Appends blocks to the file, or makes it if it has no length. Returns its new length.
+/// Appends blocks to the file, or creates it if `length` is 0. Returns its new length.
 fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> {
     let (fs, path, bytes) = (&*shared.fs, path(shared), encode(shared, length, blocks));
     if length == 0 {
@@ -203,8 +204,8 @@ fn add(shared: &Shared, length: u64, blocks: &[CopiedBlock]) -> io::Result<u64> 
     Ok(length + bytes.len() as u64)
 }
 
-/// Copies the first `count` blocks of the file to the segments of a backup, or takes them from the log if the file is
-/// damaged or missing. A log that never hid anything has none.
+/// Copies the first `count` blocks into a backup's segments directory. They are read from the log
+/// if the file is damaged or missing. A log without tombstones has no copy.
 pub(crate) fn back_up(shared: &Shared, count: usize, fs: &dyn Fs, segments: &Path) -> Result<()> {
     let copy = segments.join(NAME);
     let Some(last) = count.checked_sub(1) else {
@@ -228,14 +229,14 @@ pub(crate) fn back_up(shared: &Shared, count: usize, fs: &dyn Fs, segments: &Pat
     replace(fs, &copy, &own.map_or_else(from_log, Ok)?).at(&copy)
 }
 
-/// Hides again what frames of a damaged log hid that cannot be read. If there is no copy that has them
-/// all, the damage says so.
+/// Reapplies the tombstones whose frames are damaged, using the copy. If the copy is missing or
+/// incomplete, the damage report warns that deletions may be lost.
 pub(crate) fn restore(shared: &Shared) -> Result<()> {
     let view = shared.view();
     let own = view.tombstone_frames().iter();
-    let own = own.filter_map(|place| match borrowing(|| view.copied_block(*place)) {
+    let own = own.filter_map(|address| match borrowing(|| view.copied_block(*address)) {
         Err(Error::Corrupt { .. }) => None,
-        block => Some(block.map(|block| (*place, block))),
+        block => Some(block.map(|block| (*address, block))),
     });
     let own = own.collect::<Result<Vec<_>>>()?;
     let found = read(shared);
@@ -248,7 +249,8 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
         shared.note_lost_deletions();
     }
     let mut copied = found.map(|found| found.blocks).unwrap_or_default();
-    // An older state of the log may have been put back. Then the newer blocks are of another one.
+    // If an older version of the log was restored, the newer blocks belong to a different history
+    // and are dropped.
     while let Some((nth, false)) = borrowing(|| {
         let mut known = copied.iter().enumerate().rev();
         known.find_map(|(nth, block)| Some((nth, block.is_of(&view)?)))

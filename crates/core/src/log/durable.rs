@@ -1,7 +1,7 @@
-//! The synced part of the log.
+//! Tracks how much of the log is durable, and performs the syncs.
 //!
-//! Invariant: after one failed sync the store is poisoned before any thread can take a later sync
-//! for a success. A failed sync reports its error only once, so syncs never overlap.
+//! Invariant: after a failed sync, the store is poisoned before any thread can mistake a later sync
+//! for success. The operating system reports such a failure only once, so syncs never overlap.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(crate) struct Durable {
 }
 
 impl Durable {
-    /// Starts with a log that is synced up to its end, as every opening leaves it.
+    /// Starts from a fully synced log, which is how opening leaves it.
     pub(crate) fn new(shared: Arc<Shared>, start: &Reached) -> Self {
         Self {
             shared,
@@ -36,8 +36,8 @@ impl Durable {
         *self.written.lock() = reached;
     }
 
-    /// Notes a fresh segment. Its header is written and synced, and the segment before it is sealed
-    /// and synced.
+    /// Records the start of a new segment. Its header and the sealed segment before it must already
+    /// be synced.
     pub(crate) fn set_started(&self, reached: &Reached) {
         self.set_written(reached.clone());
         *self.synced.lock() = reached.clone();

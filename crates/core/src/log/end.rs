@@ -22,8 +22,7 @@ pub(crate) struct End {
     next_position: u64,
     /// Indexes the newest events of the segment.
     tail: Arc<Tail>,
-    /// The segment's frames so far, as their number, their running hash, and the recorded time of
-    /// the last one.
+    /// The number of frames in the segment, their running hash, and the last one's recorded time.
     frames: FrameTotals,
     /// The segment has its seal, but no successor yet.
     sealed: bool,
@@ -73,7 +72,7 @@ impl End {
         (self.segment.header.number, self.offset as u32)
     }
 
-    /// The point in the log at which this end is.
+    /// Returns this end as a point in the log.
     pub(crate) fn reached(&self) -> Reached {
         let segment = Arc::clone(&self.segment);
         Reached { segment, offset: self.offset, next_position: self.next_position }
@@ -104,8 +103,8 @@ impl End {
         self.check();
     }
 
-    /// Moves past frames of another process, which a scan has added to the tail and counted in
-    /// `frames`.
+    /// Advances past frames written by another process. A scan has already added them to the tail
+    /// and counted them in `frames`.
     pub(crate) fn follow(&mut self, frames: FrameTotals, sealed: bool) {
         self.offset = self.offset.max(self.tail.extent().end);
         self.next_position = self.tail.base() + u64::from(self.tail.count());
@@ -116,7 +115,7 @@ impl End {
         }
     }
 
-    /// Moves past a sealed segment that replaces the one that was read, and ends later.
+    /// Skips to the end of a sealed segment that replaced the one being read and extends beyond it.
     pub(crate) fn skip_to(&mut self, index: &IndexFile) {
         self.segment = Arc::clone(index.segment());
         self.offset = index.extent().end;
@@ -127,7 +126,7 @@ impl End {
         self.check();
     }
 
-    /// Goes on in a fresh segment whose header is written. Returns the segment before it.
+    /// Continues in a new segment whose header is already written. Returns the previous segment.
     pub(crate) fn rotate(&mut self, segment: Arc<Segment>) -> Result<Arc<Segment>> {
         debug_assert!(self.sealed, "a segment ends with its seal");
         let running = segment.first_hash()?;
@@ -160,11 +159,11 @@ fn last_crc(frame: &[u8]) -> u32 {
     frame.last_chunk().map_or(0, |crc| u32::from_le_bytes(*crc))
 }
 
-/// A point in the log that was reached by writing, syncing or reading.
+/// A frame boundary in the log, such as the point up to which it is written, synced or read.
 #[derive(Debug, Clone)]
 pub(crate) struct Reached {
     pub(crate) segment: Arc<Segment>,
-    /// End of the last frame in it.
+    /// The offset after the last frame before this point.
     pub(crate) offset: u64,
     /// Position of the next event.
     pub(crate) next_position: u64,

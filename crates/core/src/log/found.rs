@@ -1,4 +1,4 @@
-//! Records found by a read: first their prefix, then the whole record.
+//! Reads records in two steps: first an unchecked prefix, then the whole record with its CRC.
 
 use std::borrow::Cow;
 
@@ -39,7 +39,8 @@ pub(crate) fn record_of(part: &Part, local: u32) -> Result<FoundRecord<'_>> {
     RecordPrefix::of(part, local, part.offset(local)?)?.whole()
 }
 
-/// Reads the outline of the record with a local number in a part. That never needs the bucket.
+/// Reads the outline of the record with a local number in a part. This never fetches from cold
+/// storage.
 #[inline]
 pub(crate) fn outline_of(part: &Part, local: u32) -> Result<Outline> {
     let offset = part.offset(local)?;
@@ -50,7 +51,7 @@ pub(crate) fn outline_of(part: &Part, local: u32) -> Result<Outline> {
     }
 }
 
-/// The first bytes of a record, unchecked. A short record is there as a whole.
+/// The first bytes of a record, unchecked. They cover the whole of a short record.
 #[derive(Debug)]
 pub(crate) struct RecordPrefix<'a> {
     pub(crate) segment: &'a Segment,
@@ -68,8 +69,8 @@ impl<'a> RecordPrefix<'a> {
         let position = part.base() + u64::from(local);
         let Some(offset) = offset.map(u64::from) else {
             if part.block_of(local)?.is_some() {
-                // This is no damage, after which nothing could be appended.
-                let reason = format!("{position} is that of an event that compact() has removed");
+                // This is the caller's mistake. Reporting it as damage would stop all appends.
+                let reason = format!("{position} refers to an event that compact() has removed");
                 return Err(Error::invalid(Argument::Position, reason));
             }
             return Err(with_lost_position(
@@ -82,7 +83,8 @@ impl<'a> RecordPrefix<'a> {
         Ok(Self { segment, offset, position, bytes })
     }
 
-    /// The prefix for a caller who decides by it. Where MACs are checked, it is the whole, authentic record.
+    /// Returns a prefix that is safe to base decisions on. If MACs are checked, this reads and
+    /// authenticates the whole record.
     pub(crate) fn reliable(self) -> Result<Self> {
         if self.segment.checksum.mac().is_none() {
             return Ok(self);

@@ -1,4 +1,4 @@
-//! Finds events by their ids, whoever assigned them. An entity has an id once.
+//! Finds events by id, whether supplied or generated. Ids are unique within an entity.
 
 use super::found::RecordPrefix;
 use super::view::View;
@@ -7,41 +7,41 @@ use crate::format::record::Kept;
 use crate::fs::borrowing;
 use crate::index::Part;
 
-/// An event as the file of an import names it.
+/// Identifies an event that is being imported, to check whether the store already has it.
 #[derive(Debug, Clone, Default)]
 pub struct Identity {
     /// Its entity.
     pub entity: String,
     /// Its id.
     pub id: [u8; 16],
-    /// Its scope, if events of other scopes with the same id are other events.
+    /// The scope to compare, if the same id in another scope means a different event.
     pub scope: Option<String>,
-    /// Its fact, if events of other facts with the same id are other events.
+    /// The fact to compare, if the same id with another fact means a different event.
     pub fact: Option<String>,
 }
 
-/// How a store knows an [`Identity`].
+/// The result of looking up an [`Identity`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
     /// The entity has no event with the id.
     No,
-    /// It has the event, and readers see it.
+    /// The event is stored and visible.
     Seen,
-    /// It has the event, or had it, and readers do not see it.
+    /// The event was stored, but is now hidden or purged.
     Hidden,
     /// Another event has the id.
     Other,
 }
 
-/// The millisecond in which the event with this id was recorded, if the store made the id and the index does
-/// not have it.
+/// Returns the millisecond timestamp of a version 7 UUID. For a generated id that is not indexed,
+/// this is when the event was recorded.
 pub(crate) fn made_at_ms(id: &[u8; 16]) -> Option<u64> {
     let is_version_7 = id[6] >> 4 == 7 && id[8] >> 6 == 2;
     is_version_7.then(|| id.iter().take(6).fold(0, |ms, byte| ms << 8 | u64::from(*byte)))
 }
 
 impl View {
-    /// Searches for an event by its id, and compares it as far as it is still in the files.
+    /// Looks up an event by its id, and compares its scope and fact unless they were purged.
     pub(crate) fn identify(&self, wanted: &Identity) -> Result<Known> {
         let Identity { entity, id, scope, fact } = wanted;
         let found = match self.find_id(entity, id)? {
@@ -69,8 +69,9 @@ impl View {
         })
     }
 
-    /// Finds the position of an entity's event with an id that the store made. The index does not have it,
-    /// but it says when the event was recorded, and recorded times never go back.
+    /// Finds the position of an entity's event by its generated id. Such ids are not indexed, but
+    /// they contain the recorded time. Recorded times never decrease, so a binary search finds the
+    /// event.
     pub(crate) fn find_made_id(&self, entity: &str, id: &[u8; 16]) -> Result<Option<u64>> {
         let Some(ms) = made_at_ms(id) else { return Ok(None) };
         let Some(head) = self.head_of(entity)? else { return Ok(None) };
@@ -100,7 +101,8 @@ impl View {
                     return Ok(Some(position));
                 }
             }
-            // Events of the same millisecond may go on in the part before.
+            // Events of the same millisecond can be in the previous part only if they start this
+            // one.
             if first > 0 {
                 break;
             }

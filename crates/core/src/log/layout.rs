@@ -16,7 +16,7 @@ pub(crate) struct Layout {
     pub(crate) parts: Vec<Part>,
     pub(crate) heads: KeyIndex,
     pub(crate) ids: KeyIndex,
-    /// `None` until the store is known to have had any.
+    /// The declared indexes, or `None` until the store is known to have had any.
     pub(crate) declared: Option<Arc<DeclaredIndexes>>,
     pub(crate) tombstones: Arc<TombstoneSet>,
 }
@@ -42,7 +42,8 @@ impl Layout {
         both.all(|(own, other)| own.serial == other.serial)
     }
 
-    /// The watermark, from which on every event has a MAC. `None` if no segment is protected.
+    /// The protection watermark: every event at or after this position has a MAC. `None` if no
+    /// segment is protected.
     pub(crate) fn protected_from(&self) -> Option<u64> {
         self.segments.iter().filter_map(|segment| Some(segment.header.protected?.from)).min()
     }
@@ -58,8 +59,8 @@ impl Layout {
             | of(|header| header.is_salvaged, SALVAGED)
     }
 
-    /// Puts a segment that was written again, with its index, in the place of those that it replaces, and
-    /// returns the old parts.
+    /// Swaps in a rewritten segment and its index for the segments that it replaces. Returns the
+    /// old parts.
     pub(super) fn exchange(
         &mut self,
         index: &Arc<IndexFile>,
@@ -73,14 +74,15 @@ impl Layout {
         let start = self.parts.partition_point(|part| part.segment().header.number < first_number);
         let end = self.parts.partition_point(|part| part.segment().header.number <= number);
         let old = self.parts.splice(start..end, [Part::File(Arc::clone(index))]).collect();
-        // What was derived from the old records is checked again.
+        // This also causes anything derived from the old records to be checked again.
         let tombstones = Arc::make_mut(&mut self.tombstones);
         tombstones.move_frames(first_number..=number, tombstone_offsets);
         old
     }
 
-    /// Replaces the parts of a stretch by a file that covers all of them. A file that ends within a
-    /// part, as one of another process may, is left out: both would answer for the same events.
+    /// Replaces a range of parts with one file that covers them all. A file that ends in the middle
+    /// of a part, as one written by another process may, is ignored, because both would index the
+    /// same events.
     pub(super) fn cover(&mut self, file: &Arc<IndexFile>) {
         let inside = |part: &Part| is_inside(part, file);
         let Some(at) = self.parts.iter().position(inside) else {

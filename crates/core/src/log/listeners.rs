@@ -8,11 +8,11 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use super::awaited::Awaited;
 use crate::outcome::OutcomeSink;
 
-/// The part of a listener that the writer works for.
+/// The state that a following thread shares with the writer.
 #[derive(Debug, Default)]
 pub(crate) struct Listener {
     pub(crate) awaited: Awaited,
-    /// Notified once, by an empty delivery, of the next events that are published.
+    /// Receives one empty delivery when the next events are published.
     sink: Mutex<Option<Arc<dyn OutcomeSink>>>,
 }
 
@@ -33,8 +33,8 @@ impl Listener {
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     all: RwLock<Vec<Arc<Listener>>>,
-    /// Whether there ever were two at a time. One alone learns of events by the outcomes of its own
-    /// appends.
+    /// Whether two listeners ever existed at once. A single listener needs no notification, because
+    /// it learns of new events from the outcomes of its own appends.
     are_several: AtomicBool,
 }
 
@@ -58,7 +58,7 @@ impl Listeners {
         self.are_several.load(Ordering::SeqCst)
     }
 
-    /// Says that events were published.
+    /// Notifies the listeners that events were published.
     pub(crate) fn tell(&self) {
         if self.are_several() {
             self.all().iter().for_each(|listener| listener.tell());

@@ -1,4 +1,4 @@
-//! Events that were lost with damage. A repair has left stubs in their places.
+//! Reports events that were lost to damage, and that repair has replaced with stubs.
 
 use std::collections::BTreeSet;
 
@@ -10,25 +10,25 @@ use crate::positions::Positions;
 /// Lost events, without those that were deleted or had expired.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Their number.
+    /// The number of lost events.
     pub events: u64,
-    /// First and last position of each stretch of them.
+    /// The first and last position of each range of lost events.
     pub ranges: Vec<(u64, u64)>,
     /// Their entities, in order, as far as these are known.
     pub entities: BTreeSet<String>,
-    /// Number of those whose entity is unknown.
+    /// The number of lost events whose entity is unknown.
     pub unattributed: u64,
 }
 
 impl View {
-    /// The lost events that nobody has deleted.
+    /// The lost events that were not also deleted.
     pub(crate) fn lost(&self) -> Positions {
         let mut lost = self.tombstones.lost.clone();
         lost.remove(&self.tombstones.erased);
         lost
     }
 
-    /// Describes some lost events, or those of them that are known to be of an entity.
+    /// Summarises the lost events, or only those known to belong to `entity`.
     pub(crate) fn losses(&self, lost: &Positions, entity: Option<&str>) -> Result<Losses> {
         let mut losses = Losses::default();
         for position in lost.iter().take_while(|position| *position < self.end()) {

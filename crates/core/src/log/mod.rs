@@ -1,5 +1,12 @@
-//! The log as all parts of an open store share it: its segments, its indexes, and the end that
-//! readers see.
+//! The in-memory state of the log, which all threads of an open store share.
+//!
+//! Readers need a stable picture of the log while the writer appends and maintenance replaces
+//! files. So the segments, their indexes and the tombstones form an immutable `Layout`, which is
+//! replaced as a whole on every change. `Shared` holds the current layout and the watermark, below
+//! which events are visible. A read takes a `View` of both, and is unaffected by later appends.
+//!
+//! Each index in the layout is a `Part` that covers a range of positions: either a tail in memory
+//! or an index file. An event's local number is its position relative to the start of its part.
 
 mod appended;
 mod awaited;

@@ -1,4 +1,4 @@
-//! Reads the purge stubs of events that have no record any more.
+//! Reads the purge stubs that compaction leaves in place of the records it removes.
 
 use std::ops::Range;
 
@@ -18,7 +18,8 @@ use crate::index::Part;
 use crate::positions::Positions;
 use crate::segment::{Outline, Segment};
 
-/// Most events of [`perhaps_emptied`]. Each is looked up when entities are counted.
+/// The maximum number of events that [`perhaps_emptied`] returns. Each costs a lookup when entities
+/// are counted.
 const EMPTIED_MAX: u64 = 1 << 16;
 
 /// The hidden events that may have become the newest of their entities, because events from `end` on are lost.
@@ -39,15 +40,15 @@ pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
     let mut found = Vec::new();
     if part.removed_count().ids > 0 {
         for (first, offset) in part.blocks()? {
-            let places = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.places_with(hash));
-            let places = part.segment().with_purge_stubs(offset, places)?;
-            found.extend(places.into_iter().map(|place| first + place));
+            let indexes = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.places_with(hash));
+            let indexes = part.segment().with_purge_stubs(offset, indexes)?;
+            found.extend(indexes.into_iter().map(|index| first + index));
         }
     }
     Ok(found)
 }
 
-/// The link of an event of a part, or its beginning if nobody needs the rest.
+/// Returns the link of an event in a part. A purge stub may hold only its first bytes.
 pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
     match purge_stub_of(part, local)? {
         Some(purge_stub) => Ok(purge_stub.link),
@@ -55,11 +56,12 @@ pub(crate) fn link_of(part: &Part, local: u32) -> Result<Hash> {
     }
 }
 
-/// Hides the stubs of lost events, and the events that compactions have removed if the frames that hid them are
-/// lost. Only damage takes such frames, so the indexes of a whole log are read only if `is_suspect`, or if their
-/// counts show it.
+/// Hides the stubs of lost events, and any purged events whose tombstones are lost. Only damage
+/// destroys tombstones, so a part's index is read only if `is_suspect` is set, its segment was
+/// repaired, or it has more purged events than hidden ones.
 ///
-/// Returns the damage of protected segments that it meets, which could make lost events pass for deleted ones.
+/// Returns any damage found in protected segments, because it could make lost events look like
+/// deleted ones.
 pub(crate) fn hide_removed(
     layout: &Layout,
     tombstones: &mut TombstoneSet,
@@ -94,22 +96,23 @@ fn hide_removed_in(
         Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
     };
     let unexplained = part.removed()? - tombstones.hidden.locals(&range);
-    let places = part.places()?;
-    tombstones.emptied.add(&positions(&(&unexplained & &places)));
+    let retained = part.places()?;
+    tombstones.emptied.add(&positions(&(&unexplained & &retained)));
     if part.segment().header.is_salvaged {
         let stubs = stubs_in(part, damage)?;
-        if let Some(last) = (&stubs - &places).max() {
+        if let Some(last) = (&stubs - &retained).max() {
             let end = range.start + u64::from(last);
             tombstones.emptied.add(&perhaps_emptied(&tombstones.hidden, end));
         }
-        tombstones.emptied.add(&positions(&(&stubs & &places)));
+        tombstones.emptied.add(&positions(&(&stubs & &retained)));
         tombstones.add_stubs(&positions(&stubs));
     }
     tombstones.hidden.add(&positions(&unexplained));
     Ok(())
 }
 
-/// The events of a part that a repair has replaced by stubs, as far as these can be read.
+/// Returns the events of a part that repair has replaced with stubs. Unreadable stubs are added to
+/// `damage`.
 fn stubs_in(part: &Part, damage: &mut Vec<Damage>) -> Result<RoaringBitmap> {
     let mut stubs = RoaringBitmap::new();
     let mut unless_damaged = |read: Result<()>| match read {
@@ -157,7 +160,8 @@ impl View {
         })
     }
 
-    /// Like [`View::with_record_left`], for the record's outline. That never needs the bucket.
+    /// Like [`View::with_record_left`], but reads only the record's outline, which never fetches
+    /// from cold storage.
     pub(crate) fn with_outline<T: 'static>(
         &self,
         position: u64,
@@ -199,13 +203,14 @@ impl View {
         })
     }
 
-    /// The links of a range of events, hidden, purged and lost ones included, as [`View::link_at`] has them.
+    /// Returns what [`View::link_at`] would for each position in a range, including hidden, purged
+    /// and lost events.
     pub(crate) fn links(&self, positions: Range<u64>) -> Result<Vec<Hash>> {
         if positions.end > self.end() {
             let (position, head) = (positions.end - 1, self.end().checked_sub(1));
             return Err(Error::PositionAhead { position, head, condition: None });
         }
-        // The purged events that follow in the frame that was read last, the next one last.
+        // The remaining purged events of the last frame read, in reverse order.
         let mut purged: Vec<(u64, Hash)> = Vec::new();
         let link = |position| {
             if let Some((_, link)) = purged.pop_if(|(own, _)| *own == position) {
@@ -226,8 +231,8 @@ impl View {
         borrowing(|| positions.map(link).collect())
     }
 
-    /// The link of the event at a position. Of an event that a compaction has removed, only the beginning is
-    /// left if nobody needs the rest.
+    /// Returns the link of the event at a position. For a purged event, compaction keeps only the
+    /// first bytes unless the full link is still needed.
     pub(crate) fn link_at(&self, position: u64) -> Result<Hash> {
         borrowing(|| {
             let (part, local) = self.part_at(position)?;

@@ -1,5 +1,5 @@
-//! Segments that compaction has replaced. Events that were read before refer to strings in them, and
-//! follow links that the new files may lack.
+//! Keeps segments readable after compaction has replaced them. Events that were read earlier still
+//! refer to their strings, and to links that the new files may lack.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 use crate::index::Part;
 use crate::segment::MISSING;
 
-/// The segments that were replaced since some moment, with their indexes. They stay readable, and keep their
-/// disk space, until this is dropped.
+/// The segments replaced since this value was created, with their indexes. They stay readable, and
+/// occupy disk space, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Replaced {
     /// The oldest comes first.
@@ -44,7 +44,8 @@ impl Replaced {
         self.parts.lock().is_empty()
     }
 
-    /// The string with a number in the segment with a serial number. `None` if that is not kept.
+    /// Reads a string from the segment with this serial number. Returns `None` if that segment is
+    /// not kept.
     pub(crate) fn string(&self, serial: u32, reference: u32) -> Result<Option<String>> {
         let found =
             self.parts.lock().iter().map(Part::segment).find(|one| one.serial == serial).cloned();
@@ -81,7 +82,8 @@ impl Replaced {
     }
 }
 
-/// The writer of another process may remove a file before this one has opened it. That is no damage of the log.
+/// Turns a missing file into `None`. A writer in another process may remove a file before this
+/// process has opened it, which is not damage.
 fn unless_gone<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(Error::Corrupt { damage }) if damage.iter().all(|one| one.reason == MISSING) => {

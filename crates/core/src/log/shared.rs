@@ -32,12 +32,12 @@ pub(crate) trait Refresh: Send + Sync + std::fmt::Debug {
     fn refresh(&self, shared: &Shared) -> Result<()>;
 }
 
-/// What the caller who offloads segments has last reported.
+/// The last status reported by the task that moves segments to cold storage.
 #[derive(Debug, Clone)]
 pub struct Offloading {
-    /// The limit for the segments that are not cold.
+    /// The size limit for segments on the local disk.
     pub local_bytes: u64,
-    /// Why it cannot offload at the moment.
+    /// The error that currently prevents offloading, if any.
     pub problem: Option<Error>,
 }
 
@@ -55,20 +55,20 @@ pub(crate) struct Shared {
     watermark: AtomicU64,
     synced: AtomicU64,
     layout: RwLock<Arc<Layout>>,
-    /// Those who keep replaced segments readable.
+    /// The holders that keep replaced segments readable.
     replaced: Mutex<Vec<Weak<Replaced>>>,
     pub(crate) listeners: Listeners,
     damage: FoundDamage,
     poisoned: Mutex<Option<String>>,
-    /// The error of all writes, while `is_fenced`.
+    /// The error that all writes fail with while `is_fenced` is set.
     fence: Mutex<Option<Error>>,
     is_fenced: AtomicBool,
     closed: AtomicBool,
-    /// Held while a damaged index is built again, so that one thread at a time does it.
+    /// Held while a damaged index is rebuilt, so that only one thread does it.
     pub(crate) rebuilding: Mutex<()>,
-    /// Progress of that work.
+    /// The progress of that rebuild.
     pub(crate) rebuild: VisibleProgress,
-    /// Held while a compaction indexes a rewritten segment and takes it into use.
+    /// Held while compaction indexes a rewritten segment and swaps it in.
     pub(crate) exchanging: Mutex<()>,
     pub(crate) offloading: Mutex<Option<Offloading>>,
     /// Whether segments may be cold, or may become so.
@@ -119,7 +119,7 @@ impl Shared {
         self.options.integrity.as_ref()
     }
 
-    /// Whether damage makes every read fail that could miss an event because of it.
+    /// Whether a read must fail if damage could cause it to miss an event.
     pub(crate) fn fails_closed(&self) -> bool {
         self.integrity().is_some_and(|integrity| !integrity.is_lenient)
     }
@@ -150,8 +150,7 @@ impl Shared {
         }
     }
 
-    /// Hides events from readers, or shows them again, at the same moment at which all events below
-    /// `next` become visible.
+    /// Atomically publishes a new tombstone set and makes all events below `next` visible.
     pub(crate) fn publish_tombstones(&self, tombstones: Arc<TombstoneSet>, next: u64) {
         self.change_layout(|layout| {
             layout.tombstones = tombstones;
@@ -179,14 +178,14 @@ impl Shared {
         *current = Arc::new(next);
     }
 
-    /// Adds a new index file, which answers for its stretch from now on.
+    /// Adds a new index file to the layout, replacing the parts that it covers.
     pub(crate) fn adopt(&self, file: IndexFile) {
         let file = Arc::new(file);
         self.change_layout(|layout| layout.cover(&file));
     }
 
-    /// Uses a segment that was written again in the place of the old one. `tombstone_offsets` are the offsets of
-    /// its frames with a tombstone.
+    /// Swaps in a rewritten segment. `tombstone_offsets` are the offsets of its frames that have a
+    /// tombstone.
     pub(crate) fn exchange(&self, index: &Arc<IndexFile>, tombstone_offsets: &[u32]) {
         let list = self.replaced.lock();
         let holders: Vec<_> = list.iter().filter_map(Weak::upgrade).collect();
@@ -200,7 +199,7 @@ impl Shared {
         });
     }
 
-    /// Notes that segments may have taken later forms, up to `latest`.
+    /// Makes the segments check whether they were compressed or offloaded, up to the form `latest`.
     pub(crate) fn recheck_forms(&self, latest: SegmentForm) {
         self.has_cold.fetch_or(latest == SegmentForm::Cold, Ordering::Relaxed);
         if latest != SegmentForm::Plain {
@@ -218,8 +217,8 @@ impl Shared {
 
     /// The log as readers see it now.
     pub(crate) fn view(&self) -> View {
-        // Under one lock, because some events come together with the hiding of others. A layout
-        // covers everything that was published before it was taken.
+        // Read both under one lock, because a tombstone and its events must appear together. A
+        // layout covers everything that was published before it was taken.
         let layout = self.layout.read();
         let end = self.watermark();
         View::new(Arc::clone(&layout), end, self.is_damaged())
@@ -287,7 +286,7 @@ impl Shared {
         *fence = error;
     }
 
-    /// Fails while another writer has taken this one's place.
+    /// Fails if this writer is fenced because another one has taken over.
     pub(crate) fn check_fence(&self) -> Result<()> {
         if !self.is_fenced.load(Ordering::Relaxed) {
             return Ok(());
@@ -308,8 +307,8 @@ impl Shared {
         if self.closed.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
     }
 
-    /// Whether files may be changed. An event can outlive its store, and reading it may meet a
-    /// damaged index when the files belong to another opener already.
+    /// Whether this process may change the store's files. An event can outlive its store, so
+    /// reading it may hit a damaged index after somebody else has opened the directory.
     pub(crate) fn may_write(&self) -> bool {
         !self.options.read_only && self.check_open().is_ok()
     }

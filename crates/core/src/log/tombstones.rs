@@ -1,6 +1,7 @@
-//! The tombstone set: all events that the log's tombstones hide from readers at one moment.
+//! The tombstone set: everything that the log's tombstones hide from readers at one moment.
 //!
-//! Parts know the frames with such blocks, so that opening a store reads no others.
+//! The indexes list the frames that have a tombstone, so opening a store reads only those frames to
+//! build the set.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -25,27 +26,29 @@ pub(crate) type FrameAddress = (u64, u32);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TombstoneSet {
     pub(crate) hidden: Positions,
-    /// Events that are hidden for good though nobody has deleted them: by retention rules, or because they are lost.
+    /// Events that are permanently hidden without an explicit deletion, because they expired or
+    /// were lost.
     pub(crate) expired: Positions,
-    /// Those of them that were lost with damage.
+    /// The subset of `expired` that was lost to damage.
     pub(crate) lost: Positions,
     /// All events that a repair has replaced by stubs, also those that a rule had hidden before.
     pub(crate) stubs: Positions,
-    /// Those that rules have hidden, by the names of the rules.
+    /// The events that each retention rule has hidden, by the rule's name.
     expired_by: BTreeMap<String, Positions>,
-    /// Expired events that somebody has deleted too.
+    /// Expired events that were also deleted explicitly.
     pub(crate) erased: Positions,
-    /// Positions that were the newest of their entity when nothing was left of it to see. The entity
-    /// may have got new events since.
+    /// Positions that were their entity's newest when it had no visible event left. The entity may
+    /// have new events by now.
     pub(crate) emptied: Positions,
     redactions: Redactions,
-    /// Events whose tags were ever redacted. Indexes list them under these tags until a compaction, so their records decide.
+    /// Events whose tags were ever redacted. The indexes list them under those tags until
+    /// compaction, so a match must be confirmed against the record.
     pub(crate) untagged: Positions,
-    /// The frames with blocks, oldest first.
+    /// The frames that have a tombstone, oldest first.
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
     expiries: Vec<FrameAddress>,
-    /// Blocks whose frames are lost, by the addresses that replace theirs.
+    /// Tombstones restored from the deletion copy, under substitute frame addresses.
     restored: BTreeMap<FrameAddress, CopiedBlock>,
     pub(crate) anchors: Anchors,
 }
@@ -61,12 +64,13 @@ impl TombstoneSet {
         self.frames.is_empty() && self.hidden.is_empty()
     }
 
-    /// The frames with blocks, oldest first.
+    /// The frames that have a tombstone, oldest first.
     pub(crate) fn frames(&self) -> &[FrameAddress] {
         &self.frames
     }
 
-    /// Collects the blocks of a damaged log, and those of its copy whose frames are lost.
+    /// Merges the readable tombstones of a damaged log with those that survive only in the deletion
+    /// copy.
     pub(crate) fn merged(own: Vec<(FrameAddress, CopiedBlock)>, copied: Vec<CopiedBlock>) -> Self {
         let mut merged = Self::default();
         let mut copied = VecDeque::from(copied);
@@ -86,24 +90,25 @@ impl TombstoneSet {
         merged
     }
 
-    /// Adds a block whose frame is lost. No frame begins so soon after the one before.
+    /// Adds a tombstone whose frame is lost. Its substitute address is one byte after the previous
+    /// frame's, where no real frame can start.
     fn restore(&mut self, lost: CopiedBlock) {
         let (segment, offset) = self.frames.last().copied().unwrap_or_default();
         self.apply(&lost.block, (segment, offset + 1));
         self.restored.insert((segment, offset + 1), lost);
     }
 
-    /// The block that has this address because its frame is lost.
+    /// Returns the restored tombstone with this substitute address, if any.
     pub(super) fn restored(&self, address: FrameAddress) -> Option<&CopiedBlock> {
         self.restored.get(&address)
     }
 
-    /// The blocks whose frames are lost.
+    /// The tombstones that were restored from the deletion copy.
     pub(crate) fn restored_blocks(&self) -> impl Iterator<Item = &CopiedBlock> {
         self.restored.values()
     }
 
-    /// Adds what the next block says.
+    /// Applies the log's next tombstone.
     pub(crate) fn apply(&mut self, block: &Tombstone, frame: FrameAddress) {
         let positions = &block.positions;
         match (&block.removal, block.is_undone) {
@@ -141,7 +146,7 @@ impl TombstoneSet {
         self.frames.push(frame);
     }
 
-    /// Adds events that a repair has replaced by stubs. States miss them like those that a rule has hidden.
+    /// Adds events that repair has replaced with stubs. Folds treat them like expired events.
     pub(super) fn add_stubs(&mut self, stubs: &Positions) {
         let mut lost = stubs.clone();
         lost.remove(&self.expired);
@@ -163,7 +168,7 @@ impl TombstoneSet {
         self.expired_by.iter().map(|(rule, events)| (rule.as_str(), events))
     }
 
-    /// The frames in which somebody has hidden something or shown it again, without those of retention
+    /// The frames of explicit deletions, redactions and their undoing, without those of retention
     /// rules.
     pub(crate) fn decisions(&self) -> impl Iterator<Item = FrameAddress> {
         let is_expiry = |frame: &FrameAddress| self.expiries.binary_search(frame).is_ok();
@@ -187,8 +192,8 @@ impl TombstoneSet {
         of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY) | tags
     }
 
-    /// Notes where the frames with blocks are after their segments were written again, as the last of
-    /// them.
+    /// Updates the addresses of tombstone frames after a range of segments was rewritten into one,
+    /// which has the last segment's number.
     pub(crate) fn move_frames(&mut self, segments: RangeInclusive<u64>, offsets: &[u32]) {
         let own = self.frames.iter().copied().filter(|(number, _)| segments.contains(number));
         let moved: Vec<(FrameAddress, u32)> = own.zip(offsets.iter().copied()).collect();
@@ -199,7 +204,7 @@ impl TombstoneSet {
         }
     }
 
-    /// Those of some events of which something is removed in this way already.
+    /// Returns the subset of `events` to which this removal has already been applied.
     pub(crate) fn covered(&self, removal: &Removal, events: &Positions) -> Positions {
         let Removal::Redact(fields) = removal else { return events.common(&self.hidden) };
         let has_same = |at: &u64| self.redactions_of(*at).any(|list| list == fields);
@@ -212,21 +217,20 @@ impl TombstoneSet {
         self.redactions.of(position)
     }
 
-    /// Events that are hidden in part.
+    /// The events that have redacted fields.
     #[inline]
     pub(crate) fn redacted(&self) -> &Positions {
         self.redactions.events()
     }
 
-    /// The same, and what a further block says.
+    /// Returns a copy of the set with one more tombstone applied.
     pub(crate) fn with(&self, block: &Tombstone) -> Self {
         let mut next = self.clone();
         next.apply(block, FrameAddress::default());
         next
     }
 
-    /// Whether people have left as much of an event as with `other`. What only retention rules hide does not
-    /// count.
+    /// Whether an event is deleted or redacted in the same way in both sets. Expiry is ignored.
     pub(crate) fn leaves_the_same(&self, other: &Self, position: u64) -> bool {
         let is_whole = |one: &Self| one.redactions_of(position).any(<[Field]>::is_empty);
         let tags =
@@ -240,8 +244,8 @@ impl TombstoneSet {
         self.hidden.contains(position) && !self.is_expired(position)
     }
 
-    /// Reads the blocks of frames at `from` and after it. `None` if there are none. Blocks that are
-    /// damaged are added to `damage`, and hide nothing.
+    /// Returns the layout's set with the tombstones at or after `from` applied, or `None` if there
+    /// are none. Damaged tombstones are added to `damage` and hide nothing.
     pub(crate) fn catch_up(
         layout: &Layout,
         from: FrameAddress,
@@ -291,7 +295,7 @@ impl Layout {
     }
 }
 
-/// Reads the block of the frame at an offset, and the frame's header.
+/// Reads the header and the tombstone of the frame at an offset.
 pub(super) fn read_tombstone(
     segment: &Arc<Segment>,
     offset: u32,

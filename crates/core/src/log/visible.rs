@@ -1,5 +1,5 @@
-//! Decides which events of a view readers see. Hidden events keep their place: versions, links and
-//! the search for earlier events go on over them.
+//! Decides which events of a view are visible to readers. Hidden events keep their positions, and
+//! they still count for versions, hash chains and the search for earlier events.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn names_tags(filters: &[Filter]) -> bool {
 }
 
 impl View {
-    /// The same view with every event, hidden or not. What was redacted stays so.
+    /// Returns the view with its hidden events made visible. Redactions still apply.
     pub(crate) fn unveiled(&self) -> Self {
         let mut view = self.clone();
         if !self.tombstones.hidden.is_empty() {
@@ -36,7 +36,7 @@ impl View {
         view
     }
 
-    /// The same view without further events.
+    /// Returns the view with these positions hidden as well.
     pub(crate) fn without(&self, positions: &Positions) -> Self {
         let mut view = self.clone();
         Arc::make_mut(&mut view.tombstones).hidden.add(positions);
@@ -47,7 +47,7 @@ impl View {
         &self.tombstones
     }
 
-    /// Reads what the frame at an address hides or shows again, and the frame's recorded time.
+    /// Reads the recorded time and the tombstone of the frame at an address.
     pub(crate) fn tombstone_at(&self, address: FrameAddress) -> Result<(u64, Tombstone)> {
         if let Some(lost) = self.tombstones.restored(address) {
             return Ok((lost.recorded_us, lost.block.clone()));
@@ -56,7 +56,7 @@ impl View {
         Ok((header.recorded_us, block))
     }
 
-    /// The block of the frame at an address, as its copy has it.
+    /// Reads the tombstone at an address, in the form that the deletion copy stores.
     pub(crate) fn copied_block(&self, address: FrameAddress) -> Result<CopiedBlock> {
         if let Some(lost) = self.tombstones.restored(address) {
             return Ok(lost.clone());
@@ -76,7 +76,7 @@ impl View {
         read_tombstone(segment, offset)
     }
 
-    /// Hides from now on what a newer view hides. Returns whether that may differ.
+    /// Switches to a newer tombstone set. Returns whether it may differ from the current one.
     pub(crate) fn adopt_tombstones(&mut self, newer: &Arc<TombstoneSet>) -> bool {
         let differs = !Arc::ptr_eq(&self.tombstones, newer);
         if differs {
@@ -85,13 +85,13 @@ impl View {
         differs
     }
 
-    /// Whether readers do not see the event at a position.
+    /// Whether the event at a position is hidden from readers.
     #[inline]
     pub(crate) fn hides(&self, position: u64) -> bool {
         !self.tombstones.hidden.is_empty() && self.tombstones.hidden.contains(position)
     }
 
-    /// Whether readers see only a part of the event at a position.
+    /// Whether the event at a position has redacted fields.
     #[inline]
     pub(crate) fn redacts(&self, position: u64) -> bool {
         let redacted = self.tombstones.redacted();
@@ -111,8 +111,8 @@ impl View {
         self.tombstones.untagged.locals(&(base..base + u64::from(part.count())))
     }
 
-    /// The next events that readers see, from a position on. They see none between that position and
-    /// the first of these, and perhaps further ones after the last.
+    /// Returns the next range of visible positions at or after `from`. Everything between `from`
+    /// and its start is hidden. The position at its end is not necessarily hidden.
     pub(crate) fn next_visible(&self, from: u64) -> Range<u64> {
         let hidden = &self.tombstones.hidden;
         if hidden.is_empty() {
@@ -128,8 +128,8 @@ impl View {
         }
     }
 
-    /// The recorded time of the event at a position, in microseconds since 1970. Of an event without a
-    /// record it may be that of a later one.
+    /// Returns the recorded time of the event at a position, in microseconds since 1970. For a
+    /// purged event without a record, it may be the time of a later event.
     pub(crate) fn recorded_at(&self, position: u64) -> Result<u64> {
         borrowing(|| self.frame_at(position).map(|(_, _, header)| header.recorded_us))
     }
@@ -216,7 +216,7 @@ impl View {
         }
     }
 
-    /// Finds the newest event of an entity that readers see, from one of its events on backwards.
+    /// Finds an entity's newest visible event at or before `head`.
     pub(crate) fn newest_up_to(
         &self,
         entity: &str,
@@ -225,8 +225,8 @@ impl View {
         self.newest_wanted(entity, head, 0, |position| !self.hides(position))
     }
 
-    /// Finds the newest event of an entity, from one of its events on backwards down to a version, whose
-    /// position is wanted.
+    /// Searches an entity's events backwards from `head` to `first_version`, and returns the first
+    /// whose position satisfies `is_wanted`.
     pub(crate) fn newest_wanted(
         &self,
         entity: &str,

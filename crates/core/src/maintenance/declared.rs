@@ -15,8 +15,8 @@ use crate::log::{Layout, Shared};
 use crate::progress::Unobserved;
 use crate::segment::Segment;
 
-/// Builds the value files of a new part before it is used, so that no query has to scan it. What fails is left
-/// to [`build_missing`].
+/// Builds the value files of a new part before it is used, so that no query has to scan it. After a
+/// failure, [`build_missing`] tries again.
 pub(crate) fn add_value_files(
     shared: &Shared,
     part: &IndexFile,
@@ -37,7 +37,7 @@ pub(super) fn build_missing(shared: &Shared, pace: Pace<'_>) -> Result<()> {
         let Some(indexes) = layout.declared.clone() else { return Ok(()) };
         let lacking = files_of(&layout).find(|part| part.base() >= from && !indexes.covers(part));
         let Some(part) = lacking.cloned() else { break };
-        // It would keep the files that a compaction replaces meanwhile.
+        // Holding the layout would keep files alive that compaction replaces meanwhile.
         drop(layout);
         let is_current = || {
             let layout = shared.layout();
@@ -65,7 +65,8 @@ pub(super) fn build_missing(shared: &Shared, pace: Pace<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Runs work that may wait for the bucket. Appends depend on this thread, so it keeps calling `pace` meanwhile.
+/// Runs work that may block on the bucket in a separate thread. Appends depend on the maintenance
+/// thread, so it keeps calling `pace` meanwhile.
 fn on_another_thread(
     work: impl FnOnce(Pace<'_>) -> Result<()> + Send,
     pace: Pace<'_>,
@@ -93,7 +94,7 @@ fn files_of(layout: &Layout) -> impl Iterator<Item = &Arc<IndexFile>> {
 }
 
 fn remove_unused(shared: &Shared) {
-    // The files of a rewritten segment are there before the segment is in use.
+    // A rewritten segment's files exist before it is in the layout, and would look unused.
     let Some(_no_compaction) = shared.exchanging.try_lock() else { return };
     let layout = shared.layout();
     let Some(indexes) = &layout.declared else { return };
@@ -111,11 +112,11 @@ fn remove_unused(shared: &Shared) {
     }
 }
 
-/// Removes the value files of all segments that the log no longer has, as a crash or an earlier release leaves
-/// them. Returns the number of those that stay.
+/// Removes the value files of segments that are no longer in the log, which a crash or an older
+/// release may leave. Returns the number of files that remain.
 pub(super) fn remove_orphaned(shared: &Shared) -> u64 {
     let directory = shared.runs_directory();
-    // Listed first, so that the layout has the segment of every new file.
+    // List the files first, so that the layout read afterwards has the segment of every new file.
     let names = shared.fs.list(&directory).unwrap_or_default();
     let own: HashSet<_> = shared.layout().segments.iter().map(|one| value_files_of(one)).collect();
     let is_orphaned = |name: &&String| {
@@ -129,7 +130,7 @@ pub(super) fn remove_orphaned(shared: &Shared) -> u64 {
     names.iter().filter(is_orphaned).filter(stays).count() as u64
 }
 
-/// Removes the value files of a segment that was replaced, because they have the hashes of purged values.
+/// Removes the value files of a replaced segment, because they contain hashes of purged values.
 pub(crate) fn remove_value_files(shared: &Shared, segment: &Segment) {
     remove_runs_with_prefix(shared, &value_files_of(segment));
 }

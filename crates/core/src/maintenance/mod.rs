@@ -1,6 +1,9 @@
-//! Maintenance of the derived files of an open store: runs for tails, one index for each sealed segment,
-//! and the key index over all of them. The layout shows what is missing, so work that was skipped, failed
-//! or lost is done the next time.
+//! Maintains the files that are derived from the log.
+//!
+//! New events are indexed in memory, in a tail. To bound memory and the time needed to open the
+//! store, a full tail is written to disk as a run. The runs of a sealed segment are merged into one
+//! index, and the key index covers them all. The layout shows which files are missing, so work that
+//! was skipped, failed or lost is simply done in the next pass.
 
 mod declared;
 mod rebuild;
@@ -26,10 +29,10 @@ use crate::positions::Positions;
 use crate::progress::Unobserved;
 use crate::segment::{HEADER_PAGE, Segment, parse_file_name};
 
-/// Endings of unfinished files.
+/// The suffixes of temporary files.
 const UNFINISHED: [&str; 2] = [".tmp", ".sort"];
 
-/// Writes a finished tail as a run, which answers from then on.
+/// Writes a finished tail as a run, which replaces it in the layout.
 pub(crate) fn write_run(shared: &Shared, tail: &Tail) -> Result<()> {
     if let Some(run) = make_run(shared, tail)? {
         add_value_files(shared, &run, &[], &mut || Ok(()));
@@ -116,8 +119,7 @@ fn merge_segment(shared: &Shared, segment: &Arc<Segment>, pace: Pace<'_>) -> Res
         match part {
             Part::File(file) => files.push(Arc::clone(file)),
             Part::Tail(tail) if tail.count() == 0 && tail.tombstone_offsets().is_empty() => {}
-            // The tail is not written yet or has lost events, so there can be no index of the
-            // whole.
+            // The tail is unwritten or has lost events, so the whole segment cannot be indexed.
             Part::Tail(_) => return Ok(()),
         }
     }
@@ -132,8 +134,8 @@ fn merge_segment(shared: &Shared, segment: &Arc<Segment>, pace: Pace<'_>) -> Res
     Ok(())
 }
 
-/// Merges runs of the active segment where several have a similar size. Streams and queries then
-/// ask fewer parts, and repeated names take less space.
+/// Merges similarly sized runs of the active segment. Reads then search fewer parts, and repeated
+/// names take less space.
 pub(crate) fn merge_runs(shared: &Shared, pace: Pace<'_>) -> Result<()> {
     while let Some(runs) = runs_due(&shared.layout()) {
         let Some(path) = runs.first().map(|run| run.path().to_owned()) else { return Ok(()) };
@@ -162,8 +164,8 @@ fn runs_due(layout: &Layout) -> Option<Vec<Arc<IndexFile>>> {
     Some(runs.split_off(first))
 }
 
-/// Merges consecutive indexes into one, which answers from then on. Returns false if nothing was
-/// merged, because they are not consecutive, or because one was damaged and was built again.
+/// Merges consecutive indexes into one, which replaces them in the layout. Returns false if nothing
+/// was merged, because they are not consecutive or one was damaged and had to be rebuilt.
 fn merge_files(
     shared: &Shared,
     path: &Path,
@@ -207,7 +209,7 @@ fn is_repeated(file: &IndexFile, layout: &Layout) -> bool {
     })
 }
 
-/// Removes the runs of a segment, which has its index.
+/// Removes a segment's runs, once its index has replaced them.
 fn remove_runs(shared: &Shared, number: u64) {
     remove_runs_with_prefix(shared, &format!("{number:010}-"));
 }
@@ -221,7 +223,7 @@ fn remove_runs_with_prefix(shared: &Shared, prefix: &str) {
     }
 }
 
-/// Makes key index files for the index files that none covers.
+/// Creates key index files for the index files that are not covered yet.
 pub(crate) fn extend_key_index(shared: &Shared, pace: Pace<'_>) -> Result<()> {
     for family in Family::ALL {
         let mut done = 0;
@@ -261,8 +263,8 @@ pub(crate) fn merge_key_index(shared: &Shared, pace: Pace<'_>) -> Result<()> {
     Family::ALL.into_iter().try_for_each(|family| merge_from(shared, family, 0, pace))
 }
 
-/// Merges the files from a position on. Merging the largest takes long, so newer ones are merged in
-/// between, and a lookup never has many files to ask.
+/// Merges the key index files at or after a position. Merging the largest files is slow, so newer
+/// ones are merged during its pauses. That keeps the number of files per lookup small.
 fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Result<()> {
     while let Some(files) = shared.layout().key_index(family).due(from) {
         let end = files.last().map_or(from, |file| file.positions().end);
@@ -273,7 +275,7 @@ fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Res
         let (runs, owner) = (shared.runs_directory(), &shared.owner);
         match keys::merge(&*shared.fs, &runs, owner, family, &files, &mut between) {
             Ok(Some(file)) => adopt(shared, family, file),
-            // A damaged file is no longer used, and a new one is made for its stretch.
+            // A damaged file is excluded from use, and its range is indexed again later.
             Ok(None) | Err(Error::StaleIndex { .. }) => break,
             Err(error) => return Err(error),
         }
@@ -281,8 +283,8 @@ fn merge_from(shared: &Shared, family: Family, from: u64, pace: Pace<'_>) -> Res
     Ok(())
 }
 
-/// Renews the files of the key index that cover some of these events, because their segments were written
-/// again: frames have moved, and purged events may have lost their links.
+/// Rewrites the key index files that cover any of these positions. This is necessary after their
+/// segments were rewritten, because frames have moved and purged events may have lost their links.
 pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<()> {
     let (view, owner) = (shared.view(), &shared.owner);
     let link_of = |position| {
@@ -297,7 +299,7 @@ pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<
             let coverage = coverage_of(&view, file.positions())?;
             match keys::renew(&*shared.fs, owner, family, file, &coverage, link_of) {
                 Ok(Some(file)) => adopt(shared, family, file),
-                // Parts answer until the file is made from them.
+                // Lookups fall back to the parts until the file is rebuilt from them.
                 Ok(None) | Err(Error::StaleIndex { .. }) => file.give_up(),
                 Err(error) => return Err(error),
             }
@@ -329,8 +331,7 @@ fn adopt(shared: &Shared, family: Family, file: KeyFile) {
     }
 }
 
-/// Loads the files of the key index that belong to the log. Where several cover a stretch, the
-/// longest is used.
+/// Loads the key index files that belong to this log. Where files overlap, the longest is used.
 pub(crate) fn load_key_index(shared: &Shared, names: &[String]) {
     let runs = shared.runs_directory();
     for family in Family::ALL {
@@ -357,9 +358,8 @@ pub(crate) fn load_key_index(shared: &Shared, names: &[String]) {
     }
 }
 
-/// Opens a file of the key index, if it belongs to the log. A file that the catalog lists is opened
-/// when it is first touched. Beside another process that writes, and so replaces files, every file
-/// is opened at once.
+/// Opens a key index file if it belongs to this log. Files in the catalog are opened on first use.
+/// A read-only store opens them immediately, because a writer in another process may replace them.
 fn load_key_file(
     shared: &Shared,
     path: &Path,
@@ -393,7 +393,7 @@ fn is_of_this_log(shared: &Shared, coverage: &Coverage) -> bool {
         return false;
     };
     (4..=segment.end()).contains(&coverage.end)
-        // Making the file again needs no bucket, so opening does not wait for one.
+        // The file can be rebuilt without the bucket, so opening does not wait for a fetch.
         && without_fetching(|| segment.has_frame_end(coverage.end, coverage.last_frame_crc)).unwrap_or(false)
 }
 
@@ -409,7 +409,8 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
     let in_use: HashSet<&OsStr> =
         parts.chain(files.map(|file| file.path())).filter_map(Path::file_name).collect();
     for name in runs {
-        // An index that does not fit a damaged log may be all that knows what is lost.
+        // In a damaged log, an index that no longer matches may be the only record of what was
+        // lost.
         let indexes: &[&str] = if shared.is_damaged() { &[] } else { &[".run", ".heads", ".ids"] };
         let ours = UNFINISHED.iter().chain(indexes);
         if ours.into_iter().any(|ending| name.ends_with(ending))
@@ -429,8 +430,8 @@ pub(crate) fn remove_unused_files(shared: &Shared, runs: &[String], segments: &[
     shared.fs.finish_removals();
 }
 
-/// Removes the segments and indexes that compactions have replaced, and could not remove. Returns the
-/// number of those that stay.
+/// Removes replaced segments and indexes that earlier compactions left behind. Returns the number
+/// of files that remain.
 pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
     let (layout, directory) = (shared.layout(), shared.segments_directory());
     let names = shared.fs.list(&directory).at(&directory)?;
@@ -441,7 +442,8 @@ pub(crate) fn remove_replaced(shared: &Shared) -> Result<u64> {
     Ok(old.filter(stays).count() as u64 + declared::remove_orphaned(shared))
 }
 
-/// Like [`with_view`], in a store that is open, with all that the writer of another process has published.
+/// Like [`with_view`], but first checks that the store is open and catches up with a writer in
+/// another process.
 pub(crate) fn with_present_view<T: 'static>(
     shared: &Shared,
     step: impl FnMut(&View) -> Result<T>,
@@ -453,14 +455,14 @@ pub(crate) fn with_present_view<T: 'static>(
     with_view(shared, step)
 }
 
-/// Whether a name is that of a segment, or of its index, that was written again. A compaction leaves such
-/// a file if it is interrupted.
+/// Whether a file name belongs to an old version of a rewritten segment or its index. An
+/// interrupted compaction leaves such files.
 fn is_replaced(name: &str, layout: &Layout) -> bool {
     replacement_of(name, layout).is_some()
 }
 
-/// Whether a name is that of a replaced segment that may have events for which the log has stubs. Somebody
-/// may have found the file after the repair, and copied it back.
+/// Whether a file name belongs to a replaced segment that may contain events for which the log has
+/// only stubs. Somebody may have found the file after a repair and copied it back.
 pub(crate) fn may_have_lost_events(name: &str, layout: &Layout) -> bool {
     parse_file_name(name).is_some()
         && replacement_of(name, layout).is_some_and(|new| new.header.is_salvaged)
@@ -474,15 +476,16 @@ fn replacement_of<'a>(name: &str, layout: &'a Layout) -> Option<&'a Arc<Segment>
     own.filter(|own| own.path.file_name() != path.file_name())
 }
 
-/// Whether a name is that of a compressed or cold file beside a whole earlier form, as a crash or `zstd -d` leaves it.
+/// Whether a file name belongs to a compressed or cold file whose earlier form also exists and is
+/// complete. A crash or `zstd -d` leaves both.
 fn is_second_form(name: &str, layout: &Layout) -> bool {
     let Some((plain, form)) = SegmentForm::of_name(name) else { return false };
     let own = layout.segments.iter().find(|segment| segment.path.ends_with(plain));
     own.is_some_and(|own| own.end_of_seal().is_ok() && own.known_form() < form)
 }
 
-/// Whether a file beside the log is an unfinished one of ours. Copying tools leave files with
-/// similar names there, which may be the only copy.
+/// Whether a file in the segments directory is one of the store's own temporary files. Copying
+/// tools leave similarly named files there, which may be the only copy of their data.
 fn is_own_unfinished(name: &str) -> bool {
     let is_own = |rest: &str| {
         rest == crate::format::published::NAME

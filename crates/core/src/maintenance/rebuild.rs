@@ -1,4 +1,4 @@
-//! Builds damaged indexes again from the log, while reads go on.
+//! Rebuilds damaged indexes from the log, without blocking other reads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::log::{Shared, View, run_name};
 use crate::progress::{Progress, Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 
-/// Begins the names of the runs of a rewritten segment. They must differ from those of the old file, which the
-/// maintenance thread may still be removing, and a read may be building again.
+/// The file name prefix for the runs of a rewritten segment. It keeps them apart from the old
+/// segment's runs, which the maintenance thread may still be removing or a read may be rebuilding.
 const REWRITTEN: &str = "rewritten-";
 
-/// Builds a damaged index file of `view` again from the log, as one or more runs. The file is
-/// removed, and the new parts answer in views from now on.
+/// Rebuilds a damaged index file of `view` from the log, as one or more runs. The file is removed,
+/// and later views use the new parts.
 pub(crate) fn rebuild(
     shared: &Shared,
     view: &View,
@@ -37,7 +37,8 @@ pub(crate) fn rebuild(
     }
     let extent = file.extent();
     if shared.fails_closed() {
-        // Each read would scan the stretch again, only to find the same.
+        // Fail early on known damage. Otherwise every read would scan the range only to find it
+        // again.
         let mut damage = shared.damage();
         damage.retain(|one| {
             one.segment == file.segment().header.number
@@ -47,7 +48,8 @@ pub(crate) fn rebuild(
             return Err(Error::Corrupt { damage });
         }
     }
-    // Without the index of a cold segment, the store could not open while the bucket is down.
+    // Keep a cold segment's index until its replacement exists. Without one, the store could not
+    // open while the bucket is down.
     let is_removed_last = file.is_of_whole_segment() && file.segment().is_cold()?;
     if shared.may_write() && !is_removed_last {
         let _ = shared.fs.remove(path);
@@ -73,7 +75,7 @@ pub(crate) fn rebuild(
     let (end, next) = (rebuilt.scanned.end, rebuilt.scanned.next_position);
     let lost = file.summary().next_position().saturating_sub(next);
     if end < extent.end && is_plausible(file.segment(), lost, extent.end - extent.start) {
-        // Opening relied on the catalog for this segment, but less of it is there.
+        // Opening trusted the catalog for this segment, but the file ends earlier than it says.
         let reason = rebuilt.scanned.stop.unwrap_or("the file is shorter than what was written");
         let mut cut = file.segment().damage(end, extent.end - end, reason);
         cut.positions = (lost > 0).then(|| (next, next + lost - 1));
@@ -82,7 +84,7 @@ pub(crate) fn rebuild(
     }
     shared.report(&damage);
     if shared.fails_closed() && !damage.is_empty() {
-        // An index without the damaged events would answer with older ones.
+        // An index that omits the damaged events would return older ones as the newest.
         return Err(Error::Corrupt { damage });
     }
     rebuilt.tail.finish(file.totals());
@@ -97,7 +99,7 @@ pub(crate) fn rebuild(
     Ok(())
 }
 
-/// Makes the index of a segment that was written again and is not in use yet.
+/// Builds the index of a rewritten segment that is not in use yet.
 pub(crate) fn index_rewritten(
     shared: &Shared,
     segment: &Arc<Segment>,
@@ -174,7 +176,8 @@ pub(crate) fn part_from(shared: &Shared, tail: Arc<Tail>) -> Part {
     Part::Tail(tail)
 }
 
-/// Runs a reading step. If it meets a damaged index, builds that again and repeats the step.
+/// Runs a read on the current view. If it hits a damaged index or a replaced file, the index is
+/// rebuilt or the view refreshed, and the read is retried.
 pub(crate) fn with_view<T: 'static>(
     shared: &Shared,
     mut step: impl FnMut(&View) -> Result<T>,

@@ -1,5 +1,5 @@
-//! Segments that the writer of another process has written again. A reader takes them into use when it
-//! learns of them, or when it misses an old file.
+//! Lets a read-only store follow compactions by a writer in another process. It switches to a
+//! rewritten segment when it is notified of it, or when it finds the old file missing.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::log::{Layout, Shared, View};
 use crate::positions::Positions;
 use crate::segment::{HEADER_PAGE, Segment, file_name};
 
-/// Uses the segments that the manifest lists in another generation, or that replace several. Returns
-/// whether there are any.
+/// Switches to the rewritten or merged segments that the manifest lists. Returns whether there were
+/// any.
 pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
     let _one_at_a_time = shared.rebuilding.lock();
     let (mut found, mut generation) = (false, None);
@@ -35,7 +35,7 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
                 index.map_or(Ok(()), |index| take(shared, &layout, &index))?;
             }
         }
-        // Otherwise files were written once more meanwhile.
+        // Otherwise files were rewritten again meanwhile, so reread the manifest.
         if is_whole {
             break;
         }
@@ -43,8 +43,8 @@ pub(crate) fn take_rewritten(shared: &Shared) -> Result<bool> {
     Ok(found)
 }
 
-/// Uses all segments that were written again. One may replace the segment that is being read, so the log is
-/// read on first.
+/// Switches to all rewritten segments. One may replace the segment that is being read, so this
+/// first catches up with the log.
 pub(crate) fn catch_up(shared: &Shared) -> Result<bool> {
     if let Some(tailer) = shared.tailer.get() {
         tailer.refresh(shared)?;
@@ -52,8 +52,8 @@ pub(crate) fn catch_up(shared: &Shared) -> Result<bool> {
     take_rewritten(shared)
 }
 
-/// Uses a segment that replaces the one that is being read, which ends before it. `None` if it was written
-/// once more meanwhile.
+/// Switches to a merged segment that replaces the one being read and extends beyond it. Returns
+/// `None` if it was rewritten again meanwhile.
 pub(crate) fn take_joined(shared: &Shared, listed: (u64, u64)) -> Result<Option<Arc<IndexFile>>> {
     let _one_at_a_time = shared.rebuilding.lock();
     let layout = shared.layout();
@@ -62,11 +62,12 @@ pub(crate) fn take_joined(shared: &Shared, listed: (u64, u64)) -> Result<Option<
     Ok(Some(index))
 }
 
-/// Puts a segment in the place of those that it replaces.
+/// Swaps a segment in for those that it replaces.
 fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> {
     let header = &index.segment().header;
     for old in layout.segments.iter().filter(|old| header.stands_for(old.header.number)) {
-        // The old file may be gone already. Then events that were read before lack the names in it.
+        // If the old file is already gone, events that were read earlier can no longer resolve
+        // their names from it.
         let _ = old.keep_open();
     }
     for old in &layout.parts {
@@ -88,7 +89,7 @@ fn take(shared: &Shared, layout: &Layout, index: &Arc<IndexFile>) -> Result<()> 
     Ok(())
 }
 
-/// Opens a listed segment that was written again, with its index.
+/// Opens a rewritten segment from the manifest, with its index.
 fn open_rewritten(
     shared: &Shared,
     layout: &Layout,
@@ -96,7 +97,7 @@ fn open_rewritten(
 ) -> Result<Option<Arc<IndexFile>>> {
     let path = shared.segments_directory().join(file_name(number, generation));
     let opened = match shared.open_segment(&path, OpenMode::Read) {
-        // The segment was written once more meanwhile.
+        // The segment was rewritten again meanwhile.
         Err(Error::Io { errno, .. }) if errno == "ENOENT" => return Ok(None),
         opened => opened?,
     };
@@ -117,8 +118,8 @@ fn open_rewritten(
     Ok(Some(Arc::new(index)))
 }
 
-/// Whether a read of a view failed only because a file was replaced meanwhile, so that it can be done
-/// again with a new view.
+/// Whether a read failed only because a file was replaced meanwhile, so that it can be retried with
+/// a new view.
 pub(crate) fn was_replaced(shared: &Shared, view: &View, error: &Error) -> Result<bool> {
     // The object of a cold segment is deleted after its compaction, while a read may still use it.
     let lacks_object = matches!(error, Error::Bucket { fault: BucketFault::Missing, .. });

@@ -1,6 +1,7 @@
-//! The maintenance thread, which works beside the writer. It prepares the next segment's file and writes
-//! the derived files. Jobs that the writer may have to wait for (a spare, a run) are done at once, even in
-//! the middle of a merge, so that appends go on. The writer waits only when maintenance falls far behind.
+//! The maintenance thread prepares the next segment's file and writes the derived files, so that
+//! the writer does not have to. Jobs that could block the writer (a spare or a run) are done
+//! immediately, even in the middle of a merge. The writer waits only if maintenance falls far
+//! behind.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -25,17 +26,19 @@ use crate::log::{Durable, Reached, Shared};
 use crate::positions::Positions;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, is_spare};
 
-/// Jobs that may wait before the writer has to.
+/// The writer blocks while more than this many jobs are pending.
 const BACKLOG_MAX: usize = 4;
-/// Sealed segments that may wait for their index before the writer has to wait.
+/// The writer blocks while more than this many sealed segments have no index.
 const UNMERGED_MAX: usize = 4;
-/// Times that a compaction has the indexes of sealed segments made. A damaged run is made again first.
+/// How often compaction requests the indexes of sealed segments. The first attempt may only rebuild
+/// a damaged run.
 const INDEX_TRIES: usize = 2;
-/// Unwritten tails that are allowed when a new segment begins. With more, the append fails.
+/// If runs cannot be written and more than this many tails are in memory, an append that needs a
+/// new segment fails.
 const UNWRITTEN_MAX: usize = 8;
 
-/// A file for the next segment. It is allocated and listed in the manifest, and its header is not
-/// yet written, or torn.
+/// A preallocated file for the next segment. It is listed in the manifest, but its header is
+/// unwritten or torn.
 #[derive(Debug, Clone)]
 pub(crate) struct Spare {
     pub(crate) file: Arc<dyn File>,
@@ -53,9 +56,9 @@ pub(crate) enum Job {
     Run { tail: Arc<Tail>, totals: FrameTotals, end: Reached },
     /// Make the index of a sealed segment, and free the unused space of its file.
     Seal { segment: Arc<Segment>, totals: FrameTotals },
-    /// Nothing but the maintenance pass that follows every job. It tries again what has failed.
+    /// Only trigger the maintenance pass that follows every job, which retries failed work.
     Maintenance,
-    /// Renew the files of the key index that cover some of these events.
+    /// Rewrite the key index files that cover any of these positions.
     Renew { positions: Positions, done: Sender<Result<()>> },
 }
 
@@ -69,8 +72,9 @@ struct MaintenanceWork {
     taken_up_to: u64,
     /// Jobs that are queued or under way.
     backlog: usize,
-    /// A maintenance pass has run since the last job. The first one runs when the thread starts.
-    is_rested: bool,
+    /// Whether a maintenance pass has run since the last job. The first pass runs when the thread
+    /// starts.
+    is_idle: bool,
     /// Sealed segments whose runs were not yet merged into one index.
     unmerged: usize,
     /// Error of the last tail that could not be written.
@@ -90,9 +94,10 @@ pub(crate) struct MaintenanceThread {
     manifest_generation: AtomicU64,
     state: Mutex<MaintenanceWork>,
     changed: Condvar,
-    /// The store closes. Work that can wait for the next opening is skipped.
+    /// Set when the store is closing. Work that can wait until the next open is skipped.
     closing: AtomicBool,
-    /// A value file went missing, perhaps of a part that the present pass has left behind.
+    /// Set when a value file has gone missing. The current pass may already be past its part, so
+    /// another pass is needed.
     is_woken: AtomicBool,
     jobs: Mutex<Option<Sender<Job>>>,
     /// The other end of `jobs`, which the thread locks.
@@ -153,13 +158,13 @@ impl MaintenanceThread {
         if let Some(jobs) = &*self.jobs.lock() {
             let mut state = self.state.lock();
             state.backlog += 1;
-            state.is_rested = false;
+            state.is_idle = false;
             drop(state);
             let _ = jobs.send(job);
         }
     }
 
-    /// Waits until maintenance is not far behind. This bounds the memory for tails that it has not written.
+    /// Blocks while maintenance is far behind. This bounds the memory used by unwritten tails.
     pub(crate) fn wait_for_backlog(&self) {
         let mut state = self.state.lock();
         while state.backlog > BACKLOG_MAX || state.unmerged > UNMERGED_MAX {
@@ -181,9 +186,8 @@ impl MaintenanceThread {
         }
     }
 
-    /// Returns the file of a segment with at least `size` bytes: the prepared one, or a new one. A
-    /// file that could not be synced is never returned again, because it is unknown what the
-    /// disk has of it.
+    /// Returns a segment file of at least `size` bytes, creating it if none was prepared. A file
+    /// that failed to sync is never returned again, because its state on disk is unknown.
     pub(crate) fn take_spare(&self, number: u64, size: u64) -> Result<Spare> {
         let mut state = self.state.lock();
         while state.preparing {
@@ -208,9 +212,9 @@ impl MaintenanceThread {
         Ok(Spare { size, ..spare })
     }
 
-    /// Makes the file of a segment and lists it in the manifest. A file of an earlier attempt is
-    /// replaced and never removed, because a power cut must not leave a sealed segment without the
-    /// file after it.
+    /// Creates a segment's file and lists it in the manifest. A file from an earlier attempt is
+    /// replaced atomically and never removed first, because a power cut must not leave a sealed
+    /// segment without a successor.
     fn make_spare(&self, number: u64, size: u64) -> Result<Spare> {
         let (fs, path) = (&self.shared.fs, self.shared.segment_path(number));
         if fs.kind(&path).at(&path)?.is_some() && !is_spare(&**fs, &path)? {
@@ -222,7 +226,8 @@ impl MaintenanceThread {
             .and_then(|file| {
                 file.allocate(size)?;
                 if ALLOCATES_HOLES {
-                    // Its header is written after the segment before is sealed, when that must not fail.
+                    // The header is written after the previous segment is sealed, and must not fail
+                    // then for lack of space.
                     file.reserve(0..HEADER_PAGE)?;
                 }
                 file.sync()
@@ -260,8 +265,8 @@ impl MaintenanceThread {
         Ok(())
     }
 
-    /// Lists a segment that was written again in the manifest, durably. From then on the files of those that
-    /// it replaces count no more.
+    /// Durably lists a rewritten segment in the manifest. From then on, the files that it replaces
+    /// are no longer part of the log.
     pub(crate) fn list_rewritten(&self, new: &SegmentHeader) -> Result<()> {
         let mut manifest = self.manifest.lock();
         let mut next = manifest.clone();
@@ -274,8 +279,8 @@ impl MaintenanceThread {
         if let Err(error) = next.write(fs, directory) {
             let there = Manifest::read(fs, directory);
             if !matches!(there, Ok(Some(there)) if there == *manifest) {
-                // The manifest may list the new file after a crash. That one lacks events which may be
-                // shown again until then.
+                // After a crash, the manifest may list the new file, which lacks the purged events.
+                // Stop writing, so that their deletion cannot be undone meanwhile.
                 self.shared.poison(&error.to_string());
             }
             return Err(error);
@@ -295,7 +300,7 @@ impl MaintenanceThread {
         Ok(())
     }
 
-    /// Renews the files of the key index that cover some of these events, which were written again.
+    /// Rewrites the key index files that cover any of these positions, and waits for the result.
     pub(crate) fn renew_key_index(&self, positions: Positions) -> Result<()> {
         let (done, renewed) = mpsc::channel();
         self.queue_job(Job::Renew { positions, done });
@@ -312,7 +317,7 @@ impl MaintenanceThread {
             }
             self.queue_job(Job::Maintenance);
             let mut state = self.state.lock();
-            while !state.is_rested && !is_done() {
+            while !state.is_idle && !is_done() {
                 self.changed.wait(&mut state);
             }
         }
@@ -323,12 +328,13 @@ impl MaintenanceThread {
         state.run_error.clone().or_else(|| state.merge_error.clone()).map_or(Ok(()), Err)
     }
 
-    /// Lets the files that declared indexes lack be built. Fails once with the error of the last try.
+    /// Resumes building the missing files of declared indexes. If the last attempt failed, this
+    /// returns its error once.
     pub(crate) fn resume_index_build(&self) -> Result<()> {
         let mut state = self.state.lock();
-        let (failed, is_rested) = (state.build_error.take(), state.is_rested);
+        let (failed, is_idle) = (state.build_error.take(), state.is_idle);
         drop(state);
-        if is_rested {
+        if is_idle {
             self.wake();
         }
         failed.map_or(Ok(()), Err)
@@ -344,7 +350,7 @@ impl MaintenanceThread {
         self.note(|manifest| manifest.incompatible &= !NEXT_STATE)
     }
 
-    /// Notes features in the manifest, so that versions which do not know them refuse the store.
+    /// Records features in the manifest, so that releases which lack them refuse to open the store.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
         self.note(|manifest| manifest.incompatible |= features)
     }
@@ -371,8 +377,8 @@ impl MaintenanceThread {
         Ok(())
     }
 
-    /// Fails while too many tails are unwritten, because they stay in memory. The log itself has
-    /// not failed.
+    /// Fails if runs cannot be written and too many tails have piled up in memory. The store is not
+    /// poisoned.
     pub(crate) fn check_unwritten_tails(&self) -> Result<()> {
         let failed = self.state.lock().run_error.clone();
         match failed.filter(|_| unwritten(&self.shared.layout()).len() > UNWRITTEN_MAX) {
@@ -387,31 +393,31 @@ impl MaintenanceThread {
     /// Does jobs until the store closes, with a maintenance pass after each.
     fn do_jobs(&self, jobs: &Receiver<Job>) {
         self.maintain(jobs);
-        self.rest();
+        self.update_idle();
         while let Ok(job) = jobs.recv() {
             self.do_job(job);
             self.maintain(jobs);
-            self.rest();
+            self.update_idle();
         }
     }
 
-    fn rest(&self) {
+    fn update_idle(&self) {
         let mut state = self.state.lock();
-        state.is_rested = state.backlog == 0;
+        state.is_idle = state.backlog == 0;
         drop(state);
         self.changed.notify_all();
     }
 
-    /// Does the jobs that have come during long work.
+    /// Runs the jobs that arrived during a long operation.
     fn do_new_jobs(&self, jobs: &Receiver<Job>) {
         while let Ok(job) = jobs.try_recv() {
             self.do_job(job);
         }
     }
 
-    /// Does a job. Failures harm nothing: the log has every event, and the index in memory answers
-    /// until its file is written by a later try. A missing spare is made by the writer when it
-    /// needs one, and the append fails if that fails too.
+    /// Runs a job. A failure loses nothing: the log has every event, and the tail serves reads
+    /// until a later attempt writes its file. If the spare is missing, the writer creates it when
+    /// needed, and fails the append if it cannot.
     fn do_job(&self, job: Job) {
         let prepares = matches!(job, Job::Spare { .. });
         let done = catch_unwind(AssertUnwindSafe(|| match job {
@@ -434,8 +440,8 @@ impl MaintenanceThread {
         self.changed.notify_all();
     }
 
-    /// Makes a tail a run. Opening does not read the frames that a run covers, so they have to be
-    /// durable before the run is written.
+    /// Writes a tail as a run. Opening skips the frames that a run covers, so they must be durable
+    /// first.
     fn finish_tail(&self, tail: &Tail, totals: FrameTotals, end: &Reached) -> Result<()> {
         self.durable.reach(end)?;
         tail.finish(totals);
@@ -474,8 +480,8 @@ impl MaintenanceThread {
             self.do_new_jobs(jobs);
             Ok(())
         };
-        // Parts that the key index does not cover slow every append down, so covering them never
-        // waits for a merge.
+        // Parts that the key index does not cover slow down every append, so indexing them takes
+        // priority over merging.
         let mut between = || {
             jobs_first()?;
             extend_key_index(&self.shared, &mut jobs_first)

@@ -1,5 +1,5 @@
-//! Recovery of the active segment: finds which of its bytes are proven, which are damaged, and
-//! where the log goes on.
+//! Recovers the active segment: determines which bytes are known to be durable, which are damaged,
+//! and where the log continues.
 
 use std::sync::Arc;
 
@@ -20,12 +20,11 @@ use crate::maintenance::{unwritten, write_run};
 use crate::progress::WorkCounter;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
 
-/// Recovers the active segment: loads its runs, indexes the frames after them, and publishes their
-/// events. After a crash, a store that is open for writing first zeroes the torn bytes, and makes
-/// the frames durable.
+/// Loads the active segment's runs, indexes the frames after them, and publishes their events.
+/// After a crash, a writable store first zeroes the torn bytes and makes the frames durable.
 ///
-/// `runs` are the names in the directory of runs. If the segment is not known to be the log's last,
-/// bytes that are no frame are damage, not torn.
+/// `runs` lists the runs directory. Unless the segment is known to be the log's last, invalid bytes
+/// count as damage and not as a torn write.
 pub(super) fn recover_active(
     shared: &Shared,
     active: &Arc<Segment>,
@@ -47,8 +46,8 @@ pub(super) fn recover_active(
         Some(published) if shared.options.read_only => published.offset.min(length),
         _ => length,
     };
-    // After a clean close, runs are opened when they are first touched. After a crash, and beside
-    // another process that writes and so replaces them, each one is checked now.
+    // After a clean close, runs are opened on first use. After a crash, or if a writer in another
+    // process may replace them, each one is checked now.
     let may_open_lazily = !shared.options.read_only && own.is_some_and(|published| published.clean);
     let names = Some(runs).filter(|_| may_open_lazily);
     let (start, base, before) = load_runs(shared, active, limit, names, watch)?;
@@ -76,8 +75,8 @@ pub(super) fn recover_active(
         recovery.clean = false;
     }
     if !shared.options.read_only && !recovery.clean {
-        // Nothing is cut in a damaged log, but what is about to be published is made durable all
-        // the same.
+        // Nothing is discarded from a damaged log, but what is about to be published is still made
+        // durable.
         if is_last && !shared.is_damaged() && !scanned.sealed {
             recovery.torn_bytes = cut_torn_bytes(shared, active, scanned.end, length)?;
             rewrite_zeros(active, scanned.end, length)?;
@@ -97,15 +96,16 @@ pub(super) fn recover_active(
     Ok(Recovered { end, active_size: length, store_clock, spare, recovery })
 }
 
-/// Writes the runs whose frames are known to be durable, and leaves the others to maintenance. Opening does
-/// not read the frames that a run covers, so a run must not outlast any of them.
+/// Writes the runs whose frames are known to be durable, and leaves the others to maintenance.
+/// Opening skips the frames that a run covers, so a run must never survive a crash that they do
+/// not.
 fn write_runs(shared: &Shared, active: &Arc<Segment>, durable: u64) {
     if shared.options.read_only {
         return;
     }
     for tail in unwritten(&shared.layout()) {
         if Arc::ptr_eq(tail.segment(), active) && tail.extent().end <= durable {
-            // On failure the tail answers, and the maintenance thread tries again.
+            // On failure the tail keeps serving reads, and the maintenance thread tries again.
             let _ = write_run(shared, &tail);
         }
     }
@@ -121,8 +121,8 @@ fn last_recorded(layout: &crate::log::Layout) -> u64 {
 
 /// The part of the active segment that is proven to have been durable, or acknowledged.
 #[derive(Debug, Clone, Copy)]
-struct Proven {
-    /// Offset below which bytes that are no frame are damage, never torn.
+struct ProvenExtent {
+    /// Invalid bytes below this offset are damage, never a torn write.
     offset: u64,
     /// Offset up to which the segment is known to be synced. It is less than `offset` where only
     /// the page cache keeps the rest.
@@ -139,9 +139,9 @@ fn proven(
     published: Option<Published>,
     exact: Option<Published>,
     limit: u64,
-) -> Result<Proven> {
+) -> Result<ProvenExtent> {
     let durable = scanned.durable_upto;
-    let mut proven = Proven { offset: durable, durable, next_position: None, unreadable: false };
+    let mut proven = ProvenExtent { offset: durable, durable, next_position: None, unreadable: false };
     let own = published.filter(|published| published.segment == active.header.number);
     if let Some(published) = own.filter(|published| published.durable_upto > proven.offset) {
         proven.offset = published.durable_upto;
@@ -155,7 +155,7 @@ fn proven(
         proven.next_position = Some(published.next_position);
     }
     if scanned.stop == Some(TAMPERED) {
-        // No crash leaves a frame with right CRCs and a wrong MAC.
+        // A crash cannot produce a frame with valid CRCs and an invalid MAC.
         proven.offset = proven.offset.max(scanned.end + HEADER_LEN as u64);
     }
     let closed_here =
@@ -173,14 +173,14 @@ fn proven(
     Ok(proven)
 }
 
-/// Reports damage below the proven offset, and skips it so that intact events stay readable. Returns
-/// the position up to which reads have to go, so that they meet events that are lost at the end.
+/// Reports damage below the proven offset, and skips it so that intact events stay readable.
+/// Returns the watermark to publish. It includes events lost at the end, so that reads report them.
 fn skip_proven_damage(
     shared: &Shared,
     active: &Arc<Segment>,
     tail: &Tail,
     scanned: &mut Scanned,
-    proven: &Proven,
+    proven: &ProvenExtent,
     limit: u64,
 ) -> Result<u64> {
     *scanned = index_past_damage(active, tail, scanned.end, limit)?;
@@ -197,9 +197,9 @@ fn skip_proven_damage(
                 visible += events;
                 lost.positions = Some((scanned.next_position, visible - 1));
             }
-            // Zeros that can be read are the end of the log, whatever follows them.
+            // Readable zeros mark the end of the log, whatever follows them.
             None if scanned.end >= proven.offset && scanned.stop != Some(UNREADABLE) => {}
-            // Nobody knows how many there were.
+            // The number of lost events is unknown, so count one.
             _ => visible += 1,
         }
         damage.push(lost);

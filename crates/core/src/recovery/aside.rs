@@ -1,4 +1,5 @@
-//! Files and bytes that recovery and repair have set aside. They can hold what was deleted since.
+//! Manages the files that recovery and repair have set aside. They may contain events that were
+//! deleted later.
 
 use std::path::{Path, PathBuf};
 
@@ -6,12 +7,12 @@ use super::TORN;
 use crate::error::{AtPath, Error, Result};
 use crate::fs::{Fs, Kind, OpenMode, remove_all};
 
-/// Name of the directory for files that were damaged, or are no part of the log. Each occasion gets
-/// a directory of its own in it.
+/// The directory for files that were damaged or did not belong to the log. Each incident gets its
+/// own subdirectory.
 pub(crate) const DAMAGED: &str = "damaged";
 
-/// Chooses a directory for files to keep. Returns its path, and all directories that have to be
-/// made for it.
+/// Chooses an unused directory for files to set aside. Returns its path, and the directories that
+/// must be created for it.
 pub(crate) fn new_directory(fs: &dyn Fs, directory: &Path) -> Result<(PathBuf, Vec<PathBuf>)> {
     let all = directory.join(DAMAGED);
     for nth in 1..1_000_000 {
@@ -27,7 +28,7 @@ pub(crate) fn new_directory(fs: &dyn Fs, directory: &Path) -> Result<(PathBuf, V
     Err(Error::format(&all, "holds too many directories; remove old ones"))
 }
 
-/// Removes the copies in the directory of a store. Returns their bytes.
+/// Removes everything that was set aside in a store, and returns its size in bytes.
 pub(crate) fn remove_aside(fs: &dyn Fs, directory: &Path, dry_run: bool) -> Result<u64> {
     let mut bytes = 0;
     for path in [TORN, DAMAGED].map(|name| directory.join(name)) {
@@ -42,7 +43,7 @@ pub(crate) fn remove_aside(fs: &dyn Fs, directory: &Path, dry_run: bool) -> Resu
     Ok(bytes)
 }
 
-/// The bytes of a file, or of all files in a directory. There need not be any.
+/// Returns the size of a file or directory tree, or 0 if it does not exist.
 pub(crate) fn bytes_in(fs: &dyn Fs, path: &Path) -> Result<u64> {
     match fs.kind(path).at(path)? {
         None => Ok(0),

@@ -1,4 +1,4 @@
-//! Creation of a store, and the checks of the directory for it.
+//! Creates a store, after checking that its directory is suitable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) fn refuse_network(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let nearest = directory.ancestors().find(is_there);
     let Some(name) = nearest.and_then(|path| fs.network(path)) else { return Ok(()) };
     let reason = format!(
-        "{ON_NETWORK} ({name}), where locks and shared memory may not hold what a store relies on"
+        "{ON_NETWORK} ({name}), where locks and shared memory may not work reliably"
     );
     Err(Error::io(directory, &std::io::Error::new(std::io::ErrorKind::Unsupported, reason)))
 }
@@ -57,12 +57,12 @@ pub(crate) fn survey(fs: &dyn Fs, directory: &Path) -> Result<Option<Manifest>> 
         .and_then(|()| refuse_lost_log(fs, directory));
     match refused {
         Ok(()) => Ok(None),
-        // A writer may have made the store meanwhile.
+        // Another process may have created the store meanwhile.
         Err(error) => Manifest::read(fs, directory)?.map(Some).ok_or(error),
     }
 }
 
-/// Makes a directory and the missing ones above it, and makes their names durable.
+/// Creates a directory and its missing parents, and makes their names durable.
 pub(crate) fn make_directory(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let mut missing = Vec::new();
     for ancestor in directory.ancestors().filter(|path| !path.as_os_str().is_empty()) {
@@ -80,7 +80,7 @@ pub(crate) fn make_directory(fs: &dyn Fs, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes a new store: first its segment, then the manifest that lists it.
+/// Creates a store: first its segment, then the manifest that lists it.
 pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     let segments = shared.segments_directory();
     let runs = shared.directory.join("runs");
@@ -129,8 +129,8 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     Ok(manifest)
 }
 
-/// Fails if a first backup to this directory has not finished. Its segments are intact, but not
-/// all.
+/// Fails if the first backup to this directory did not finish. Its segments are intact, but some
+/// may be missing.
 fn refuse_unfinished(directory: &Path, names: &[String]) -> Result<()> {
     if names.iter().any(|name| name == UNFINISHED) {
         let reason = "this is an unfinished backup: run the backup again";
@@ -158,12 +158,12 @@ fn refuse_orphans(fs: &dyn Fs, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The reason why a directory is refused that has only the derived files of a log.
+/// The error message for a directory that contains only a log's derived files.
 pub(crate) const LOST_LOG: &str = "there are files of a Tetralog store here, but its MANIFEST and segments are missing: restore \
                                    them from a backup, or choose an empty directory for a new store";
 
-/// Fails if derived files are left of a log that is gone, as after a copy that broke off. A new
-/// store in its place would hide the loss.
+/// Fails if derived files exist without their log, as after an interrupted copy. Creating a new
+/// store there would hide the loss.
 fn refuse_lost_log(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let published = PublishedPage::open(fs, directory).and_then(|page| page.read());
     let runs = directory.join("runs");
@@ -175,8 +175,8 @@ fn refuse_lost_log(fs: &dyn Fs, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether a file holds no frames. It is zeros, or, where a first segment may be, has a header
-/// alone, which a power cut may have torn.
+/// Whether a file contains no frames. It must be all zeros, except that the first segment may have
+/// a header, even a torn one.
 fn is_empty_segment(fs: &dyn Fs, path: &Path, first: bool) -> Result<bool> {
     match Segment::open(fs, path, OpenMode::Read, None)? {
         Ok(segment) if first => {

@@ -1,7 +1,7 @@
-//! Leftover segments, which lie in the log's directory but do not belong to the log. Somebody has
-//! copied a backup over a newer store, or the files of two stores into one directory. MANIFEST and
-//! HEAD show which log this is. Leftovers of the other log are moved aside, unless MANIFEST and
-//! HEAD contradict each other: then nothing is touched.
+//! Handles leftover segments, which are in the log's directory but do not belong to the log. They
+//! appear when a backup is copied over a newer store, or two stores are copied into one directory.
+//! MANIFEST and HEAD identify the log, and the other files are moved aside. If those two contradict
+//! each other, nothing is touched.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,8 +16,9 @@ use crate::log::Shared;
 use crate::maintenance::thread::Spare;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, is_spare, parse_file_name};
 
-/// Drops the last of the opened segments if HEAD shows that the store was closed in order before
-/// that segment was begun. The manifest lists a spare in its place. Returns whether it was dropped.
+/// Drops the last opened segment if HEAD shows that the store was closed cleanly before that
+/// segment was started. The manifest's entry for it then refers to a spare. Returns whether it was
+/// dropped.
 pub(super) fn drop_segment_after_close(
     segments: &mut Vec<Arc<Segment>>,
     manifest: &Manifest,
@@ -41,8 +42,8 @@ pub(super) fn drop_segment_after_close(
     Ok(false)
 }
 
-/// Finds files after the log's last segment that hold something. Fails if the log may go on in
-/// them.
+/// Finds non-empty files after the log's last segment. Fails if they may be a continuation of this
+/// log.
 pub(super) fn find(
     shared: &Shared,
     manifest: &Manifest,
@@ -78,8 +79,8 @@ pub(super) fn find(
     Ok(found)
 }
 
-/// Whether the log goes on after the segments that its manifest lists. `segments` are the last of
-/// those that can be opened.
+/// Whether the log continues beyond the segments in its manifest. `segments` are the last listed
+/// ones that can be opened.
 pub(crate) fn goes_on_after(
     mut segments: Vec<Arc<Segment>>,
     manifest: &Manifest,
@@ -89,8 +90,8 @@ pub(crate) fn goes_on_after(
     segments.last().map_or(Ok(true), |last| is_outdated(manifest, published.as_ref(), last))
 }
 
-/// Whether the manifest is older than the log. If so, the last segment in use that it lists is
-/// sealed, or HEAD knows of more segments.
+/// Whether the manifest is older than the log, which shows in its last segment being sealed or in
+/// HEAD being ahead of it.
 fn is_outdated(
     manifest: &Manifest,
     published: Option<&Published>,
@@ -127,7 +128,7 @@ pub(super) fn set_aside(shared: &Shared, files: &[PathBuf]) -> Result<()> {
     for path in files {
         let kept = aside.join(path.file_name().unwrap_or_default());
         fs.rename(path, &kept).at(path)?;
-        // The index is made again where it is needed.
+        // The index can be rebuilt if it is ever needed.
         let _ = fs.remove(&path.with_extension("idx"));
     }
     for changed in [aside.as_path(), &folder, folder.parent().unwrap_or(&folder), &segments] {

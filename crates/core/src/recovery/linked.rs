@@ -1,5 +1,5 @@
-//! Files with a second name, as `cp -al` makes them. A write to such a file would change the copy too, so a
-//! store gets files of its own before it writes to them in place.
+//! Handles hard links, such as those that `cp -al` creates. Writing to a linked file would also
+//! change the copy, so the store replaces it with a private file first.
 
 use std::io;
 use std::path::Path;
@@ -11,12 +11,12 @@ use crate::fs::{File, Fs, OpenMode, read_exact_at};
 /// Bytes that are copied at once.
 const PIECE: u64 = 1 << 20;
 
-/// Whether a file has another name.
+/// Whether a file has more than one hard link.
 pub(crate) fn is_linked(file: &dyn File) -> bool {
     file.links().is_some_and(|links| links > 1)
 }
 
-/// Puts a plain copy in the place of a file that has another name, or is compressed.
+/// Replaces a hard-linked or compressed file with a plain, private copy.
 pub(crate) fn separate(fs: &dyn Fs, path: &Path) -> Result<()> {
     let temporary = path.with_extension("tmp");
     let copied = copy(fs, path, &temporary).and_then(|()| fs.rename(&temporary, path));
@@ -27,7 +27,7 @@ pub(crate) fn separate(fs: &dyn Fs, path: &Path) -> Result<()> {
     path.parent().map_or(Ok(()), |folder| fs.sync_dir(folder).at(folder))
 }
 
-/// Copies a file. Zeros take the time of reading them only.
+/// Copies a file, skipping the writes for pieces that are all zeros.
 fn copy(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
     let (file, copy) = (fs.open(from, OpenMode::Read)?, fs.open(to, OpenMode::Create)?);
     let length = file.length()?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::unreadable::Unreadable;
+use super::unreadable::UnreadableSegments;
 use crate::error::NEWER_WRITER;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::manifest::Manifest;
@@ -23,7 +23,7 @@ pub(super) struct OpenedSegments {
     pub(super) catalog: Option<Catalog>,
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) spare: Option<Spare>,
-    pub(super) unreadable: Unreadable,
+    pub(super) unreadable: UnreadableSegments,
     /// Damage of header pages that was corrected in memory.
     pub(super) corrected: Vec<Damage>,
 }
@@ -38,7 +38,8 @@ pub(super) fn open_segments(
     names: &[String],
 ) -> Result<OpenedSegments> {
     let is_published = published.is_some();
-    // A catalog with the segment in which the store was closed, or a later one, is of another time.
+    // If the catalog lists the segment in which the store was closed, or a later one, as sealed, it
+    // is from a different point in time than HEAD.
     let is_timely = |catalog: &Catalog| {
         published
             .is_none_or(|published| !published.clean || catalog.last_number() < published.segment)
@@ -58,7 +59,7 @@ pub(super) fn open_segments(
     open_listed(shared, manifest, mode, is_published, 0)
 }
 
-/// Opens the segments that the manifest lists, but for the first `known` ones.
+/// Opens the segments that the manifest lists, except the first `known` ones.
 fn open_listed(
     shared: &Shared,
     manifest: &Manifest,

@@ -1,4 +1,4 @@
-//! The lock of a store, and the note in it that names its holder.
+//! The store's lock file, which records the process id of its holder.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ impl Lock {
         let path = directory.join(LOCK);
         let mut file = fs.lock(&path).at(&path)?;
         if file.as_deref().is_some_and(is_linked) {
-            // Who opens the copy must not be kept out. This lock is held until the new one is.
+            // The lock must not exclude processes that open the linked copy. The old lock is held
+            // until the new one is taken.
             separate(fs, &path)?;
             file = fs.lock(&path).at(&path)?;
         }
@@ -52,7 +53,7 @@ impl Lock {
 }
 
 impl Drop for Lock {
-    /// Clears the note, because the next holder may be a program that writes none.
+    /// Clears the process id, because the next holder may not write its own.
     fn drop(&mut self) {
         if self.is_noted {
             let _ = self.note("");

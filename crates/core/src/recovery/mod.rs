@@ -1,12 +1,14 @@
-//! Recovery: finds out on opening what a store holds, how much of it is intact, and where the log
-//! goes on.
+//! Recovery runs when a store is opened. It finds out what the files contain, how much of it is
+//! intact, and where the log continues. Its main task is to distinguish a write that a crash
+//! interrupted, which can be discarded, from damage to acknowledged events, which must be reported.
 //!
-//! Invariant: nothing is cut that could have been acknowledged as durable. D is the highest offset
-//! of the active segment that is proven to have been synced, by the `durable upto` of any intact
-//! frame, by HEAD, or by a clean close. Damage below D stays, and the store opens
-//! read-only. Torn bytes above D are copied aside, then zeroed. Intact frames above D may be only
-//! in the page cache, so they are written again and synced before anything is published, and before
-//! a run covers them.
+//! Invariant: nothing that could have been acknowledged as durable is discarded. Let D be the
+//! highest offset in the active segment that is known to have been synced, from the `durable_upto`
+//! of an intact frame, from HEAD or from a clean close.
+//!
+//! Damage below D is left untouched, and the store opens read-only. Torn bytes above D are copied
+//! aside, then zeroed. Intact frames above D may exist only in the page cache, so they are
+//! rewritten and synced before anything is published or a run covers them.
 
 mod active;
 mod aside;
@@ -49,10 +51,10 @@ use sealed::load_sealed;
 /// Name of the directory for torn bytes.
 pub(crate) const TORN: &str = "torn";
 
-/// The result of recovery, for the caller of an opening.
+/// A summary of what recovery did when the store was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recovery {
-    /// The store was closed in order, or is new.
+    /// Whether the store was closed cleanly, or is new.
     pub clean: bool,
     /// Bytes after the last intact frame that were copied aside and zeroed.
     pub torn_bytes: u64,
@@ -66,7 +68,7 @@ pub(crate) struct Recovered {
     pub(crate) end: End,
     /// Length of the last segment's file.
     pub(crate) active_size: u64,
-    /// The newest clock that the store made.
+    /// The newest clock value that the store generated.
     pub(crate) store_clock: u64,
     pub(crate) spare: Option<Spare>,
     pub(crate) recovery: Recovery,
@@ -110,7 +112,7 @@ pub(crate) fn recover(
                 active = Arc::new(own);
             }
         }
-        // Another file takes its place.
+        // A hard-linked spare must not be written to. A new file will replace it.
         found.spare.take_if(|spare| is_linked(&*spare.file));
     }
     let mut leftovers = if is_whole {
@@ -118,8 +120,8 @@ pub(crate) fn recover(
     } else {
         Vec::new()
     };
-    // The damage is reported first, because nothing may be written from here on that relies on
-    // an intact log.
+    // Report the damage first, so that the following steps write nothing that assumes an intact
+    // log.
     shared.report(found.unreadable.damage());
     shared.report(&found.corrected);
     shared.report(manifest.damage.as_slice());
@@ -170,7 +172,7 @@ pub(crate) fn recover(
     Ok(recovered)
 }
 
-/// Finds out what is hidden from readers. Only frames that hide something are read for it.
+/// Builds the tombstone set, reading only the frames that have a tombstone.
 fn load_tombstones(shared: &Shared) -> Result<()> {
     loop {
         let mut damage = Vec::new();
@@ -210,7 +212,7 @@ impl FileNames {
     }
 }
 
-/// Declares how much will have to be read, as far as the names of files show.
+/// Estimates how many bytes recovery will read, for progress reports.
 fn declare_work(
     shared: &Shared,
     sealed: &[Arc<Segment>],

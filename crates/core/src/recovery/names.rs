@@ -1,4 +1,4 @@
-//! The names in a store's directory: those of the store, those to ignore, and foreign ones.
+//! Classifies the file names in a store's directory as the store's own, ignorable or foreign.
 
 use std::path::Path;
 
@@ -8,9 +8,9 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::{manifest, published};
 use crate::fs::{Fs, through_link};
 
-/// Name of the file that exists beside a first backup until it is complete.
+/// The marker file that exists in a backup until its first run is complete.
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
-/// Name of the file with which a node's id is made.
+/// The file from which a node's id is derived.
 pub(crate) const NODE: &str = "NODE";
 const SEGMENTS: &str = "segments";
 /// Names that may exist in a directory before a store is made there.
@@ -45,7 +45,8 @@ pub(crate) fn find_foreign(names: &[String]) -> Option<&String> {
     })
 }
 
-/// Fails at once if a directory of a store is a symbolic link. Writes there would fail later, some of them unnoticed.
+/// Fails early if one of the store's subdirectories is a symbolic link. Writes there would fail
+/// later, some of them unnoticed.
 pub(crate) fn refuse_linked_folders(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let mut names = [SEGMENTS, "runs", crate::format::state::DIRECTORY].into_iter();
     match names.find(|name| fs.is_symbolic_link(&directory.join(name))) {
@@ -54,8 +55,8 @@ pub(crate) fn refuse_linked_folders(fs: &dyn Fs, directory: &Path) -> Result<()>
     }
 }
 
-/// Refuses a store whose names have changed between upper and lower case, as on a file system that
-/// does not keep it.
+/// Rejects a store whose file names have changed letter case, as happens on file systems that do
+/// not preserve it.
 pub(super) fn refuse_changed_case(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let names = fs.list(directory).at(directory)?;
     let found = |own: &str| names.iter().find(|name| name.eq_ignore_ascii_case(own));

@@ -1,5 +1,6 @@
-//! Recovery of a protected store: finds out from authentic header pages which segments may lack MACs, and checks
-//! that nothing is missing between the segments. The manifest is not authenticated, and proves nothing.
+//! Recovery of a store that is protected by MACs. It uses the authenticated header pages to
+//! determine which segments may lack MACs, and checks that no segment is missing. The manifest is
+//! not authenticated, so it is not trusted.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use crate::log::Shared;
 use crate::options::StoreOptions;
 use crate::segment::{Segment, SegmentHeader, file_name};
 
-/// Fails unless the options' keys fit the store. Returns the options with the legacy segments that they accept.
-/// Writes nothing.
+/// Checks that the keys in the options match the store, without writing anything. Returns the
+/// options, completed with the range of legacy segments to accept.
 pub(crate) fn admit(
     fs: &dyn Fs,
     directory: &Path,
@@ -33,7 +34,7 @@ pub(crate) fn admit(
     let legacy = match legacy_of(&headers) {
         Some(legacy) if legacy == Legacy::NOTHING || integrity.allows_legacy => legacy,
         None if integrity.adopts => Legacy::EVERYTHING,
-        // Values without MACs are lost, like damaged ones.
+        // State values without MACs are treated as lost, like damaged ones.
         _ if integrity.is_of_state_log() => Legacy::NOTHING,
         Some(_) => {
             return refuse(
@@ -71,7 +72,8 @@ pub(crate) fn listed_headers(
     Ok(headers)
 }
 
-/// The segments without MACs that are below the watermark. `None` if no segment is protected.
+/// Returns the segments without MACs below the protection watermark, or `None` if no segment is
+/// protected.
 fn legacy_of(headers: &[SegmentHeader]) -> Option<Legacy> {
     let from = headers.iter().filter_map(|header| Some(header.protected?.from)).min()?;
     let is_legacy = |(own, next): &(&SegmentHeader, &SegmentHeader)| {
@@ -87,7 +89,8 @@ fn legacy_of(headers: &[SegmentHeader]) -> Option<Legacy> {
     Some(last.map_or(Legacy::NOTHING, |last_segment| Legacy { last_segment, from }))
 }
 
-/// Reports damage unless the segments' numbers, positions and log indexes continue each other from the start.
+/// Reports damage unless the segments' numbers, positions and log indexes are contiguous from the
+/// start of the log.
 pub(super) fn check_continuity(shared: &Shared) {
     let layout = shared.layout();
     let mut parts = layout.parts.iter().peekable();

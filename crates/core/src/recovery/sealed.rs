@@ -71,10 +71,11 @@ pub(super) fn load_sealed(
     Ok(())
 }
 
-/// Loads the runs of a segment up to `limit`, as far as they are consecutive and fit the log.
-/// Returns the offset and the position at which the frames without a run begin, and the summary of
-/// the frames before. A seal is always read again. `names` lists the directory of runs. With it,
-/// runs that the catalog lists are opened when they are first touched.
+/// Loads a segment's runs up to `limit`, for as long as they are consecutive and match the log.
+/// Returns the offset and position of the first frame without a run, and the totals of the frames
+/// before it. A seal is always read again.
+///
+/// If `names` lists the runs directory, runs that are in the catalog are opened on first use.
 pub(super) fn load_runs(
     shared: &Shared,
     segment: &Arc<Segment>,

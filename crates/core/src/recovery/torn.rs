@@ -1,5 +1,5 @@
-//! Recovery of the log's end: cuts torn bytes, and makes intact frames durable that may be only in
-//! the page cache.
+//! Repairs the end of the log after a crash: discards torn bytes, and syncs intact frames that may
+//! exist only in the page cache.
 
 use std::path::PathBuf;
 
@@ -49,12 +49,12 @@ fn torn_path(shared: &Shared, active: &Segment, end: u64) -> Result<PathBuf> {
     Err(Error::format(&directory, "holds too many torn tails; remove old ones"))
 }
 
-/// Writes the intact frames above the durable offset again, in place and past the page cache, and
-/// syncs. They may have been in the cache only, and a sync alone does not bring back pages whose
-/// write has failed. The header page is written too if nothing after it is known to be durable.
+/// Rewrites the intact frames above the durable offset in place, bypassing the page cache, and
+/// syncs. They may exist only in the cache, and a sync alone does not retry pages whose write has
+/// failed. The header page is rewritten too if nothing after it is known to be durable.
 ///
-/// In a damaged log, unreadable bytes are left as they are. Elsewhere an unreadable byte is an
-/// error, because it was read a moment ago and is about to be published.
+/// In a damaged log, unreadable bytes are skipped. Otherwise they are an error, because they were
+/// read a moment ago and are about to be published.
 pub(super) fn settle(active: &Segment, durable: u64, end: u64, damaged: bool) -> Result<()> {
     let mut at_once = 1 << 20;
     let mut buffer = vec![0; at_once as usize];
@@ -84,8 +84,8 @@ pub(super) fn rewrite_zeros(active: &Segment, end: u64, length: u64) -> Result<(
     active.file()?.write_past_cache(&zeros, end).at(&active.path)
 }
 
-/// Makes the names in the store's directories durable. A process may have made and used files and
-/// then been killed, so a name that is found need not be on the disk.
+/// Syncs the store's directories. A process may have been killed after creating files, so a name
+/// that is visible is not necessarily on disk.
 pub(super) fn settle_names(shared: &Shared) -> Result<()> {
     let segments = shared.segments_directory();
     shared.fs.sync_dir(&segments).at(&segments)?;

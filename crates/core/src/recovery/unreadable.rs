@@ -9,9 +9,9 @@ use crate::segment::{HEADER_PAGE, is_unallocated};
 
 /// Segments of a log that cannot be opened, by number.
 #[derive(Debug, Default)]
-pub(super) struct Unreadable(Vec<Damage>);
+pub(super) struct UnreadableSegments(Vec<Damage>);
 
-impl Unreadable {
+impl UnreadableSegments {
     pub(super) fn add(&mut self, segment: u64, length: u64, reason: &str) {
         if self.0.iter().any(|known| known.segment == segment) {
             return;
@@ -35,8 +35,8 @@ impl Unreadable {
         Error::Corrupt { damage: self.0.clone() }
     }
 
-    /// Adds the segment after the last opened one if it is lost. HEAD says that it was in use, or
-    /// its file was made before the last one was sealed.
+    /// Records the segment after the last opened one as lost, if HEAD shows that it was in use, or
+    /// its file must have existed when the last one was sealed.
     pub(super) fn add_lost_next(
         &mut self,
         shared: &Shared,
@@ -74,8 +74,8 @@ impl Unreadable {
         Ok(())
     }
 
-    /// The end of the log, if segments after the last opened one cannot be opened. Reads up to
-    /// there have to meet the lost positions. A segment with unknown positions counts as one event.
+    /// Returns the end of the log if its last segments cannot be opened, so that reads report the
+    /// lost positions. A segment whose positions are unknown counts as one event.
     pub(super) fn end_after(
         &self,
         shared: &Shared,
@@ -95,8 +95,8 @@ impl Unreadable {
         ends.max().map(|end| end.min(POSITION_MAX))
     }
 
-    /// Adds the lost positions to the damage. It is unknown which of several neighbours held
-    /// which positions, so each names those of all.
+    /// Adds the lost positions to the damage. If adjacent segments are lost, the boundaries between
+    /// them are unknown, so each reports the whole range.
     pub(super) fn locate(&mut self, layout: &Layout, published: Option<Published>) {
         let numbers: Vec<u64> = self.0.iter().map(|damage| damage.segment).collect();
         for damage in &mut self.0 {
@@ -117,8 +117,8 @@ impl Unreadable {
     }
 }
 
-/// Whether HEAD holds the exact end of the log. It was stored by a clean close, or it is of the
-/// current boot, whose page cache is still there.
+/// Whether HEAD holds the exact end of the log. That is so after a clean close, or if the machine
+/// has not restarted and the page cache has survived.
 fn is_exact(shared: &Shared, published: &Published) -> bool {
     published.clean || published.is_exact(&*shared.host)
 }

@@ -1,5 +1,5 @@
-//! What stays on the disk of a cold segment: an outline of each record, and the bytes that opening a store and the
-//! properties of events need.
+//! The local file of a cold segment, whose data is in a bucket. It keeps an outline of each record,
+//! and the bytes needed to open the store and to read the properties of events.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Outline {
         Self { link: *record.link, version, back, entity, scope }
     }
 
-    /// `start` is the record's offset in its block.
+    /// Encodes the outline. `start` is the record's offset in its block.
     fn put(&self, start: u64, out: &mut Vec<u8>) {
         let mut fields = self.link.to_vec();
         let scope = self.scope.map_or(0, |scope| u64::from(scope) + 1);
@@ -78,7 +78,8 @@ impl Segment {
 
     /// Reads and checks the outlines of a block.
     fn outlines(&self, cold: &ColdSegment, start: u64) -> Result<Vec<u8>> {
-        // A copy, because whoever writes the file could change mapped bytes between their check and their use.
+        // Copy the bytes, because an attacker could change mapped ones between their check and
+        // their use.
         match cold.outlines(start)?.map(std::borrow::Cow::into_owned) {
             Some(piece) if piece.is_empty() => Ok(piece),
             Some(mut piece) if self.checksum.holds(Of::Outlines, start, &piece) => {
@@ -103,8 +104,9 @@ impl Segment {
         cold.block_starts().try_for_each(|start| self.outlines(&cold, start).map(drop))
     }
 
-    /// Makes the local file from the segment's object, as it was downloaded. That proves every frame of the object.
-    /// `keeps_crc` selects the frames whose CRC derived files compare.
+    /// Builds the local file from the segment's downloaded object, verifying every frame on the
+    /// way. `keeps_crc` selects the frames whose CRCs must stay local, because derived files are
+    /// checked against them.
     pub(crate) fn cold_file(
         self: &Arc<Self>,
         key: &str,
@@ -114,18 +116,18 @@ impl Segment {
         let (end, own) = (self.end_of_seal()?, self.file()?);
         let file = ColdFileBuilder::new(object).at(&self.path)?;
         let copy = file.segment().at(&self.path)?;
-        let mut keeper =
-            Keeper { segment: self, file, block: 0, outlines: Vec::new(), last_crc: 0 };
+        let mut writer =
+            ColdFileWriter { segment: self, file, block: 0, outlines: Vec::new(), last_crc: 0 };
         let mut read = || {
-            keeper.file.copy(0, &self.verified_header_page(&copy)?);
+            writer.file.copy(0, &self.verified_header_page(&copy)?);
             let (mut at, mut buffer) = (HEADER_PAGE, Vec::new());
             while at < end {
-                let keep = |frame: &Frame<'_>| keeper.add(frame, keeps_crc(frame));
+                let keep = |frame: &Frame<'_>| writer.add(frame, keeps_crc(frame));
                 at += self.visit_verified_frames(&copy, at..end, &mut buffer, keep)? as u64;
             }
             Ok(())
         };
-        // The seal has a hash over all frames.
+        // The seal contains a hash of all frames, so equal seals mean equal contents.
         let seal_of = |from: &dyn File| {
             let mut seal = vec![0; self.checksum.seal_len() as usize];
             read_exact_at(from, &mut seal, end - self.checksum.seal_len())
@@ -142,14 +144,14 @@ impl Segment {
             }
             Err(error) => return Err(error),
         }
-        keeper.end_block();
+        writer.end_block();
         let mut allowance = u64::MAX;
-        Ok(keeper.file.finish(key, self.may_have_envelopes(&mut allowance)? != Some(false)))
+        Ok(writer.file.finish(key, self.may_have_envelopes(&mut allowance)? != Some(false)))
     }
 }
 
-/// Decides what is kept of each frame.
-struct Keeper<'a> {
+/// Builds a cold segment's local file from the parts of each frame that must stay on disk.
+struct ColdFileWriter<'a> {
     segment: &'a Segment,
     file: ColdFileBuilder,
     /// The start of the current block, and the outlines of its records so far.
@@ -158,7 +160,7 @@ struct Keeper<'a> {
     last_crc: u32,
 }
 
-impl Keeper<'_> {
+impl ColdFileWriter<'_> {
     fn add(&mut self, frame: &Frame<'_>, keeps_crc: bool) {
         let (checksum, bytes) = (&self.segment.checksum, frame.bytes());
         let is_seal = frame.header.kind == FrameKind::SEAL;
@@ -172,7 +174,8 @@ impl Keeper<'_> {
         if is_seal || frame.header.has_tombstone() {
             keep(0, bytes.len());
         } else {
-            // Each event needs its frame's header. Otherwise that is in the block of the event's record.
+            // Reading an event needs its frame's header. Keep that locally unless the whole frame
+            // is in one block, which is fetched anyway.
             if block_start(frame.offset) != block_start(frame.end() - 1) {
                 keep(0, checksum.header_len());
             }

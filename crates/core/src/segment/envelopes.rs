@@ -1,7 +1,8 @@
 //! Finds out whether a segment has encrypted events.
 //!
-//! No index has content types, but a segment defines each one that its records use. A backup and a verification
-//! read every frame anyway and note what they see, so asking after them reads nothing again.
+//! Content types are not indexed, but a segment defines each one that its records use. Backups and
+//! verification read every frame anyway and record what they see, so a later check costs no further
+//! reads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,8 +27,9 @@ impl Segment {
         }
     }
 
-    /// Whether the segment may have encrypted events, as a damaged one may. Reads the frames that were not noted
-    /// yet, and subtracts their bytes from `allowance`. Returns `None` if that does not suffice.
+    /// Whether the segment may have encrypted events. A damaged segment counts as having them. This
+    /// reads the frames not seen yet and subtracts their size from `allowance`. Returns `None` if
+    /// the allowance runs out.
     pub(crate) fn may_have_envelopes(
         self: &Arc<Self>,
         allowance: &mut u64,

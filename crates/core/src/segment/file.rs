@@ -1,4 +1,5 @@
-//! A segment's file. It is held open while it is written to; later it is opened when it is touched.
+//! Manages a segment's file. It stays open while it is being written, and is opened on demand
+//! afterwards.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -22,7 +23,7 @@ use crate::fs::{
 const TAMPERED: &str = "the header page matches its CRC but not its MAC";
 const STRIPPED: &str = "the header page matches its CRC but not its MAC, which was removed";
 
-/// A header page as it was written.
+/// A header page, after any correction.
 struct ReadPage {
     header: HeaderPage,
     bytes: Vec<u8>,
@@ -58,10 +59,10 @@ fn read_header(file: &dyn File, path: &Path) -> Result<ReadPage> {
 
 /// A segment's file, while it is open.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenFile {
     /// The seal's running hash before the first frame.
     first_hash: RunningHash,
-    /// `None` where the map is enough.
+    /// The descriptor, or `None` if it was closed because the map is sufficient.
     file: Mutex<Option<Arc<dyn File>>>,
     pub(super) map: Option<Map>,
     /// Replaces `map` if the file is compressed.
@@ -79,13 +80,13 @@ pub(super) fn form_of(file: &dyn File) -> SegmentForm {
     }
 }
 
-impl Resource for Opened {
+impl Resource for OpenFile {
     fn has_descriptor(&self) -> bool {
         self.file.lock().is_some()
     }
 }
 
-impl Opened {
+impl OpenFile {
     fn new(page: &[u8], path: &Path, file: Arc<dyn File>) -> Result<Self> {
         let (map, compressed) = (file.map().at(path)?, file.map_compressed().at(path)?);
         let cold = file.map_cold().at(path)?;
@@ -160,11 +161,11 @@ impl Segment {
     ) -> Result<Self> {
         let unopened = Self::unopened(header, path.to_owned(), integrity);
         unopened.form.note(&*file);
-        Ok(Self { opened: OnDemand::opened(Opened::new(page, path, file)?), ..unopened })
+        Ok(Self { opened: OnDemand::opened(OpenFile::new(page, path, file)?), ..unopened })
     }
 
-    /// Creates a sealed segment of which everything but the bytes is known. The first touch opens
-    /// its file, and makes the checks that opening it now would make.
+    /// Creates a sealed segment from known metadata, without opening its file. The file is opened
+    /// and checked on first use.
     pub(crate) fn lazy(
         fs: &Arc<dyn Fs>,
         path: PathBuf,
@@ -215,9 +216,9 @@ impl Segment {
         self.header_fault.get().map(|reason| self.damage(0, HEADER_PAGE, reason))
     }
 
-    /// Marks a segment that is no longer written to. The descriptor of a mapped file is closed at
-    /// once, and the mapping later, when other files are in use. `next_position` is the position
-    /// after the last event, where it is known.
+    /// Allows the file to be closed, now that it is no longer written to. The descriptor of a
+    /// mapped file is closed immediately, and the mapping later, to make room for other files.
+    /// `next_position` is the position after the last event, if known.
     pub(crate) fn may_close(&self, fs: &Arc<dyn Fs>, next_position: Option<u64>) {
         self.fs.get_or_init(|| Arc::clone(fs));
         if let Some(next_position) = next_position {
@@ -232,16 +233,16 @@ impl Segment {
     }
 
     #[inline]
-    pub(super) fn opened(&self) -> Result<&Opened> {
+    pub(super) fn opened(&self) -> Result<&OpenFile> {
         self.opened.get(|| self.open_again())
     }
 
-    fn open_again(&self) -> Result<Opened> {
+    fn open_again(&self) -> Result<OpenFile> {
         let (file, page) = self.checked_file()?;
         if self.avoids_map.load(Ordering::Relaxed) {
-            return Ok(Opened::unmapped(&page, file));
+            return Ok(OpenFile::unmapped(&page, file));
         }
-        let opened = Opened::new(&page, &self.path, file)?;
+        let opened = OpenFile::new(&page, &self.path, file)?;
         if let Some(map) = &opened.map {
             map.freeze(self.end());
         }
@@ -264,8 +265,8 @@ impl Segment {
         Ok(Some(file))
     }
 
-    /// Opens the segment's file and reads its header page. Fails if the file is not this segment's:
-    /// somebody may have put another store in the place of this one.
+    /// Opens the segment's file and reads its header page. Fails if the file is not this segment's,
+    /// as happens if the store was replaced with another one.
     fn checked_file(&self) -> Result<(Arc<dyn File>, Vec<u8>)> {
         let lost = |reason: &str| {
             let mut damage = self.damage(0, HEADER_PAGE, reason);
@@ -292,12 +293,13 @@ impl Segment {
         borrowing(|| self.opened.if_open().and_then(|opened| opened.file.lock().clone()))
     }
 
-    /// The file, for read calls. It is opened for the caller where only its mapping is kept.
+    /// Returns the file for read calls, reopening it if only its mapping was kept.
     pub(crate) fn file(&self) -> Result<Arc<dyn File>> {
         self.held_file().map_or_else(|| self.checked_file().map(|(file, _)| file), Ok)
     }
 
-    /// Keeps the file open for as long as the segment is in use, because its name is about to go.
+    /// Keeps the file open for as long as the segment is in use, because it is about to be
+    /// unlinked.
     pub(crate) fn keep_open(&self) -> Result<()> {
         let opened = self.opened.keep(|| self.open_again())?;
         let mut file = opened.file.lock();
@@ -317,8 +319,8 @@ impl Segment {
         borrowing(|| Ok(self.opened()?.first_hash))
     }
 
-    /// Checks whether somebody has cut the file, if it is mapped. If so, read calls replace the
-    /// map. A file that was removed stays intact as long as it is mapped.
+    /// Checks whether a mapped file was truncated, and if so switches to read calls. A deleted file
+    /// needs no such care, because it stays intact while it is mapped.
     pub(crate) fn look_for_cut(&self) -> Result<()> {
         let mapped = borrowing(|| {
             let opened = self.opened.if_open()?;
@@ -340,14 +342,14 @@ impl Segment {
     /// Makes all later reads use read calls, not the map.
     pub(crate) fn avoid_map(&self) {
         if !self.avoids_map.swap(true, Ordering::Relaxed) && self.fs.get().is_some() {
-            // The next opening keeps the descriptor.
+            // When the file is reopened, it keeps its descriptor and is not mapped.
             self.opened.close();
         }
     }
 
-    /// Maps the file again if the map lacks the frame that was written at an offset. On overlayfs,
-    /// the file system of containers, the first change copies the file, and an earlier map shows
-    /// the old one.
+    /// Remaps the file if the map lacks the frame that was written at an offset. On overlayfs,
+    /// which containers use, the first write copies the file, and an earlier map still shows the
+    /// original.
     pub(crate) fn look_for_copy(&self, fs: &Arc<dyn Fs>, offset: u64) -> Result<()> {
         let mut written = [0; HEADER_LEN];
         if read_exact_at(&*self.file()?, &mut written, offset).is_err() {

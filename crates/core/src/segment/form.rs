@@ -1,6 +1,8 @@
-//! Whether a segment is plain, compressed or cold. While a store is open, a segment only moves in that order.
+//! Tracks whether a segment is plain, compressed or cold. While a store is open, a segment changes
+//! form only in that order.
 //!
-//! The answer is remembered, and a store whose segments were always plain does not look at any file for it.
+//! The form is cached, so a store whose segments have always been plain never inspects a file for
+//! it.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +18,8 @@ pub(super) struct Form {
     /// The lengths of the compressed file and of the cold one, once they were seen.
     compressed: OnceLock<u64>,
     cold: OnceLock<u64>,
-    /// The number of notices that the form may have changed, and how many of them were followed by a check.
+    /// How often a possible change of form was reported, and how many of those reports have been
+    /// checked.
     notices: AtomicU64,
     checked: AtomicU64,
 }
@@ -88,8 +91,8 @@ impl Segment {
         Ok(self.known_form())
     }
 
-    /// Notes that the segment may have taken a later form, up to `latest`. If so, the earlier file is closed, which
-    /// frees its disk space.
+    /// Reports that the segment may have changed to a later form, up to `latest`. If it has, the
+    /// old file is closed, which frees its disk space.
     pub(crate) fn recheck_form(&self, latest: SegmentForm) {
         if self.known_form() < latest {
             self.form.notices.fetch_add(1, Ordering::Release);

@@ -22,8 +22,8 @@ const THINNED: u64 = 2;
 const SALVAGED: u64 = 4;
 /// Feature: a MAC is stored beside every CRC.
 const PROTECTED: u64 = 8;
-/// Features that this version knows. A reader must know the incompatible ones, and a writer the
-/// read-compatible ones too; the third word of features may be unknown to both.
+/// The features that this release supports. A reader must support all incompatible features, and a
+/// writer the read-compatible ones too. Both may ignore the third feature word.
 const INCOMPATIBLE_KNOWN: u64 = COMPACTED | THINNED | SALVAGED | PROTECTED;
 const READ_COMPATIBLE_KNOWN: u64 = 0;
 
@@ -38,7 +38,7 @@ pub(crate) const FIELDS_LEN: usize = MAC_AT + MAC_LEN;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Protected {
     pub(crate) key_id: KeyId,
-    /// Every event from this position on had a MAC when the file was begun.
+    /// When the file was created, every event at or after this position had a MAC.
     pub(crate) from: u64,
     /// The page's MAC.
     mac: Tag,
@@ -50,14 +50,14 @@ pub(crate) struct Protected {
 pub(crate) struct SegmentHeader {
     pub(crate) store_id: [u8; 16],
     pub(crate) number: u64,
-    /// Number of the first segment that the file represents. It is the own one unless a compaction has
-    /// joined segments.
+    /// The number of the first segment that the file represents. It equals `number` unless
+    /// compaction has merged segments.
     pub(crate) first_number: u64,
     pub(crate) generation: u64,
     pub(crate) base_position: u64,
     /// Number of the segment's first frame among all frames of the log.
     pub(crate) base_log_index: u64,
-    /// Random; enters every CRC of the file.
+    /// A random value that is mixed into every CRC of the file.
     pub(crate) salt: [u8; 8],
     /// Microseconds since 1970.
     pub(crate) created_us: u64,
@@ -120,8 +120,8 @@ impl SegmentHeader {
         }
     }
 
-    /// Completes the header of a new file, whose other fields are final. With keys the file is protected by the
-    /// first one; `from` is the log's watermark.
+    /// Completes the header of a new file, whose other fields must be final. If there are keys, the
+    /// first one protects the file. `from` is the log's protection watermark.
     pub(crate) fn protected_by(mut self, integrity: Option<&Integrity>, from: u64) -> Self {
         let key_id = integrity.map(|integrity| integrity.keys().first().id());
         let from = from.min(self.base_position);
@@ -133,7 +133,8 @@ impl SegmentHeader {
         self
     }
 
-    /// Computes the checksums of the segment. If the ring lacks its key, no MAC matches.
+    /// Returns the checksum calculator for the segment. If its key is not in the key ring, no MAC
+    /// will match.
     pub(crate) fn checksum(&self, integrity: Option<&Integrity>) -> Checksum {
         let Some(Protected { key_id, .. }) = self.protected else {
             return Checksum::new(self.salt);
@@ -151,8 +152,8 @@ impl SegmentHeader {
         checksum.mac().is_none_or(|mac| mac.holds(Of::HeaderPage, 0, &mac_input(page), tag))
     }
 
-    /// Whether this is the header of a store's segment with the number and generation in `name`,
-    /// which the file's name says.
+    /// Whether the header belongs to this store, and has the number and generation in the file's
+    /// `name`.
     pub(crate) fn belongs_to(&self, store_id: &[u8; 16], name: (u64, u64)) -> bool {
         self.store_id == *store_id && (self.number, self.generation) == name
     }
@@ -208,8 +209,8 @@ impl SegmentHeader {
         out
     }
 
-    /// Reads a header page of exactly [`HEADER_PAGE`] bytes. The CRC comes first; then the format
-    /// and the features decide whether the rest may be believed.
+    /// Decodes a header page of exactly [`HEADER_PAGE`] bytes. It checks the CRC first, then
+    /// whether the format and features are supported.
     pub(crate) fn decode(page: &[u8]) -> HeaderPage {
         if page.iter().all(|byte| *byte == 0) {
             return HeaderPage::Zero;
@@ -289,7 +290,8 @@ impl SegmentHeader {
     }
 }
 
-/// What the MAC of a page covers. A backup changes the generation, and needs no key.
+/// Returns the bytes that a page's MAC covers. The generation is excluded, so that a backup can
+/// change it without the key.
 fn mac_input(page: &[u8]) -> Vec<u8> {
     let mut covered = page.get(..HEADER_PAGE as usize - 4).unwrap_or_default().to_vec();
     patch(&mut covered, GENERATION_AT, &[0; 8]);

@@ -1,4 +1,10 @@
-//! One segment of the log, which is a file of frames. Reads by offset check every CRC, or its MAC.
+//! Reads the segments, the files in which the log is stored.
+//!
+//! The log is split into files so that old ones can be compacted, compressed or moved to cold
+//! storage while the writer appends to the newest. A segment is a header page followed by frames,
+//! and ends with a seal once it is complete. `Segment` reads records and strings by offset,
+//! whatever form the file has, and checks their CRCs or MACs. `Scanner` reads whole frames in
+//! order.
 
 mod blank;
 mod cold;
@@ -30,7 +36,7 @@ use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
 pub(crate) use cold::Outline;
-use file::Opened;
+use file::OpenFile;
 use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};
 pub(crate) use scan::{Found, Scanner};
@@ -47,7 +53,8 @@ pub(crate) fn parse_file_name(name: &str) -> Option<(u64, u64)> {
     (file_name(number, generation) == name).then_some((number, generation))
 }
 
-/// Name of a segment's file. The writer makes generation 1; later ones replace it.
+/// Returns the name of a segment's file. The writer creates generation 1, and a rewritten file has
+/// a higher generation.
 pub(crate) fn file_name(number: u64, generation: u64) -> String {
     if generation == 1 {
         format!("{number:010}.seg")
@@ -69,11 +76,11 @@ const LOST_COLD_BLOCK: &str =
 /// in a second step.
 pub(crate) const SHORT_RECORD: u64 = 384;
 
-/// Bytes of a page. A record that is longer is requested from the disk as a whole, because touching
-/// its map would read it page by page.
+/// The page size. A longer record is requested from the disk in one piece, because reading it
+/// through the map would fault in one page at a time.
 const PAGE: usize = 4096;
 
-/// Counts the segments that this process opens, to assign each a serial number from 1 on. 0 is none.
+/// The serial number for the next segment that this process opens. 0 means no segment.
 static OPENED: AtomicU32 = AtomicU32::new(1);
 
 /// An open segment. Shared by the writer and all readers.
@@ -85,23 +92,24 @@ pub(crate) struct Segment {
     pub(crate) serial: u32,
     pub(crate) path: PathBuf,
     pub(crate) checksum: Checksum,
-    /// Position at which the segment ends at the latest. Nothing in a legacy segment concerns later events.
+    /// An upper bound for the segment's positions. It prevents a legacy segment, which has no MACs,
+    /// from affecting protected events.
     pub(crate) position_limit: u64,
-    opened: OnDemand<Opened>,
+    opened: OnDemand<OpenFile>,
     form: Form,
-    /// File system that opens the file when it is touched, set once the file may be closed.
+    /// The file system for reopening the file on demand. It is set once the file may be closed.
     fs: OnceLock<Arc<dyn Fs>>,
     /// Position after the last event, where it is known.
     next_position: OnceLock<u64>,
     /// Offset after the last intact frame. Grows while the segment is active.
     end: AtomicU64,
     sealed: AtomicBool,
-    /// The file became shorter than its map, or the device cannot read all of it. Touching such a
-    /// page of the map would end the process.
+    /// Set if the file was truncated or is partly unreadable. Accessing such a page through the map
+    /// would crash the process.
     avoids_map: AtomicBool,
     /// What is wrong with the header page in the file, if a byte of it was corrected in memory.
     header_fault: OnceLock<&'static str>,
-    /// The reference of the last content type that was found to denote JSON; 0 before that.
+    /// Caches the reference of the last content type that denoted JSON, or 0.
     json_type: AtomicU32,
     /// Offset up to which the frames are known to have no encrypted events; see `envelopes.rs`.
     plain_end: AtomicU64,
@@ -120,7 +128,7 @@ impl Segment {
         match end.checked_sub(4).map(|at| read_exact_at(&*file, &mut stored, at).at(&self.path)) {
             Some(Ok(())) => Ok(Some(u32::from_le_bytes(stored))),
             None | Some(Err(Error::Io { .. })) => Ok(None),
-            // An unavailable bucket says nothing about the segment.
+            // An unreachable bucket is no evidence about the segment's contents.
             Some(Err(error)) => Err(error),
         }
     }
@@ -202,8 +210,9 @@ impl Segment {
         }
     }
 
-    /// Reads like [`Segment::bytes`] what is about to be checked. Where MACs are, that is a copy: whoever writes
-    /// the file could change mapped bytes between their check and their use.
+    /// Like [`Segment::bytes`], for bytes that are about to be verified. If MACs are checked, it
+    /// returns a copy, because an attacker could change mapped bytes between their check and their
+    /// use.
     #[inline]
     pub(crate) fn bytes_to_check(
         &self,
@@ -218,8 +227,8 @@ impl Segment {
         if self.checksum.mac().is_some() { Cow::Owned(bytes.into_owned()) } else { bytes }
     }
 
-    /// Checks a piece that was read to be checked, and returns it without its MAC. `what` names it, and damage
-    /// is reported for its first `head` bytes.
+    /// Verifies bytes from `bytes_to_check`, and returns them without their MAC. A failure is
+    /// reported as damage to `what`, covering its first `head` bytes.
     #[inline]
     fn checked<'a>(
         &self,
@@ -253,17 +262,18 @@ impl Segment {
         map.get(range)
     }
 
-    /// Starts reading a range from the disk or the bucket, if it is not in memory, without waiting for it.
-    /// Returns whether it was not.
+    /// Starts loading a range from the disk or the bucket in the background. Returns false if
+    /// nothing needed loading.
     pub(crate) fn ask_ahead(&self, range: Range<u64>, now: Moment) -> bool {
-        // Without it, the records of a query would be fetched one segment after the other.
+        // Open cold segments now, or a query would fetch its records from one segment after
+        // another.
         let open_if_cold = || self.may_be_cold().then(|| self.opened().ok()).flatten();
         match self.opened.if_open().or_else(open_if_cold) {
-            Some(Opened { map: Some(map), .. }) => {
+            Some(OpenFile { map: Some(map), .. }) => {
                 map.ask_ahead(range.start as usize..range.end as usize, now)
             }
-            Some(Opened { compressed: Some(map), .. }) => map.ask_ahead(range, now),
-            Some(Opened { cold: Some(cold), .. }) => cold.ask_ahead(range),
+            Some(OpenFile { compressed: Some(map), .. }) => map.ask_ahead(range, now),
+            Some(OpenFile { cold: Some(cold), .. }) => cold.ask_ahead(range),
             _ => false,
         }
     }
@@ -377,7 +387,7 @@ impl Segment {
         fault.unwrap_or("a frame's header does not match its CRC")
     }
 
-    /// Checks the definitions of the frame that starts at an offset and has some. They fill the
+    /// Checks the string definitions of the frame at `start`, which must have some. They fill the
     /// space up to its first record.
     pub(crate) fn check_definitions(&self, start: u32) -> Result<()> {
         let damaged = || self.damaged(u64::from(start), 0, "a frame's definitions cannot be found");
@@ -389,7 +399,7 @@ impl Segment {
             let text = self.string(at)?;
             at += (DEFINITION_HEADER_LEN + text.len() + self.checksum.mac_len()) as u32;
         }
-        // The length has no CRC of its own. The first record proves it, because it holds its
+        // The length has no CRC of its own. The first record confirms it, because it stores its
         // distance from the frame's start.
         let first = self.preview(u64::from(end))?;
         if at == end && first.is_some_and(|first| first.distance == end - start) {
@@ -446,7 +456,7 @@ impl Segment {
         Ok(is_json)
     }
 
-    /// Damage of this segment, as an error.
+    /// Returns an error that reports damage in this segment.
     pub(crate) fn damaged(&self, offset: u64, length: u64, reason: &str) -> Error {
         Error::Corrupt { damage: vec![self.damage(offset, length, reason)] }
     }

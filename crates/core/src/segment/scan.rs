@@ -1,6 +1,6 @@
-//! Reads a segment frame by frame, in order. It uses read calls, so that bytes that the device cannot read
-//! are damage here, not a signal. Recovery, index building, verification and tailers of a live writer use
-//! it.
+//! Reads a segment frame by frame, for recovery, index building, verification and following a live
+//! writer. It uses read calls instead of the map, so that unreadable bytes are reported as damage
+//! and do not crash the process.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) enum Found<'a> {
     Zeros,
     /// Bytes that are not an intact frame.
     Damaged(&'static str),
-    /// The limit of the scan is reached.
+    /// The scan has reached its limit.
     Limit,
 }
 
@@ -31,7 +31,7 @@ pub(crate) enum Found<'a> {
 #[derive(Debug)]
 pub(crate) struct Scanner {
     segment: Arc<Segment>,
-    /// Open from the first read on.
+    /// Opened on the first read.
     file: Option<Arc<dyn File>>,
     offset: u64,
     limit: u64,
@@ -62,7 +62,8 @@ impl Scanner {
         }
     }
 
-    /// Makes it read nothing ahead. The frames around a tombstone may be in the bucket.
+    /// Disables read-ahead, which could needlessly fetch the frames around a tombstone from cold
+    /// storage.
     pub(crate) fn without_read_ahead(self) -> Self {
         Self { chunk: 0, ..self }
     }

@@ -1,4 +1,4 @@
-//! Reads for copies of a segment, which must not take over damage.
+//! Verified reads for copying a segment, so that damage is never propagated to the copy.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -26,7 +26,8 @@ impl Segment {
         }
     }
 
-    /// Length of a copy that ends at an offset. A writer that goes on there needs room for a seal.
+    /// Returns the file length for a copy that ends at `end`, leaving room for a writer to add the
+    /// seal.
     pub(crate) fn with_room_for_seal(&self, end: u64) -> u64 {
         (end + self.checksum.seal_len()).next_multiple_of(HEADER_PAGE)
     }

@@ -1,5 +1,5 @@
-//! Finds the conditions of a submission that could keep the writer busy for long. A server searches for
-//! those beforehand, so that other appends need not wait for them.
+//! Finds the conditions in a submission that could occupy the writer for a long time. A server
+//! evaluates those in advance, so that they do not block other appends.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use crate::filter::{Filter, Pattern};
 use crate::json::JsonMatch;
 use crate::layouts::append;
 
-/// Events that the conditions of a submission may inspect in all without being costly.
+/// Conditions are not costly if together they inspect at most this many events.
 const FEW_EVENTS: u64 = 4096;
 
 /// A condition that indexes alone cannot decide.
@@ -20,15 +20,16 @@ pub struct CostlyCondition {
     pub append: usize,
     /// Its index among the conditions of its append.
     pub index: usize,
-    /// Its bytes in the submission: the position after which it counts, then its filters.
+    /// Its byte range in the submission, which holds its `after` position and its filters.
     pub bytes: Range<usize>,
-    /// The events after that position.
+    /// The number of events after that position.
     pub events: u64,
     /// How many times its filters pass over all those events or their names.
     pub searches: usize,
 }
 
-/// Returns the costly conditions for a log of `end` events. It skips what is malformed, which the writer refuses.
+/// Returns the costly conditions for a log of `end` events. Malformed appends are skipped, because
+/// the writer rejects them.
 pub(crate) fn costly_conditions(
     submission: &[u8],
     end: u64,
@@ -84,7 +85,7 @@ fn inspects(filter: &Filter, is_indexed: impl Fn(&Filter) -> bool) -> bool {
     reads_records || filter.clock.is_some() || !patterns(filter).all(Pattern::is_exact)
 }
 
-/// Number of places in an event's id, payload and metadata that a filter asks about.
+/// Counts the paths in an event's id, payload and metadata that a filter tests.
 fn content_paths(filter: &Filter) -> usize {
     let in_json: usize = filter.payload.iter().chain(&filter.metadata).map(JsonMatch::paths).sum();
     in_json + usize::from(filter.id.is_some())

@@ -1,4 +1,4 @@
-//! Packed appends on their way to another node.
+//! Prepares packed appends for forwarding to another node.
 
 use super::{Durability, TOKEN_MASK, set_length};
 use crate::codec::{patch, u16_at};
@@ -9,7 +9,7 @@ use crate::options::StoreOptions;
 /// The inputs of a retry header.
 #[derive(Debug)]
 pub(crate) struct RetryContext<'a> {
-    /// No append is stored before this position.
+    /// A lower bound for the position at which the appends can be stored.
     pub(crate) from: u64,
     pub(crate) options: &'a StoreOptions,
     pub(crate) host: &'a dyn Host,
@@ -46,18 +46,18 @@ pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
 pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>) -> Vec<u8> {
     let flags = u16_at(bytes, append::FLAGS);
     let has_retry_header = flags & append_flag::HAS_RETRY_HEADER != 0;
-    let mut lent = if has_retry_header {
+    let mut forwarded = if has_retry_header {
         bytes.to_vec()
     } else {
         [bytes, &retry_context.retry_header()].concat()
     };
-    patch(&mut lent, append::FLAGS, &(flags | append_flag::HAS_RETRY_HEADER).to_le_bytes());
-    patch(&mut lent, append::SEQUENCE, &sequence.to_le_bytes());
-    set_length(&mut lent);
-    lent
+    patch(&mut forwarded, append::FLAGS, &(flags | append_flag::HAS_RETRY_HEADER).to_le_bytes());
+    patch(&mut forwarded, append::SEQUENCE, &sequence.to_le_bytes());
+    set_length(&mut forwarded);
+    forwarded
 }
 
-/// Copies a packed append that has a retry header, and says that it was sent before.
+/// Copies a packed append that has a retry header, and marks it as a retry.
 pub(crate) fn as_repeated(bytes: &[u8]) -> Vec<u8> {
     let mut repeated = bytes.to_vec();
     let flags = u16_at(bytes, append::FLAGS) | append_flag::REPEATED;

@@ -1,5 +1,5 @@
-//! Appends of callers with a limited token. The server puts the restriction into the append, so that every node
-//! reaches the same verdict.
+//! Enforces a token's restriction on an append. The server embeds the restriction in the append, so
+//! that every node reaches the same verdict.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ impl<'a> Restricted<'a> {
         Ok(Some(Self { restriction: Restriction::unpack(packed)?, packed }))
     }
 
-    /// Refuses an append that names anything outside, and narrows its conditions.
+    /// Rejects an append that names anything outside the restriction, and narrows its conditions to
+    /// it.
     pub(super) fn apply(&self, append: &mut Append<'_>) -> Result<()> {
         let within = &self.restriction;
         let refuse = |what: String| Err(Error::Forbidden { what });
@@ -40,7 +41,7 @@ impl<'a> Restricted<'a> {
             if !within.has_scope(event.scope) {
                 return refuse(format!("the scope of events[{index}]"));
             }
-            // Such an id could collide with an idempotency key of somebody else.
+            // Such an id could collide with another caller's idempotency key.
             if !append.once && event.id.is_some_and(|id| is_derived(&id)) {
                 return refuse(format!("the id of events[{index}], a UUID of version 8,"));
             }
@@ -51,7 +52,8 @@ impl<'a> Restricted<'a> {
         for condition in &mut append.unless {
             within.narrow(&mut condition.filters);
         }
-        // Callers with other limits may use the same idempotency key.
+        // Callers with different restrictions may use the same idempotency key, so derive separate
+        // ids.
         if let Some(first) =
             append.events.first().and_then(|event| event.id).filter(|_| append.once)
         {

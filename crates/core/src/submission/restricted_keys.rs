@@ -1,19 +1,23 @@
-//! Idempotency keys of callers with a limited token. Callers with the same limits share their keys, and no others do.
+//! Idempotency keys of callers with a restricted token. Callers share keys only if their
+//! restrictions are equivalent.
 //!
-//! The ids of a keyed append are derived from its key and the packed limits. Earlier releases pack the limits as the
-//! token spells them, and their stores and nodes must go on finding each other's keys. So a key is looked up under
-//! the token's own spelling and under all usual spellings of its canonical form. It is stored under a usual one,
-//! which is the token's own if possible. The set of usual spellings is part of the format.
+//! The ids of a keyed append are derived from its key and the packed restriction. One restriction
+//! can be spelled in several ways. Older releases pack it as the token spells it, and old and new
+//! nodes must still find each other's keys. So a key is looked up under the token's own spelling
+//! and under all usual spellings of its canonical form. It is stored under a usual one, preferably
+//! the token's own. The set of usual spellings is part of the format.
 
 use crate::codec::{put_bytes32, put_u32};
 use crate::derived_id::derive_ids;
 use crate::filter::{Pattern, Restriction};
 use crate::layouts::{filter_has, pattern_kind};
 
-/// Each spelling costs a lookup. Limits that would have more are spelled in their canonical order only.
+/// Each spelling costs a lookup. A restriction that would have more is spelled in its canonical
+/// order only.
 const MAX_SPELLINGS: usize = 24;
 
-/// The spellings under which the keys of some limits may be stored. New keys are stored under the first.
+/// The spellings under which a restriction's keys may be stored. New keys are stored under the
+/// first.
 #[derive(Debug)]
 pub(crate) struct KeySpace(Vec<Vec<u8>>);
 
@@ -34,7 +38,8 @@ impl KeySpace {
         derive_ids(&key, u32::MAX)
     }
 
-    /// The ids with which an append may begin that was stored for the key under another spelling.
+    /// Returns the first id that an append with this key would have under each of the other
+    /// spellings.
     pub(crate) fn other_first_ids(&self, key: &[u8; 16]) -> Vec<[u8; 16]> {
         let first_id = |spelling: &Vec<u8>| derive_ids(&[spelling, &key[..]].concat(), 1).next();
         self.0.iter().skip(1).filter_map(first_id).collect()
@@ -42,7 +47,7 @@ impl KeySpace {
 }
 
 /// A pattern as it is packed.
-type Spelled = (u8, String);
+type SpelledPattern = (u8, String);
 
 fn usual_spellings(within: &Restriction) -> Vec<Vec<u8>> {
     let entity = within.entity.as_ref().map(|_| styles(within.streams(), entity_as_string));
@@ -68,11 +73,12 @@ fn usual_spellings(within: &Restriction) -> Vec<Vec<u8>> {
     spellings
 }
 
-/// A list as strings like `acme/*`, as objects like `{ prefix: 'acme/' }`, and with strings for whole names only.
+/// Spells a list of patterns in up to three styles: as strings like `acme/*`, with strings for
+/// exact names only, and as objects like `{ prefix: 'acme/' }`.
 fn styles<'a>(
     patterns: impl Iterator<Item = &'a Pattern>,
     as_string: fn(&Pattern) -> Option<String>,
-) -> Vec<Vec<Spelled>> {
+) -> Vec<Vec<SpelledPattern>> {
     let patterns: Vec<&Pattern> = patterns.collect();
     let style = |prefers_string: fn(&Pattern) -> bool| {
         let spell = |pattern: &&Pattern| match as_string(pattern) {
@@ -86,12 +92,12 @@ fn styles<'a>(
     styles
 }
 
-fn as_object(pattern: &Pattern) -> Spelled {
+fn as_object(pattern: &Pattern) -> SpelledPattern {
     match pattern {
         Pattern::Exact(name) => (pattern_kind::EXACT, name.clone()),
         Pattern::Prefix(prefix) => (pattern_kind::PREFIX, prefix.clone()),
         Pattern::Glob(glob) => (pattern_kind::GLOB, glob.source().to_owned()),
-        // Tokens have no object for it.
+        // Tokens have no object form for this pattern.
         Pattern::Below(parent) => (pattern_kind::WRITTEN, format!("{parent}/*")),
     }
 }
@@ -108,7 +114,7 @@ fn scope_as_string(pattern: &Pattern) -> Option<String> {
     entity_as_string(pattern).filter(|_| pattern.is_exact() || pattern.prefix().is_empty())
 }
 
-fn permutations(list: Vec<&Spelled>) -> Vec<Vec<&Spelled>> {
+fn permutations(list: Vec<&SpelledPattern>) -> Vec<Vec<&SpelledPattern>> {
     if list.len() < 2 {
         return vec![list];
     }
@@ -120,7 +126,7 @@ fn permutations(list: Vec<&Spelled>) -> Vec<Vec<&Spelled>> {
     (0..list.len()).flat_map(starting_with).collect()
 }
 
-fn pack(list: Vec<&Spelled>) -> Vec<u8> {
+fn pack(list: Vec<&SpelledPattern>) -> Vec<u8> {
     let mut out = Vec::new();
     put_u32(&mut out, list.len() as u32);
     for (kind, text) in list {

@@ -1,5 +1,5 @@
-//! The appender: writes finished groups at the end of the log, and schedules the work that this
-//! makes due, which is zeros ahead of the log, syncs and runs.
+//! The appender writes finished groups at the end of the log. It also triggers the follow-up work:
+//! zero-filling ahead of the log, background syncs, index runs and the next segment's file.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,30 +15,31 @@ use crate::log::{Durable, End, Shared};
 use crate::maintenance::thread::{Job, MaintenanceThread};
 use crate::options::Durability;
 
-/// Frames up to this size are stored into the mapping. A larger one is written by a call in either
-/// mode, because touching its pages one by one costs more.
-const STORED_MAX_BYTES: usize = 16 << 10;
+/// The largest frame that is written through the memory map. Larger frames always use a write call,
+/// which is cheaper than faulting in their pages one by one.
+const MAPPED_MAX_BYTES: usize = 16 << 10;
 
-/// Least bytes of zeros that are written ahead of the log at once. Overwriting zeros syncs in half the
+/// The minimum number of bytes to zero-fill ahead of the log. Overwriting zeros syncs in half the
 /// time of filling space that is only allocated, because the file system has no metadata to update.
 const ZEROS_BYTES: u64 = 64 << 10;
-/// The zeros after a frame have room for this number of frames of its length.
+/// Zero-filling makes room for this many frames of the last frame's length.
 const ZEROS_FRAMES: u64 = 16;
-/// Largest frame with zeros written after it. For longer ones, writing every byte twice saves little.
+/// The largest frame that triggers zero-filling. For larger ones, writing every byte twice saves
+/// little.
 const ZEROS_BELOW_BYTES: u64 = 64 << 10;
-/// Bytes of a file system block, where zeros end.
+/// The size of a file system block. Zero-filling ends at a multiple of it.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Time for which the store's files are trusted to be at their location. A check takes a fiftieth of it on
-/// a machine with slow system calls.
+/// The minimum time between checks that the store's files have not moved. With slow system calls, a
+/// check takes about 2% of this.
 const LOCATION_CHECK_INTERVAL_NS: u64 = 500_000;
 
-/// The way in which frames reach the file.
+/// How frames are written to the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WriteMode {
     /// A write call for each group, which is cheaper where every group is synced.
     Write,
-    /// Stores into a mapping, which is cheaper where syncs are rare and groups are small.
+    /// Writes through a memory map, which is cheaper when syncs are rare and groups are small.
     Map,
 }
 
@@ -54,11 +55,11 @@ pub(super) struct Appender {
     pub(super) end: End,
     /// Size of the active segment's file, used or not.
     pub(super) size: u64,
-    /// Offset up to which the file is written, not only allocated.
+    /// The offset up to which the file has been written, rather than merely allocated.
     pub(super) zeros_end: u64,
-    /// Whether zeros ahead make syncs faster. They do not where overwriting takes new space.
+    /// Whether zero-filling speeds up syncs. It does not if overwriting allocates new space.
     writes_zeros: bool,
-    /// An append asked for `Interval` in a store whose own durability is less.
+    /// Whether an append asked for `Interval` durability, which may be stronger than the store's.
     pub(super) asked_interval: bool,
     pub(super) spare_requested: bool,
     /// Time of the last check that the store's files are still at their location.
@@ -97,9 +98,9 @@ impl Appender {
         }
     }
 
-    /// Allocates the active segment's unused end, which closing has freed. On failure the segment
-    /// counts as full, so that a full disk is met when the next segment is requested, not in the
-    /// middle of a write.
+    /// Allocates the unused end of the active segment, which was freed when the store was closed.
+    /// If that fails, the segment counts as full. A full disk is then reported when the next
+    /// segment is created, and not in the middle of a write.
     pub(super) fn allocate(&mut self) -> Result<()> {
         let Shared { options, fs, directory, .. } = &*self.shared;
         self.writes_zeros =
@@ -110,7 +111,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Makes sure that the disk has room for the active segment up to an offset, where allocating does not.
+    /// Reserves disk space for the active segment up to an offset, on platforms where allocating
+    /// only creates a sparse file.
     pub(super) fn reserve(&mut self, upto: u64) -> Result<()> {
         if !ALLOCATES_HOLES || upto <= self.zeros_end {
             return Ok(());
@@ -128,8 +130,8 @@ impl Appender {
         let _ = self.end.segment().file().map(|file| file.release(unused..self.size));
     }
 
-    /// Checks that the store's files are still at their location, if the last check is too old. Call it
-    /// only between groups, because files take no writes after a failed check.
+    /// Checks that the store's files have not moved, unless that was checked recently. Call this
+    /// only between groups, because the files reject writes after a failed check.
     pub(super) fn check_location_if_due(&mut self, now_ns: u64) {
         if self.location_error.is_some()
             || now_ns.abs_diff(self.location_checked_ns) >= LOCATION_CHECK_INTERVAL_NS
@@ -149,7 +151,7 @@ impl Appender {
         self.location_error.as_ref()
     }
 
-    /// Writes a group that is linked and indexed.
+    /// Writes a group whose events have been hashed and indexed.
     pub(super) fn write(&mut self, group: &mut Group) -> Result<()> {
         let unsynced = self.unsynced_bytes();
         if unsynced > 0 && unsynced + group.length() > UNSYNCED_MAX_BYTES {
@@ -175,14 +177,14 @@ impl Appender {
         let (segment, offset) = (self.end.segment(), self.end.offset());
         let file = segment.file()?;
         match self.mode {
-            WriteMode::Map if frame.len() <= STORED_MAX_BYTES => file.store(frame, offset),
+            WriteMode::Map if frame.len() <= MAPPED_MAX_BYTES => file.store(frame, offset),
             _ => file.write_at(frame, offset),
         }
         .at(&segment.path)
     }
 
-    /// Writes zeros after a frame that went past the last ones, since its sync has to update
-    /// metadata anyway. A failure is ignored, because the zeros only save time.
+    /// Zero-fills ahead after a frame that went past the zeroed area, since its sync has to update
+    /// metadata anyway. A failure is ignored, because the zeros are only an optimisation.
     fn write_zeros_ahead(&mut self, length: u64) {
         let offset = self.end.offset();
         if offset <= self.zeros_end || length > ZEROS_BELOW_BYTES || !self.writes_zeros {
@@ -199,7 +201,7 @@ impl Appender {
         self.end.offset() - self.durable.synced_upto(self.end.segment())
     }
 
-    /// Schedules the next sync, the next run and the next segment, as far as they are due.
+    /// Schedules a sync, an index run and the next segment's file, if they are due.
     fn schedule_due_work(&mut self) {
         self.schedule_sync();
         let tail = self.end.tail();
@@ -214,8 +216,7 @@ impl Appender {
         }
     }
 
-    /// Schedules a sync for groups that do not sync themselves. It runs while later groups are
-    /// built.
+    /// Schedules a background sync for groups that are acknowledged without one.
     fn schedule_sync(&mut self) {
         let options = &self.shared.options;
         if options.durability == Durability::Sync {
@@ -234,7 +235,8 @@ impl Appender {
         }
     }
 
-    /// Hands the tail to the maintenance thread, which makes it a run, and begins an empty one.
+    /// Hands the tail to the maintenance thread, which writes it to disk as a run, and starts a new
+    /// tail.
     pub(super) fn start_run(&mut self) {
         let tail = self.end.begin_tail();
         let next = Arc::clone(self.end.tail());

@@ -1,8 +1,9 @@
-//! The work of a node that waits for the journal. Each piece stays here until its outcome is final, because
-//! it is validated again if another node's item takes the place of its own.
+//! The backlog holds a cluster node's work until the journal has accepted it. A task stays here
+//! until its outcome is final, because it must be validated again if another node's item reaches
+//! the journal first.
 //!
-//! Appends get their outcomes in their order. Values and tombstones have a lane of their own, so that they do
-//! not wait for appends that another node validates, nor these for them.
+//! Appends receive their outcomes in order. Commands (state values and tombstones) have a separate
+//! lane, so that they and forwarded appends do not hold each other up.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use crate::error::{Error, Result};
 use crate::outcome::{Outcome, OutcomeSink};
 use crate::submission::{RetryContext, as_repeated, is_repeated, lend};
 
-/// A piece of work.
+/// An append or a command that waits to be replicated.
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// A packed append, or the error with which the queue has refused it.
+    /// A packed append, or the error with which the queue rejected it.
     Append(Result<Vec<u8>>),
     Command(Command),
 }
@@ -31,7 +32,7 @@ impl Task {
         Some(bytes.as_deref().map_err(Error::clone))
     }
 
-    /// Bytes that it adds to a change, at most and about.
+    /// Estimates the maximum number of bytes that the task adds to a change.
     fn bytes(&self) -> usize {
         match self {
             Self::Append(bytes) => bytes.as_ref().map_or(0, Vec::len),
@@ -43,12 +44,12 @@ impl Task {
 #[derive(Debug)]
 enum Stage {
     Waiting,
-    /// It is in the item under way.
+    /// The task is part of the item that is being proposed.
     Validated(Outcome),
-    /// Its item was found in the journal, which has confirmed no put since.
-    Found(Outcome),
-    /// Another node validates it.
-    Lent,
+    /// The task's item was found in the journal, but the journal has not confirmed a put since.
+    Unconfirmed(Outcome),
+    /// The task was forwarded to another node for validation.
+    Forwarded,
     Done(Outcome),
 }
 
@@ -60,12 +61,12 @@ struct Entry {
     since: Instant,
     sink: Arc<dyn OutcomeSink>,
     sequence: u32,
-    /// Its bytes in flight.
+    /// The task's contribution to the queue's bytes in flight.
     bytes: u64,
 }
 
 impl Entry {
-    /// Whether another node may have stored it.
+    /// Whether this is a retry, which another node may have stored already.
     fn is_repeated(&self) -> bool {
         matches!(&*self.task, Task::Append(Ok(bytes)) if is_repeated(bytes))
     }
@@ -75,10 +76,10 @@ impl Entry {
     }
 }
 
-/// Work that was taken to be validated, with the numbers by which it is found again.
-pub(crate) type Taken = Vec<(u32, Arc<Task>)>;
+/// Tasks to validate, each with its serial number in the backlog.
+pub(crate) type TaskBatch = Vec<(u32, Arc<Task>)>;
 
-/// A number for each lane.
+/// A count for each of the backlog's two lanes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lanes {
     /// Appends.
@@ -91,9 +92,9 @@ pub struct Lanes {
 struct Entries {
     appends: VecDeque<Entry>,
     commands: VecDeque<Entry>,
-    /// The last numbers of the two lanes.
+    /// The last serial numbers assigned to an append and to a command.
     serial: u32,
-    decided: u32,
+    command_serial: u32,
     wake: Option<Box<dyn Fn() + Send>>,
     is_closed: bool,
 }
@@ -113,7 +114,7 @@ impl Entries {
     }
 }
 
-/// The work that waits.
+/// A node's tasks whose outcomes have not been delivered yet.
 pub(crate) struct Backlog {
     entries: Mutex<Entries>,
     queue: Arc<Queue>,
@@ -130,7 +131,7 @@ impl Backlog {
         Self { entries: Mutex::default(), queue }
     }
 
-    /// Sets the function that is called when work comes to a lane in which none waits.
+    /// Sets the callback for when a task arrives in a lane that had none waiting.
     pub(crate) fn listen(&self, wake: Option<Box<dyn Fn() + Send>>) {
         self.entries.lock().wake = wake;
     }
@@ -158,28 +159,30 @@ impl Backlog {
         if entries.is_closed {
             return Err(Error::Closed);
         }
-        let (since, mut is_news) = (Instant::now(), false);
+        let (since, mut should_wake) = (Instant::now(), false);
         for (sequence, task) in tasks {
-            // Appends have even numbers without gaps.
+            // Appends get consecutive even numbers, so `find` can compute their index. Commands get
+            // odd numbers.
             let (lane, serial, bytes) = if let Task::Append(bytes) = &task {
                 entries.serial = entries.serial.wrapping_add(2);
                 (&mut entries.appends, entries.serial, bytes.as_deref().unwrap_or_default())
             } else {
-                entries.decided = entries.decided.wrapping_add(2) | 1;
-                (&mut entries.commands, entries.decided, &[][..])
+                entries.command_serial = entries.command_serial.wrapping_add(2) | 1;
+                (&mut entries.commands, entries.command_serial, &[][..])
             };
-            is_news |= !lane.back().is_some_and(Entry::is_waiting);
+            should_wake |= !lane.back().is_some_and(Entry::is_waiting);
             let bytes = bytes.len() as u64;
             let (task, stage, sink) = (Arc::new(task), Stage::Waiting, Arc::clone(sink));
             lane.push_back(Entry { serial, task, stage, since, sink, sequence, bytes });
         }
-        if let Some(wake) = entries.wake.as_ref().filter(|_| is_news) {
+        if let Some(wake) = entries.wake.as_ref().filter(|_| should_wake) {
             wake();
         }
         Ok(())
     }
 
-    /// The numbers of those that wait to be validated, and of all.
+    /// Returns the number of tasks that await validation in each lane, and the total number of
+    /// tasks.
     pub(crate) fn count(&self) -> (Lanes, usize) {
         let entries = self.entries.lock();
         let waiting =
@@ -189,9 +192,9 @@ impl Backlog {
         (lanes, entries.appends.len() + entries.commands.len())
     }
 
-    /// Returns the first commands and appends that wait, as far as they fit into `room` bytes. The first
-    /// one always does.
-    pub(crate) fn take(&self, most: Lanes, room: usize) -> (Taken, Taken) {
+    /// Returns the first waiting commands and appends that fit into `room` bytes. The first task is
+    /// returned whatever its size.
+    pub(crate) fn take(&self, most: Lanes, room: usize) -> (TaskBatch, TaskBatch) {
         let entries = self.entries.lock();
         let mut used = 0;
         let mut take = |lane: &VecDeque<Entry>, most| {
@@ -206,8 +209,9 @@ impl Backlog {
         (take(&entries.commands, most.commands), take(&entries.appends, most.appends))
     }
 
-    /// Notes the outcomes of an item that is about to be put. Returns false, and notes nothing, if some of
-    /// its work was given up meanwhile: its caller was notified that it is not written.
+    /// Records the outcomes of an item that is about to be put into the journal. Returns false and
+    /// records nothing if one of its tasks has failed meanwhile, because that caller was told that
+    /// nothing was written.
     pub(crate) fn set_outcomes(&self, outcomes: Vec<(u32, Outcome)>) -> bool {
         let mut entries = self.entries.lock();
         if !outcomes.iter().all(|(serial, _)| entries.find(*serial).is_some()) {
@@ -221,7 +225,7 @@ impl Backlog {
         true
     }
 
-    /// Lets the work of the item under way wait again.
+    /// Requeues the tasks of a proposed item that did not reach the journal.
     pub(crate) fn lose(&self) {
         self.advance(|stage| match stage {
             Stage::Validated(_) => Stage::Waiting,
@@ -229,13 +233,14 @@ impl Backlog {
         });
     }
 
-    /// Notes that the item under way is in the journal. Outcomes leave if the journal has confirmed that.
+    /// Records that the proposed item is in the journal. Its outcomes are delivered once the
+    /// journal has confirmed that.
     pub(crate) fn keep(&self, is_confirmed: bool) {
         self.advance(|stage| match stage {
-            Stage::Validated(outcome) | Stage::Found(outcome) if is_confirmed => {
+            Stage::Validated(outcome) | Stage::Unconfirmed(outcome) if is_confirmed => {
                 Stage::Done(outcome)
             }
-            Stage::Validated(outcome) => Stage::Found(outcome),
+            Stage::Validated(outcome) => Stage::Unconfirmed(outcome),
             other => other,
         });
     }
@@ -248,8 +253,8 @@ impl Backlog {
         self.deliver(&mut entries);
     }
 
-    /// Packs the first appends that wait for another node. Each gets a retry header, so that it is stored
-    /// once, whichever node validates it in the end.
+    /// Packs the first waiting appends for forwarding to another node. Each gets a retry header, so
+    /// that it is stored only once, whichever node validates it in the end.
     pub(crate) fn lend(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
@@ -258,9 +263,9 @@ impl Backlog {
                 Task::Append(Ok(bytes))
                     if packed.is_empty() || packed.len() + bytes.len() <= room =>
                 {
-                    let lent = lend(bytes, entry.serial, retry_context);
-                    packed.extend_from_slice(&lent);
-                    (entry.task, entry.stage) = (Arc::new(Task::Append(Ok(lent))), Stage::Lent);
+                    let forwarded = lend(bytes, entry.serial, retry_context);
+                    packed.extend_from_slice(&forwarded);
+                    (entry.task, entry.stage) = (Arc::new(Task::Append(Ok(forwarded))), Stage::Forwarded);
                 }
                 Task::Append(Err(error)) => entry.stage = Stage::Done(Err(error.clone())),
                 _ => break,
@@ -270,17 +275,18 @@ impl Backlog {
         packed
     }
 
-    /// Takes the outcomes of the first appends that were lent. The others wait again.
+    /// Delivers the outcomes that came back for forwarded appends, and requeues those that have
+    /// none.
     pub(crate) fn take_back(&self, outcomes: Vec<(u32, Outcome)>) {
         let mut entries = self.entries.lock();
         for (serial, outcome) in outcomes {
-            if let Some(entry) = entries.find(serial).filter(|one| matches!(one.stage, Stage::Lent))
+            if let Some(entry) = entries.find(serial).filter(|one| matches!(one.stage, Stage::Forwarded))
             {
                 entry.stage = Stage::Done(outcome);
             }
         }
         self.deliver(&mut entries);
-        // What is left is validated in its order, so an append that the queue has refused waits too.
+        // The rest is validated in order, so an append that the queue rejected is requeued too.
         for entry in entries.appends.iter_mut().take_while(|entry| !entry.is_waiting()) {
             if let Task::Append(Ok(bytes)) = &*entry.task {
                 entry.task = Arc::new(Task::Append(Ok(as_repeated(bytes))));
@@ -289,17 +295,18 @@ impl Backlog {
         }
     }
 
-    /// Fails all that has waited for some time: with `unknown` if it may be in the journal.
+    /// Fails every task that has waited for at least `after`: with `unknown` if it may be in the
+    /// journal, and with `not_written` otherwise.
     pub(crate) fn give_up(&self, after: Duration, not_written: &Error, unknown: &Error) {
         let mut entries = self.entries.lock();
         let now = Instant::now();
         for entry in entries.all().filter(|entry| now.duration_since(entry.since) >= after) {
             let may_be_written = match &entry.stage {
                 Stage::Done(_) => continue,
-                Stage::Waiting | Stage::Validated(Err(_)) | Stage::Found(Err(_)) => {
+                Stage::Waiting | Stage::Validated(Err(_)) | Stage::Unconfirmed(Err(_)) => {
                     entry.is_repeated()
                 }
-                Stage::Validated(Ok(_)) | Stage::Found(Ok(_)) | Stage::Lent => true,
+                Stage::Validated(Ok(_)) | Stage::Unconfirmed(Ok(_)) | Stage::Forwarded => true,
             };
             entry.stage =
                 Stage::Done(Err(if may_be_written { unknown } else { not_written }.clone()));
@@ -307,7 +314,7 @@ impl Backlog {
         self.deliver(&mut entries);
     }
 
-    /// Fails all that waits, and refuses further work.
+    /// Fails all unfinished tasks and rejects new ones.
     pub(crate) fn close(&self) {
         let mut entries = self.entries.lock();
         (entries.is_closed, entries.wake) = (true, None);
@@ -316,7 +323,7 @@ impl Backlog {
         self.give_up(Duration::ZERO, &Error::Closed, &Error::Poisoned { reason });
     }
 
-    /// Delivers the outcomes that are final, as far as all before them are. The lock keeps their order.
+    /// Delivers the final outcomes at the front of each lane. Holding the lock keeps them in order.
     fn deliver(&self, entries: &mut Entries) {
         let mut delivery = Delivery::default();
         for lane in [&mut entries.appends, &mut entries.commands] {

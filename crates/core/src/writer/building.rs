@@ -12,11 +12,11 @@ use crate::index::{EventKeys, NameNumbers, Tail};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::made_at_ms;
 
-/// Events that are added to the tail under one lock, so that readers get their turn in between.
+/// The number of events to index before unlocking the tail, so that readers are not starved.
 const INDEXED_AT_ONCE: usize = 256;
 
 impl Sequencer {
-    /// Whether the group fits into a frame, and that into the segment.
+    /// Whether the group fits into one frame and into the rest of the segment.
     pub(super) fn fits(&self) -> bool {
         let room = self.appender.size.saturating_sub(self.appender.seal_len() + self.group.offset);
         self.group.length() <= room.min(FRAME_MAX_BYTES)
@@ -27,8 +27,8 @@ impl Sequencer {
         self.appender.reserve(self.group.offset + self.group.length() + self.appender.seal_len())
     }
 
-    /// Removes from the group what was added after a savepoint, and its tombstone.
-    pub(super) fn take_back(&mut self, savepoint: Savepoint) {
+    /// Rolls the group back to a savepoint and removes its tombstone.
+    pub(super) fn roll_back_group(&mut self, savepoint: Savepoint) {
         self.group.roll_back(savepoint, &mut self.dictionary, &mut self.heads);
         self.group.set_tombstone(Vec::new());
     }
@@ -48,12 +48,13 @@ impl Sequencer {
             &made_clock[..]
         };
         let id = event.id.unwrap_or_else(|| self.make_id(token));
-        // Other ids of the store are found by their time.
+        // A generated id needs no index entry if it contains the recorded time, by which it can be
+        // found.
         let given_id = event.id.is_some() || made_at_ms(&id) != Some(self.group.recorded_us / 1000);
         self.push_decided(event, slot, (clock, event.clock.is_none()), (id, given_id))
     }
 
-    /// Adds an event with its clock and its id, and returns its version.
+    /// Adds an event whose clock and id are already assigned, and returns its version.
     #[inline]
     pub(super) fn push_decided(
         &mut self,
@@ -93,8 +94,8 @@ impl Sequencer {
         whole.version
     }
 
-    /// Adds the group's events to the tail, as far as it does not have them. Their offsets follow
-    /// when the frame is finished.
+    /// Adds the group's unindexed events to the tail. Their offsets are set later, when the frame
+    /// is finished.
     pub(super) fn index_group(&mut self) {
         let (heads, dictionary, group) = (&mut self.heads, &mut self.dictionary, &self.group);
         let segment = self.appender.end.segment();

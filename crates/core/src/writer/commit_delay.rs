@@ -4,19 +4,19 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// Longest wait of a group for announced appends. It is about the time in which many callers make
-/// their next appends, and no longer than a sync of a fast device.
+/// The longest that a group waits for announced appends. That is about how long a batch of callers
+/// needs to submit their next appends, and no longer than a sync on a fast device.
 const LONGEST_WAIT: Duration = Duration::from_micros(150);
 
-/// After the n-th wait in vain in a row, 2^(n-1) groups do not wait, but at most 2^this.
+/// Limits the backoff. After n consecutive timeouts, 2^(n-1) groups skip the delay, with the
+/// exponent capped at this value.
 const DOUBLINGS_MAX: u32 = 6;
 
-/// Decides whether a commit waits: only if more appends are announced, and such announcements
-/// came true lately.
+/// Delays a commit only if more appends were announced and recent announcements were accurate.
 #[derive(Debug, Default)]
 pub(super) struct CommitDelay {
     more: AtomicBool,
-    waits_in_vain: AtomicU32,
+    timeouts: AtomicU32,
     groups_to_skip: AtomicU32,
 }
 
@@ -29,7 +29,8 @@ impl CommitDelay {
         self.more.load(Ordering::Acquire)
     }
 
-    /// Whether to wait for the announced appends. It also counts the groups that do not wait.
+    /// Whether to wait for announced appends. While backing off, each call counts as one skipped
+    /// group.
     pub(super) fn is_worth_waiting(&self) -> bool {
         if !self.is_set() {
             return false;
@@ -39,16 +40,15 @@ impl CommitDelay {
         left == 0
     }
 
-    /// Waits without sleeping until work has come, nothing is announced any more, or the longest
-    /// wait is over. Also ends when `yield_once` says that spinning does not pay, which does not
-    /// count as a wait in vain.
-    pub(super) fn wait(&self, has_come: impl Fn() -> bool, yield_once: impl Fn() -> bool) {
+    /// Spins until work arrives, the announcement is withdrawn or the delay times out. It also
+    /// stops if `yield_once` reports that the processor is busy, which does not count as a timeout.
+    pub(super) fn wait(&self, has_work: impl Fn() -> bool, yield_once: impl Fn() -> bool) {
         let until = Instant::now() + LONGEST_WAIT;
-        while self.is_set() && !has_come() {
+        while self.is_set() && !has_work() {
             if Instant::now() >= until {
                 self.more.store(false, Ordering::Relaxed);
-                let doublings = self.waits_in_vain.load(Ordering::Relaxed).min(DOUBLINGS_MAX);
-                self.waits_in_vain.store(doublings + 1, Ordering::Relaxed);
+                let doublings = self.timeouts.load(Ordering::Relaxed).min(DOUBLINGS_MAX);
+                self.timeouts.store(doublings + 1, Ordering::Relaxed);
                 self.groups_to_skip.store(1 << doublings, Ordering::Relaxed);
                 return;
             }
@@ -56,7 +56,7 @@ impl CommitDelay {
                 return;
             }
         }
-        self.waits_in_vain.store(0, Ordering::Relaxed);
+        self.timeouts.store(0, Ordering::Relaxed);
     }
 }
 

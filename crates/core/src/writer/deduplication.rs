@@ -1,7 +1,8 @@
 //! Recognises appends that an RPC client has retried, so that none is stored twice.
 //!
-//! The sender's deduplication token becomes a part of the id that the store makes for the first event. So the
-//! log alone says whether an append is stored, also to the next writer, and that takes no row in an index.
+//! The sender's deduplication token is embedded in the id that the store generates for the first
+//! event. The log alone therefore shows whether an append is stored, even to a later writer, and no
+//! index entry is needed.
 
 use hashbrown::HashSet;
 
@@ -11,29 +12,29 @@ use crate::log::View;
 use crate::submission::Append;
 use crate::submission::{RetryHeader, TOKEN_MASK};
 
-/// Tokens of retries that are remembered, at least.
+/// The minimum number of recent retry tokens to remember.
 const REMEMBERED: usize = 1 << 16;
 
-/// The deduplication tokens that the writer knows without reading.
+/// The deduplication tokens that the writer keeps in memory.
 #[derive(Debug, Default)]
 pub(super) struct RecentTokens {
     /// Tokens of the open group, whose records cannot be read back.
     in_group: Vec<u64>,
-    /// Tokens of appends that were stored by a retry. The original may still come, over a connection that
-    /// its sender has given up.
-    repeated: Recent,
-    /// The same for retries that any node has refused.
-    pub(super) refused: Recent,
+    /// Tokens of appends that were stored by a retry. The original request may still arrive over a
+    /// connection that its sender has abandoned.
+    repeated: TokenWindow,
+    /// Tokens of retries that a node rejected. Their originals may still arrive too.
+    pub(super) refused: TokenWindow,
 }
 
-/// The tokens that were added last.
+/// A bounded set of the most recent tokens.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
+pub(super) struct TokenWindow {
     newer: HashSet<u64>,
     older: HashSet<u64>,
 }
 
-impl Recent {
+impl TokenWindow {
     pub(super) fn add(&mut self, token: u64) {
         if self.newer.len() == REMEMBERED {
             self.older = std::mem::take(&mut self.newer);
@@ -51,7 +52,7 @@ impl RecentTokens {
         self.in_group.clear();
     }
 
-    /// Notes an append that was added to the group.
+    /// Records the token of an append that was added to the group.
     pub(super) fn add(&mut self, retry_header: RetryHeader) {
         self.in_group.push(retry_header.token);
         if retry_header.is_repeated {
@@ -69,7 +70,7 @@ impl RecentTokens {
     }
 }
 
-/// Finds the first event of an append, hidden or not. It is of this entity.
+/// Returns the position of the entity's event whose id contains the token, even if it is hidden.
 pub(super) fn find_by_token(
     written: &View,
     entity: &str,
@@ -81,7 +82,7 @@ pub(super) fn find_by_token(
             written.with_record_left(position, |_, record| Ok(u128::from_be_bytes(*record.id)))?;
         Ok(id.is_some_and(|id| id as u64 & TOKEN_MASK == retry_header.token))
     };
-    // The search ends at an error too, which the last step meets again.
+    // An error also ends the search. The final check below hits it again and returns it.
     let ends = |position| position < retry_header.from || has_token(position).unwrap_or(true);
     match written.newest_wanted(entity, head, 0, ends)? {
         Some(found) if found.position >= retry_header.from => {
@@ -91,8 +92,9 @@ pub(super) fn find_by_token(
     }
 }
 
-/// The versions of the events of a repeated append, which is stored from `first` on. An event that the stored append
-/// does not have gets 0, so that a client cannot learn the versions of other entities by changing its repetition.
+/// Returns the event versions for a retried append that is stored at position `first`. An event
+/// that the stored append does not contain gets 0, so that a client cannot discover the versions of
+/// other entities by altering its retry.
 pub(super) fn versions_of_repeated(
     written: &View,
     first: u64,

@@ -11,7 +11,7 @@ use crate::outcome::{Outcome, OutcomeSink};
 
 /// An append whose outcome is not delivered yet.
 #[derive(Debug)]
-struct Outstanding {
+struct OutstandingAppend {
     sink: Arc<dyn OutcomeSink>,
     sequence: u32,
     bytes: u64,
@@ -20,16 +20,16 @@ struct Outstanding {
 /// Outcomes for one sink.
 type SinkOutcomes = (Arc<dyn OutcomeSink>, Vec<(u32, Outcome)>);
 
-/// The appends that a thread has taken, and the outcomes so far.
+/// The appends that a writer thread is processing, and their undelivered outcomes.
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
-    outstanding: VecDeque<Outstanding>,
+    outstanding: VecDeque<OutstandingAppend>,
     outcomes: Vec<Outcome>,
-    /// Calls that wait until the outcomes so far are synced.
+    /// Sync requests, which are answered once the outcomes so far are durable.
     requests: Vec<SyncRequest>,
     /// The outcomes so far have to be synced before they are delivered.
     pub(super) sync: bool,
-    /// Everything that is hidden once the group is released, if the group changes that.
+    /// The tombstone set to publish with the group, if the group changes it.
     pub(super) tombstones: Option<Arc<TombstoneSet>>,
 }
 
@@ -51,7 +51,7 @@ impl Delivery {
     }
 
     pub(super) fn register_one(&mut self, sink: Arc<dyn OutcomeSink>, sequence: u32, bytes: u64) {
-        self.outstanding.push_back(Outstanding { sink, sequence, bytes });
+        self.outstanding.push_back(OutstandingAppend { sink, sequence, bytes });
     }
 
     /// Adds the outcome of the next append. It is delivered once all that it depends on is
@@ -110,7 +110,7 @@ impl Delivery {
         self.sync = false;
     }
 
-    /// Delivers an error in place of every outcome so far.
+    /// Replaces every undelivered outcome with an error, and delivers them.
     pub(super) fn fail_outcomes(&mut self, error: &Error, queue: &Queue) {
         for outcome in &mut self.outcomes {
             *outcome = Err(error.clone());

@@ -1,11 +1,12 @@
-//! The dictionary: the strings that are defined in the active segment, by number.
+//! The dictionary tracks the strings that are defined in the active segment, so that a record can
+//! refer to a string instead of repeating it.
 
 use crate::name_map::NameMap;
 
-/// Most strings that the writer remembers. With more, it forgets all of them and defines strings
+/// The maximum number of strings. Beyond it, the writer clears the dictionary and defines strings
 /// again, which readers accept.
 const MAX_STRINGS: usize = 65_536;
-/// Most bytes of these strings.
+/// The maximum total size of those strings.
 const MAX_BYTES: usize = 8 << 20;
 /// Number of the empty string, which needs no definition.
 pub(super) const EMPTY: u32 = 0;
@@ -14,13 +15,13 @@ pub(super) const EMPTY: u32 = 0;
 /// [`super::heads::Heads`].
 #[derive(Debug)]
 pub(super) struct Dictionary {
-    strings: NameMap<Defined>,
+    strings: NameMap<DefinedString>,
     epoch: u64,
 }
 
-/// A defined string.
+/// The offset of a string's definition, and its cached numbers in the tail.
 #[derive(Debug)]
-struct Defined {
+struct DefinedString {
     offset: u32,
     /// Base position of the tail for which `fact` and `scope` are valid.
     tail: u64,
@@ -28,8 +29,8 @@ struct Defined {
     scope: Option<u32>,
 }
 
-impl Defined {
-    /// Moves on to a tail, and forgets the numbers of any other.
+impl DefinedString {
+    /// Discards the cached numbers if they belong to a different tail.
     fn move_to(&mut self, tail: u64) {
         if self.tail != tail {
             (self.tail, self.fact, self.scope) = (tail, None, None);
@@ -68,7 +69,7 @@ impl Dictionary {
         self.strings.len()
     }
 
-    /// Forgets the strings from a number on.
+    /// Removes all but the first `length` strings.
     pub(super) fn truncate(&mut self, length: usize) {
         self.strings.truncate(length);
     }
@@ -79,10 +80,10 @@ impl Dictionary {
 
     /// Adds a string that is defined at an offset, and returns its number.
     pub(super) fn insert(&mut self, text: &str, offset: u32) -> u32 {
-        self.strings.insert(text, Defined { offset, tail: 0, fact: None, scope: None })
+        self.strings.insert(text, DefinedString { offset, tail: 0, fact: None, scope: None })
     }
 
-    /// Counts how many times everything was forgotten, from 1 on.
+    /// A counter that starts at 1 and increases whenever the dictionary is cleared.
     pub(super) fn epoch(&self) -> u64 {
         self.epoch
     }

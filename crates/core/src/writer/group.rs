@@ -39,7 +39,7 @@ impl Savepoint {
 
 /// An event in the group. Its digest and link are computed later, before the frame is finished.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Planned {
+pub(super) struct PlannedEvent {
     /// Offset of its record in `records`.
     start: usize,
     payload_len: usize,
@@ -49,7 +49,7 @@ pub(super) struct Planned {
     pub(super) slot: u32,
     /// The version in its record.
     version: u64,
-    /// Next version, the same for readers, and position of the entity's head before this event.
+    /// The entity's `next_version`, `next_visible` and `position` before this event, for rollback.
     before: (u64, u64, u64),
     /// Numbers in the dictionary.
     pub(super) fact: u32,
@@ -58,8 +58,8 @@ pub(super) struct Planned {
     tags: usize,
 }
 
-/// The group that becomes the next frame. Its buffers are used again for the group after it, which
-/// saves a tenth of the time of large groups.
+/// The commit group that becomes the next frame. Its buffers are reused, which saves about 10% of
+/// the time for large groups.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     /// Offset of the frame in the segment.
@@ -74,10 +74,10 @@ pub(super) struct Group {
     /// Canonical encodings of the events, with zeros for the payloads' hashes until they are
     /// linked.
     encodings: Vec<u8>,
-    planned: Vec<Planned>,
+    planned: Vec<PlannedEvent>,
     /// Dictionary numbers of the events' tags.
     tags: Vec<u32>,
-    /// Links of the events that are linked already, which are the first ones.
+    /// The links (chain hashes) computed so far, in event order.
     links: Vec<Hash>,
     /// The encoded [`Tombstone`](crate::format::tombstone::Tombstone) of the frame; empty if it has none.
     tombstone: Vec<u8>,
@@ -114,7 +114,7 @@ impl Group {
         self.planned.is_empty() && self.tombstone.is_empty()
     }
 
-    /// Adds what the frame hides from readers, or shows again.
+    /// Sets the frame's encoded tombstone.
     pub(super) fn set_tombstone(&mut self, tombstone: Vec<u8>) {
         self.tombstone = tombstone;
     }
@@ -263,7 +263,7 @@ impl Group {
         record.encode(&mut self.records);
         let encoding = self.encodings.len();
         event.encode(&mut self.encodings);
-        self.planned.push(Planned {
+        self.planned.push(PlannedEvent {
             start,
             payload_len: content.payload.len(),
             encoding,
@@ -292,8 +292,8 @@ impl Group {
         }
     }
 
-    /// Iterates over the events from a number on, with their records.
-    pub(super) fn events(&self, from: usize) -> impl Iterator<Item = (&Planned, Record<'_>)> {
+    /// Iterates over the events and their records, starting at index `from`.
+    pub(super) fn events(&self, from: usize) -> impl Iterator<Item = (&PlannedEvent, Record<'_>)> {
         self.planned.iter().skip(from).filter_map(|planned| {
             let record = record::bounded(self.records.get(planned.start..)?)?;
             Some((planned, Record::parse(record)?))
@@ -306,7 +306,7 @@ impl Group {
     }
 
     /// Dictionary numbers of an event's tags.
-    pub(super) fn tags(&self, planned: &Planned, count: u8) -> &[u32] {
+    pub(super) fn tags(&self, planned: &PlannedEvent, count: u8) -> &[u32] {
         self.tags.get(planned.tags..planned.tags + usize::from(count)).unwrap_or_default()
     }
 
@@ -315,8 +315,8 @@ impl Group {
         let mut frame = std::mem::take(&mut self.frame);
         let mut offsets = std::mem::take(&mut self.record_offsets);
         let links = self.planned.iter().map(|planned| planned.start).zip(&self.links);
-        let place = (self.offset, durable_upto);
-        self.parts().assemble(&mut frame, links, checksum, place, |offset| offsets.push(offset));
+        let location = (self.offset, durable_upto);
+        self.parts().assemble(&mut frame, links, checksum, location, |offset| offsets.push(offset));
         (self.frame, self.record_offsets) = (frame, offsets);
     }
 
@@ -328,9 +328,9 @@ impl Group {
         &self.record_offsets
     }
 
-    /// Links the events that are not linked yet, and advances the links of the heads. Digests do
-    /// not depend on other events, so they are hashed side by side, and so are the links of
-    /// different entities.
+    /// Computes the missing links and updates those of the entities' heads. Digests are independent
+    /// of each other, so they are hashed in parallel SIMD lanes, as are the links of different
+    /// entities.
     pub(super) fn link(&mut self, lanes: &Lanes, heads: &mut Heads) {
         let planned = self.planned.get(self.links.len()..).unwrap_or_default();
         let payloads = planned.iter().map(|planned| {
@@ -365,7 +365,7 @@ impl Group {
         &self.links
     }
 
-    /// Links all events, and leaves the links of the heads as they were.
+    /// Computes all links for a trial, then restores the links of the heads.
     pub(super) fn links_on_trial(&mut self, lanes: &Lanes, heads: &mut Heads) -> Links {
         let before: Vec<_> = self.planned.iter().map(|one| heads.get(one.slot).link).collect();
         self.link(lanes, heads);
@@ -377,7 +377,8 @@ impl Group {
         Links::of(&self.links)
     }
 
-    /// Upper bound of the frame in a fresh segment. `events` are all of the group.
+    /// Returns an upper bound for the frame's length in a new segment, where every string has to be
+    /// defined. `events` must be all of the group's events.
     pub(super) fn bound<'a>(&self, events: impl Iterator<Item = &'a NewEvent<'a>>) -> u64 {
         let mut strings = HashSet::new();
         let mut references = 0;
@@ -406,7 +407,7 @@ pub(super) struct Content<'a> {
     pub(super) payload: &'a [u8],
 }
 
-/// Links the waiting events, each of another entity, and advances the heads.
+/// Computes the links of a batch of events from distinct entities, and updates their heads.
 fn link_lanes(
     lanes: &Lanes,
     heads: &mut Heads,

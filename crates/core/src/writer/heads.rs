@@ -6,9 +6,10 @@ use crate::index::EntityHead;
 use crate::log::View;
 use crate::name_map::NameMap;
 
-/// Most entities in memory. With more, all are forgotten and looked up in the index again.
+/// The maximum number of cached entities. Beyond it, the cache is cleared and refills from the
+/// index.
 const MAX_ENTITIES: usize = 131_072;
-/// Most bytes of their names, so that long names cannot take hundreds of mebibytes.
+/// The maximum total size of their names, so that long names cannot use hundreds of mebibytes.
 const MAX_NAME_BYTES: usize = 8 << 20;
 
 /// Entities that are looked up in the index together.
@@ -24,7 +25,7 @@ pub(super) struct WriterHead {
     pub(super) position: u64,
     /// Link of the newest event whose frame is finished.
     pub(super) link: Hash,
-    /// No event from this position on has an id that the store made. It may be higher than it has to be.
+    /// An upper bound: none of the entity's events at or after this position has a generated id.
     pub(super) made_ids_end: u64,
 }
 
@@ -53,14 +54,14 @@ impl WriterHead {
 #[derive(Debug)]
 struct CachedEntity {
     head: WriterHead,
-    /// The version after the newest event that is written. Open groups, trials and rollbacks move only
-    /// the head, which is checked against this.
+    /// The version after the newest written event. Open groups, trials and rollbacks change only
+    /// `head`, so this is an independent value to check it against.
     next_written: u64,
-    /// Epoch of the dictionary, and the offset at which it has the entity's name.
+    /// The dictionary's epoch, and the offset at which the entity's name was defined in that epoch.
     defined: (u64, u32),
     /// Base position of a tail, and the entity's number there.
     indexed: (u64, Option<u32>),
-    /// Number of the last counting that met the entity, and the events that it counted.
+    /// The last counting pass that included the entity, and the number of its events in that pass.
     counted: (u64, u64),
 }
 
@@ -80,7 +81,8 @@ impl Heads {
         }
     }
 
-    /// Forgets all entities, because other events are hidden now. It makes slots invalid too.
+    /// Clears the cache, which is necessary when the set of hidden events changes. This invalidates
+    /// all slots.
     pub(super) fn clear(&mut self) {
         self.entities.clear();
     }
@@ -165,7 +167,7 @@ impl Heads {
         self.entities.get_mut(slot).map(|cached| &mut cached.head)
     }
 
-    /// Counts an event that is about to be written, and returns the version that it has to have.
+    /// Counts an event that is about to be written, and returns the version that it must have.
     pub(super) fn count_written(&mut self, slot: u32) -> u64 {
         let Some(cached) = self.entities.get_mut(slot) else { return u64::MAX };
         cached.next_written += 1;

@@ -1,9 +1,9 @@
-//! Checks the writer's invariants before it writes. A violation is a bug of the engine, or a fault of
-//! memory. It poisons the store, so that the files keep the last state that was right.
+//! Checks the writer's invariants before each write. A violation means a bug in the engine or a
+//! memory fault. It poisons the store, so that the files keep their last correct state.
 //!
-//! The checks compare integers that are kept independently of each other: a few for each frame, and one
-//! for each event. They concern only what this writer adds to the end of the log. Gaps that repair or
-//! compaction have left in earlier frames never take part.
+//! The checks compare integers that are maintained independently: a few for each frame, and one for
+//! each event. They cover only what this writer appends, so gaps left by repair or compaction in
+//! earlier frames do not affect them.
 
 use super::appender::Appender;
 use super::sequencer::Sequencer;
@@ -19,8 +19,9 @@ fn violated(shared: &Shared, what: &str) -> Error {
 }
 
 impl Appender {
-    /// Checks that nothing is visible or synced beyond the written end of the log. The two are not
-    /// ordered between themselves, because relaxed appends are visible before their sync.
+    /// Checks that nothing is visible or synced beyond the written end of the log. Either watermark
+    /// may be ahead of the other, because appends with relaxed durability are visible before they
+    /// are synced.
     pub(super) fn check_watermarks(&self) -> Result<()> {
         let written = self.end.next_position();
         let (visible, synced) = (self.shared.watermark(), self.shared.synced());
@@ -134,8 +135,9 @@ mod tests {
         all
     }
 
-    /// Runs a faulty write in a store of two events. It has to fail with a text, and leave no trace.
-    fn is_stopped(text: &str, write: impl FnOnce(&Store, &Writer) -> Result<()>) {
+    /// Runs a faulty write on a store with two events. Asserts that it fails with a message
+    /// containing `text`, and changes no file.
+    fn assert_poisons(text: &str, write: impl FnOnce(&Store, &Writer) -> Result<()>) {
         let fs = Arc::new(MemoryFs::default());
         let store = open(&fs);
         append(&store).unwrap();
@@ -160,7 +162,7 @@ mod tests {
         assert_eq!(store.version("a").unwrap(), Some(2));
     }
 
-    /// Commits a group of one event, after a fault.
+    /// Commits a group of one event after injecting a fault.
     fn commit_after(writer: &Writer, fault: impl FnOnce(&mut Sequencer)) -> Result<()> {
         writer.with_sequencer(|sequencer, release| {
             sequencer.start_group();
@@ -177,7 +179,7 @@ mod tests {
     #[test]
     fn a_frame_that_skips_or_repeats_a_position_is_not_written() {
         for base in [1, 3] {
-            is_stopped(&format!("position {base} instead of 2"), |_, writer| {
+            assert_poisons(&format!("position {base} instead of 2"), |_, writer| {
                 commit_after(writer, |sequencer| sequencer.group.base = base)
             });
         }
@@ -185,14 +187,14 @@ mod tests {
 
     #[test]
     fn a_frame_that_was_built_for_another_offset_is_not_written() {
-        is_stopped("a frame begins at offset", |_, writer| {
+        assert_poisons("a frame begins at offset", |_, writer| {
             commit_after(writer, |sequencer| sequencer.group.offset += 8)
         });
     }
 
     #[test]
     fn a_frame_is_not_written_after_a_seal() {
-        is_stopped("follows the seal", |_, writer| {
+        assert_poisons("follows the seal", |_, writer| {
             commit_after(writer, |sequencer| {
                 sequencer.appender.end.seal(&[], sequencer.group.recorded_us);
             })
@@ -201,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_frame_whose_events_the_index_lacks_is_not_written() {
-        is_stopped("the index has 2 events instead of 3", |_, writer| {
+        assert_poisons("the index has 2 events instead of 3", |_, writer| {
             commit_after(writer, |sequencer| sequencer.group.indexed = 1)
         });
     }
@@ -209,7 +211,7 @@ mod tests {
     #[test]
     fn an_event_that_skips_or_repeats_a_version_is_not_written() {
         for version in [1, 3] {
-            is_stopped(&format!("has version {version} instead of 2"), |store, writer| {
+            assert_poisons(&format!("has version {version} instead of 2"), |store, writer| {
                 writer.sequencer.lock().heads.get_mut(0).unwrap().next_version = version;
                 append(store)
             });
@@ -218,7 +220,7 @@ mod tests {
 
     #[test]
     fn nothing_is_written_once_more_is_visible_than_written() {
-        is_stopped("2 events written, 3 visible", |store, writer| {
+        assert_poisons("2 events written, 3 visible", |store, writer| {
             writer.shared.publish(3);
             append(store)
         });
@@ -226,7 +228,7 @@ mod tests {
 
     #[test]
     fn nothing_is_written_once_more_is_synced_than_written() {
-        is_stopped("2 visible and 3 synced", |store, writer| {
+        assert_poisons("2 visible and 3 synced", |store, writer| {
             writer.shared.set_synced(3);
             append(store)
         });
@@ -234,7 +236,7 @@ mod tests {
 
     #[test]
     fn no_segment_is_sealed_while_watermarks_are_out_of_order() {
-        is_stopped("watermarks are out of order", |_, writer| {
+        assert_poisons("watermarks are out of order", |_, writer| {
             writer.shared.publish(3);
             writer.seal()
         });
@@ -243,7 +245,7 @@ mod tests {
     #[test]
     fn a_replicated_commit_that_does_not_follow_the_last_one_is_not_applied() {
         for (events, tombstone_count) in [(1, 0), (3, 0), (2, 1)] {
-            is_stopped("changes are applied out of order", |_, writer| {
+            assert_poisons("changes are applied out of order", |_, writer| {
                 let (given_id, store_clock, ends_append) = (true, false, true);
                 writer.apply(&Commit {
                     start: Extent { events, tombstone_count },

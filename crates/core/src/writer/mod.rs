@@ -53,13 +53,13 @@ pub(crate) use backlog::{Backlog, Task};
 use delivery::Delivery;
 use queue::{Queue, Ticket, WakeReason, Work};
 use release::{LazyReleaseLock, Release};
-use replication::Tried;
+use replication::TrialResult;
 use sequencer::Sequencer;
 use waiter::Gate;
 pub(crate) use waiter::Waiter;
 
-/// A group of this size does not wait for announced appends: writing it takes long enough for them
-/// to arrive.
+/// A group of at least this size skips the commit delay, because writing it takes long enough for
+/// the announced appends to arrive.
 const OPEN_BELOW_BYTES: u64 = 64 << 10;
 
 /// The writer of a store that is open for writing.
@@ -67,7 +67,7 @@ const OPEN_BELOW_BYTES: u64 = 64 << 10;
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
-    /// Takes the appends in the place of the queue, if the store is a node.
+    /// On a cluster node, appends wait here instead of in the queue.
     backlog: Option<Backlog>,
     maintenance: Arc<MaintenanceThread>,
     durable: Arc<Durable>,
@@ -76,7 +76,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Creates a writer that goes on where recovery left off.
+    /// Creates a writer that continues at the end of the recovered log.
     pub(crate) fn new(
         shared: &Arc<Shared>,
         maintenance: Arc<MaintenanceThread>,
@@ -99,7 +99,8 @@ impl Writer {
         let sealed = end.is_sealed();
         let is_first =
             |key_id| shared.integrity().is_none_or(|own| own.keys().first().id() == key_id);
-        // A header page with an old watermark would let a forger put legacy segments back.
+        // An outdated protection watermark in the header page would let an attacker put segments
+        // without MACs back.
         let from = shared.layout().protected_from();
         let is_outdated = end
             .segment()
@@ -143,12 +144,12 @@ impl Writer {
         self.maintenance.start()
     }
 
-    /// Notes in the manifest that the store has a state log.
+    /// Records in the manifest that the store has a state log.
     pub(crate) fn note_state_log(&self) -> Result<()> {
         self.maintenance.note_state_log()
     }
 
-    /// Queues packed appends; `more` announces that others follow at once.
+    /// Queues packed appends. `more` announces that further appends will follow immediately.
     pub(crate) fn submit(
         &self,
         bytes: Vec<u8>,
@@ -166,8 +167,8 @@ impl Writer {
         }
     }
 
-    /// Submits appends for a caller that is going to wait. If no thread is busy, the caller's own
-    /// does the work, and the outcome is there when this returns, without waking another thread.
+    /// Submits appends for a blocking caller. If the writer is idle, the caller's thread does the
+    /// work itself, which saves waking another thread.
     pub(crate) fn submit_and_help(&self, bytes: Vec<u8>, sink: Arc<dyn OutcomeSink>) -> Result<()> {
         let submission = self.queue.admit(bytes, sink)?;
         if let Some(backlog) = &self.backlog {
@@ -185,12 +186,12 @@ impl Writer {
         }
     }
 
-    /// Makes versions that do not know these features refuse the store.
+    /// Records features in the manifest, so that releases which lack them refuse to open the store.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
         self.maintenance.note_features(features)
     }
 
-    /// Submits one append that hides events from readers, or shows them again, in the same commit.
+    /// Submits one append together with a tombstone. Both are committed in the same frame.
     pub(crate) fn submit_tombstone(
         &self,
         bytes: Vec<u8>,
@@ -203,18 +204,18 @@ impl Writer {
         self.queue.push(Work::Append(submission), false)
     }
 
-    /// Makes the log ready for writes, so that HEAD may be changed.
+    /// Prepares the log for writing. Call this before changing HEAD.
     pub(crate) fn begin(&self) -> Result<()> {
         let mut release = LazyReleaseLock::new(&self.release);
         self.sequencer.lock().prepare_log(&mut release)
     }
 
-    /// Seals the active segment, so that a compaction can write it again.
+    /// Seals the active segment, so that compaction can rewrite it.
     pub(crate) fn seal(&self) -> Result<()> {
         self.with_sequencer(Sequencer::seal)
     }
 
-    /// Runs a step on the caller's thread, while no group is built.
+    /// Runs `step` on the caller's thread while holding the sequencer lock.
     fn with_sequencer<T>(
         &self,
         step: impl FnOnce(&mut Sequencer, &mut LazyReleaseLock<'_>) -> Result<T>,
@@ -239,25 +240,25 @@ impl Writer {
         (sequencer.extent(), sequencer.appender.end.frames().recorded_us)
     }
 
-    /// Validates appends for a node, and writes nothing.
+    /// Validates appends for a cluster node without writing them.
     pub(crate) fn try_appends(
         &self,
         appends: &[Result<&[u8]>],
         tombstone: Option<&Tombstone>,
-    ) -> Result<Tried> {
+    ) -> Result<TrialResult> {
         self.with_sequencer(|sequencer, release| {
             Ok(sequencer.try_appends(appends, tombstone, release))
         })
     }
 
-    /// Notes the deduplication tokens of appends that a node has refused.
+    /// Remembers the deduplication tokens of appends that a node rejected.
     pub(crate) fn note_refused(&self, tokens: &[u64]) {
         for token in tokens {
             self.sequencer.lock().tokens.refused.add(*token);
         }
     }
 
-    /// Writes what a node has decided.
+    /// Writes a replicated commit, which a node has already validated.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
         self.with_sequencer(|sequencer, release| {
             let checked = sequencer.check_applied_in_order(commit.start);
@@ -274,31 +275,31 @@ impl Writer {
         self.maintenance.wait_for_indexes()
     }
 
-    /// Renews the files of the key index that cover some of these events.
+    /// Rewrites the key index files that cover any of these positions.
     pub(crate) fn renew_key_index(&self, positions: Positions) -> Result<()> {
         self.maintenance.renew_key_index(positions)
     }
 
-    /// Takes a segment that was written again into use, and notifies readers in other processes.
+    /// Lists a rewritten segment in the manifest, and notifies readers in other processes.
     pub(crate) fn list_rewritten(&self, segment: &Segment) -> Result<()> {
         self.maintenance.list_rewritten(&segment.header)?;
         self.release.lock().store_published(false);
         Ok(())
     }
 
-    /// Notifies readers in other processes that a segment has another form.
+    /// Notifies readers in other processes that a segment was compressed or moved to cold storage.
     pub(crate) fn announce_form(&self) -> Result<()> {
         self.maintenance.next_generation()?;
         self.release.lock().store_published(false);
         Ok(())
     }
 
-    /// The gate for a caller who is about to wait for an outcome.
+    /// Returns the gate at which a blocking caller waits for its outcome.
     pub(crate) fn gate(&self) -> Arc<Gate> {
         self.queue.gate()
     }
 
-    /// Queues a request to sync all that was submitted before.
+    /// Queues a request to sync everything submitted so far.
     pub(crate) fn sync(&self) -> Result<Arc<Ticket>> {
         self.queue.sync()
     }
@@ -308,22 +309,22 @@ impl Writer {
         self.durable.synced()
     }
 
-    /// Appends and bytes that wait for their outcome.
+    /// Returns the number of appends that have no outcome yet, and their size in bytes.
     pub(crate) fn pending(&self) -> (u64, u64) {
         self.queue.pending()
     }
 
-    /// Refuses further appends. Those that wait are still done, unless they wait for a journal.
+    /// Rejects further appends. Queued ones are still written, but those in a node's backlog fail.
     pub(crate) fn close(&self) {
         self.backlog.iter().for_each(Backlog::close);
         self.queue.close();
     }
 
-    /// Works on this thread and a second one until the queue closes; then finishes the log.
+    /// Runs the writer on this thread and a second one until the queue closes, then closes the log.
     pub(crate) fn run(&self) {
         std::thread::scope(|scope| {
             let second = std::thread::Builder::new().name("tetralog-writer2".into());
-            // If there is no second thread, the first does all the work.
+            // If the second thread cannot be started, this one does all the work.
             let _ = second.spawn_scoped(scope, || self.work());
             self.work();
         });
@@ -349,8 +350,9 @@ impl Writer {
         }
     }
 
-    /// Runs a step of the writer. A panic in it poisons the store, so that nothing more is
-    /// acknowledged, and returns `None`. The thread goes on, to reject further appends.
+    /// Runs a step of the writer. If it panics, this poisons the store, so that nothing more is
+    /// acknowledged, and returns `None`. The thread keeps running in order to reject further
+    /// appends.
     fn supervise<T>(&self, step: impl FnOnce() -> T) -> Option<T> {
         let done = catch_unwind(AssertUnwindSafe(step));
         if done.is_err() {
@@ -377,8 +379,7 @@ impl Writer {
         }
     }
 
-    /// Adds to the group the work that has come meanwhile, and that which is announced to follow at
-    /// once.
+    /// Adds newly queued work to the open group, waiting briefly for any that was announced.
     fn add_new_work(
         &self,
         sequencer: &mut Sequencer,
@@ -400,8 +401,8 @@ impl Writer {
         sequencer.sequence(last, delivery, release);
     }
 
-    /// Processes some work and releases it. A panic poisons the store, and rejects the registered
-    /// appends in their order.
+    /// Validates, writes and releases a batch of work. A panic poisons the store and rejects the
+    /// registered appends in order.
     fn process_work(
         &self,
         mut sequencer: MutexGuard<'_, Sequencer>,
@@ -414,8 +415,8 @@ impl Writer {
             sequencer.start_group();
             sequencer.sequence(work, delivery, &mut release);
             sequencer.prepare_group();
-            // This may wait for the sync of the group before. Work that comes meanwhile joins this
-            // group.
+            // This may block until the previous group is synced. Work that arrives meanwhile joins
+            // this group.
             release.get();
             self.add_new_work(&mut sequencer, delivery, &mut release);
             sequencer.write_group()

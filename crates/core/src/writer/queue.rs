@@ -1,5 +1,4 @@
-//! The queue before the writer, and the types of what goes through it: submissions, and the
-//! outcomes that come back.
+//! The writer's input queue, and the types of work that pass through it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -18,11 +17,12 @@ use crate::outcome::OutcomeSink;
 /// Bounds for the bytes of submissions that a thread takes at a time.
 const SHARE_MIN_BYTES: u64 = 512 << 10;
 const SHARE_MAX_BYTES: u64 = 2 << 20;
-/// Bytes that still join a group that is half full, so that small appends do not wait for another sync.
+/// How many more bytes a half-full group accepts, so that small appends need not wait for another
+/// sync.
 const LATE_MAX_BYTES: u64 = 64 << 10;
 
-/// Whether the machine has several cores. Waiting without sleeping pays only where other threads
-/// can work meanwhile. The answer is read from several files, so it is kept.
+/// Whether the machine has several cores. Spinning only helps if other threads can run meanwhile.
+/// The result is cached, because determining it reads several files.
 static SEVERAL_CORES: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1));
 
@@ -33,7 +33,7 @@ pub(crate) struct Submission {
     /// Sequence number of each append, with its bytes or the error with which the queue refused it.
     pub(crate) appends: Vec<(u32, std::result::Result<std::ops::Range<usize>, Error>)>,
     pub(crate) sink: Arc<dyn OutcomeSink>,
-    /// The events that the only append hides from readers, or shows again, in the same commit.
+    /// A tombstone to commit together with the submission's single append.
     pub(crate) tombstone: Option<Tombstone>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Submission {
 #[derive(Debug)]
 pub(crate) enum Work {
     Append(Submission),
-    /// Sync all that was submitted before.
+    /// Syncs everything submitted earlier.
     Sync(SyncRequest),
 }
 
@@ -65,7 +65,7 @@ impl Drop for SyncRequest {
     }
 }
 
-/// A call that waits for the writer.
+/// A handle on which a caller waits for a sync.
 #[derive(Debug, Default)]
 pub(crate) struct Ticket {
     done: Mutex<Option<Result<()>>>,
@@ -112,8 +112,8 @@ struct QueuedWork {
     closing: bool,
 }
 
-/// The queue before the writer. Its size is bounded: appends that do not fit are refused, and their
-/// errors keep their place in the order.
+/// The writer's bounded input queue. An append that does not fit is rejected, but its error is
+/// still delivered in submission order.
 #[derive(Debug)]
 pub(crate) struct Queue {
     state: Mutex<QueuedWork>,
@@ -125,7 +125,8 @@ pub(crate) struct Queue {
     is_draining: AtomicBool,
     /// There is work, or the queue is closing.
     ready: AtomicBool,
-    /// The gates of the groups that are open or being released, and the number of groups so far.
+    /// A ring of gates for the groups that are open or being released. `groups` selects the current
+    /// one.
     gates: [Arc<Gate>; 4],
     groups: AtomicUsize,
 }
@@ -144,7 +145,8 @@ impl Queue {
         }
     }
 
-    /// Admits packed appends: counts them, and refuses those that exceed the bytes in flight.
+    /// Counts packed appends as pending, and rejects those that would exceed the limit on bytes in
+    /// flight.
     pub(crate) fn admit(&self, bytes: Vec<u8>, sink: Arc<dyn OutcomeSink>) -> Result<Submission> {
         let parts = crate::submission::split(&bytes)
             .ok_or_else(|| Error::invalid(Argument::Submission, "is malformed"))?;
@@ -155,7 +157,7 @@ impl Queue {
         let mut appends = Vec::with_capacity(parts.len());
         for (sequence, range) in parts {
             let length = range.len() as u64;
-            // One append is always taken, however large, because the writer checks the limits of a
+            // An empty queue accepts an append of any size. The writer checks the limits for a
             // single append.
             if state.pending_bytes > 0 && state.pending_bytes + length > self.max_bytes {
                 let pending_bytes = state.pending_bytes;
@@ -169,12 +171,12 @@ impl Queue {
         Ok(Submission { bytes, appends, sink, tombstone: None })
     }
 
-    /// Counts work that gets an outcome like an append, and is always taken.
+    /// Counts a command as pending. Unlike an append, it is never rejected for its size.
     pub(super) fn count_without_bytes(&self) {
         self.state.lock().pending_appends += 1;
     }
 
-    /// Queues work; `more` announces that other work follows at once.
+    /// Queues work. `more` announces that further work will follow immediately.
     pub(crate) fn push(&self, work: Work, more: bool) -> Result<()> {
         let mut state = self.state.lock();
         if state.closing {
@@ -196,8 +198,8 @@ impl Queue {
         Ok(ticket)
     }
 
-    /// Waits for work or a due sync; `None` when the queue is closing and empty. A due sync goes
-    /// first, because there may always be more work.
+    /// Blocks until there is work or a sync is due. Returns `None` once the queue is closed and
+    /// empty. A due sync has priority, so that a steady stream of work cannot starve it.
     pub(super) fn wait(&self) -> Option<WakeReason> {
         let mut state = self.state.lock();
         loop {
@@ -244,9 +246,9 @@ impl Queue {
         }
     }
 
-    /// Takes work for the last time, like `pop`. Other threads take the rest, and all later work.
+    /// Like `pop`, but closes the group: remaining and later work is left to other threads.
     pub(super) fn pop_last(&self, group_bytes: u64) -> VecDeque<Work> {
-        // Work that comes from here on wakes another thread; earlier work is seen under the lock.
+        // Work that arrives from now on wakes another thread. Earlier work is seen under the lock.
         self.is_draining.store(false, Ordering::Release);
         let taken = self.pop(group_bytes);
         self.groups.fetch_add(1, Ordering::Relaxed);
@@ -256,10 +258,11 @@ impl Queue {
         taken
     }
 
-    /// Takes work in order, for a group that has some bytes already.
+    /// Takes work, in order, for a group that already has `group_bytes` bytes.
     ///
-    /// A large group takes about half of all pending bytes, so that the rest is built while it is synced. If it took all,
-    /// the callers, the processor and the disk would wait for each other.
+    /// A large group takes about half of all pending bytes, so that the rest can be built while it
+    /// is synced. If it took everything, the callers, the processor and the disk would wait for
+    /// each other.
     pub(super) fn pop(&self, group_bytes: u64) -> VecDeque<Work> {
         let mut state = self.state.lock();
         // Less than half, because the last submission that is taken exceeds the share.
@@ -304,20 +307,20 @@ impl Queue {
         }
     }
 
-    /// Notes that appends have their outcomes, and frees their bytes in flight.
+    /// Stops counting appends as pending once they have their outcomes.
     pub(super) fn note_outcomes(&self, appends: u64, bytes: u64) {
         let mut state = self.state.lock();
         state.pending_appends = state.pending_appends.saturating_sub(appends);
         state.pending_bytes = state.pending_bytes.saturating_sub(bytes);
     }
 
-    /// Appends and bytes that wait for their outcome.
+    /// Returns the number of appends that have no outcome yet, and their size in bytes.
     pub(crate) fn pending(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.pending_appends, state.pending_bytes)
     }
 
-    /// Refuses further work. Work that waits is still done.
+    /// Rejects further work. Work that is already queued is still processed.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;

@@ -1,5 +1,5 @@
-//! The release: syncs groups where that was asked for, publishes them and delivers their outcomes,
-//! in log order. While one group is being released, the next one is built.
+//! The release stage syncs a group if required, makes it visible to readers and delivers its
+//! outcomes, in log order. While one group is being released, the next one is built.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +31,8 @@ impl<'a> LazyReleaseLock<'a> {
     }
 }
 
-/// Time between two calls that wake readers in other processes. It is shorter than their first pause.
+/// The minimum time between wake-ups of readers in other processes. It is shorter than their first
+/// sleep.
 const WAKE_INTERVAL: Duration = Duration::from_micros(200);
 
 /// Releases groups, one after another.
@@ -44,7 +45,7 @@ pub(super) struct Release {
     published_page: Arc<PublishedPage>,
     boot_id: [u8; 16],
     released: Reached,
-    /// HEAD says that the store was closed in order. Nothing was written since.
+    /// Whether HEAD still records a clean close, which means that nothing was written since.
     clean: bool,
     /// Time at which readers in other processes were last woken.
     woken_at: Option<Instant>,
@@ -74,13 +75,13 @@ impl Release {
         }
     }
 
-    /// Whether HEAD says that the store was closed in order.
+    /// Whether HEAD records a clean close.
     pub(super) fn is_clean(&self) -> bool {
         self.clean
     }
 
-    /// Removes the mark of a clean close from HEAD, durably, before anything is written. Otherwise
-    /// the next opening would not check the bytes that a crash leaves after the log's end.
+    /// Durably clears the clean-close flag in HEAD. This must precede the first write, or after a
+    /// crash the next open would not check the bytes beyond the log's end.
     pub(super) fn remove_clean_mark(&mut self) -> Result<()> {
         if self.clean {
             self.published_page.store(&self.published(false))?;
@@ -110,7 +111,8 @@ impl Release {
                 }
                 self.publish(reached);
                 delivery.release(&self.queue);
-                // Comes last, because readers elsewhere can wait.
+                // This comes last, because readers in other processes are less urgent than the
+                // callers.
                 self.wake_readers();
             }
             Err(error) => {
@@ -122,8 +124,8 @@ impl Release {
         }
     }
 
-    /// Wakes the readers in other processes that wait, unless that was done a moment ago: it takes a
-    /// twentieth of an append, and those who were woken check again by themselves.
+    /// Wakes waiting readers in other processes. The call is rate-limited, because it costs about
+    /// 5% of an append, and readers that were just woken check again by themselves.
     fn wake_readers(&mut self) {
         if self.woken_at.is_none_or(|woken_at| woken_at.elapsed() >= WAKE_INTERVAL) {
             self.published_page.wake();
@@ -131,15 +133,15 @@ impl Release {
         }
     }
 
-    /// Lets readers of this and other processes see the log up to a point.
+    /// Makes the log up to this point visible to readers in all processes.
     pub(super) fn publish(&mut self, reached: Reached) {
         self.released = reached;
         self.store_published(false);
         self.shared.publish(self.released.next_position);
     }
 
-    /// Stores the released end of the log in HEAD. A failure is ignored, because it only delays
-    /// readers in other processes. A mark of a clean close stays until something is written.
+    /// Writes the released end of the log to HEAD. A failure is ignored, because it only delays
+    /// readers in other processes. The clean-close flag stays set until something is written.
     pub(super) fn store_published(&self, clean: bool) {
         let _ = self.published_page.store(&self.published(clean || self.clean));
     }
@@ -165,7 +167,7 @@ impl Release {
         }
     }
 
-    /// Marks the store in HEAD as closed in order.
+    /// Records a clean close in HEAD.
     pub(super) fn close(&mut self) {
         self.store_published(true);
         let _ = self.published_page.sync();

@@ -1,6 +1,6 @@
-//! The sequencer of a node. It validates appends in a trial, which leaves no trace, and writes the commits of
-//! the replication log without validating them again. So the node that proposed a commit writes it in the
-//! same way as the others.
+//! Sequencing on a cluster node. Appends are first validated in a trial, which builds a group and
+//! rolls it back. Commits from the replication log are then written without further validation. The
+//! node that proposed a commit therefore writes it exactly as the other nodes do.
 
 use std::sync::Arc;
 
@@ -18,13 +18,14 @@ use crate::log::Layout;
 use crate::outcome::{Outcome, Receipt};
 use crate::submission::Append;
 
-/// A group that is only tried. Its events are indexed in a tail that only validation sees.
+/// A tentative group. Its events are indexed in a temporary tail that only validation sees.
 #[derive(Debug)]
 pub(super) struct Trial {
     pub(super) tail: Arc<Tail>,
-    /// Identifies the tail where heads and dictionary remember numbers. No position is as high.
+    /// Identifies this tail in the caches of the heads and the dictionary. It is higher than any
+    /// position, so it cannot clash with a real tail's base.
     pub(super) key: u64,
-    /// The layout of the log, and the same with the tail.
+    /// The log's layout, and a cached copy that includes the temporary tail.
     layouts: Option<(Arc<Layout>, Arc<Layout>)>,
     start: Savepoint,
 }
@@ -47,25 +48,26 @@ impl Trial {
 
 /// The result of a trial.
 #[derive(Debug)]
-pub(crate) struct Tried {
+pub(crate) struct TrialResult {
     /// The outcomes of the first appends. The others have to wait for the next commit.
     pub(crate) outcomes: Vec<Outcome>,
     /// The encoded [`Commit`].
     pub(crate) commit: Vec<u8>,
     pub(crate) events: u64,
     pub(crate) has_tombstone: bool,
-    /// Whether other nodes need not be notified of it.
+    /// Whether the commit contains nothing that needs to be replicated.
     pub(crate) is_empty: bool,
 }
 
 impl Sequencer {
-    /// Validates appends as far as they fit into one frame. `tombstone` goes with the only one.
+    /// Validates as many appends as fit into one frame. With a `tombstone`, there must be only one
+    /// append.
     pub(super) fn try_appends(
         &mut self,
         appends: &[Result<&[u8]>],
         tombstone: Option<&Tombstone>,
         release: &mut LazyReleaseLock<'_>,
-    ) -> Tried {
+    ) -> TrialResult {
         self.begin_trial();
         let (mut outcomes, mut refused) = (Vec::new(), Vec::new());
         for bytes in appends {
@@ -77,7 +79,7 @@ impl Sequencer {
                     || refused.contains(&retry_header.token)
                 {
                     let reason =
-                        "a node has refused this append, and its answer was lost: decide again"
+                        "a node rejected this append, but its reply was lost: decide again"
                             .to_owned();
                     return Err(Error::Journal { fault: JournalFault::Away, reason });
                 }
@@ -93,11 +95,11 @@ impl Sequencer {
         let (events, has_tombstone) = (self.group.count(), self.group.has_tombstone());
         let is_empty = self.group.is_empty() && refused.is_empty();
         let commit = self.end_trial(tombstone.filter(|_| has_tombstone), refused);
-        Tried { outcomes, commit, events, has_tombstone, is_empty }
+        TrialResult { outcomes, commit, events, has_tombstone, is_empty }
     }
 
     fn begin_trial(&mut self) {
-        self.times.go_on_from(self.appender.end.frames().recorded_us);
+        self.times.continue_from(self.appender.end.frames().recorded_us);
         self.start_group();
         self.trials += 1;
         let tail = Tail::new(self.appender.end.segment(), self.group.base, self.group.offset);
@@ -125,7 +127,7 @@ impl Sequencer {
                     if bound <= FRAME_MAX_BYTES {
                         return Ok(Some(receipt));
                     }
-                    self.take_back(start);
+                    self.roll_back_group(start);
                     self.tokens.start_group();
                     return Err(too_long(bound));
                 }
@@ -142,7 +144,7 @@ impl Sequencer {
         }
     }
 
-    /// Encodes the group, and takes it back.
+    /// Encodes the group as a commit, then rolls it back.
     fn end_trial(&mut self, tombstone: Option<&Tombstone>, refused: Vec<u64>) -> Vec<u8> {
         let links = self.group.links_on_trial(&self.lanes, &mut self.heads);
         let (group, heads, dictionary) = (&self.group, &self.heads, &self.dictionary);
@@ -174,7 +176,7 @@ impl Sequencer {
         };
         let encoded = commit.encode();
         if let Some(trial) = self.trial.take() {
-            self.take_back(trial.start);
+            self.roll_back_group(trial.start);
         }
         encoded
     }
@@ -184,7 +186,7 @@ impl Sequencer {
         Extent { events: self.appender.end.next_position(), tombstone_count }
     }
 
-    /// Writes a commit that follows the end of the log, and lets readers see it.
+    /// Writes a replicated commit at the end of the log, and makes it visible to readers.
     pub(super) fn apply(
         &mut self,
         commit: &Commit<'_>,
@@ -195,10 +197,10 @@ impl Sequencer {
         if Links::of(self.group.links()) != commit.links
             || commit.recorded_us < self.appender.end.frames().recorded_us
         {
-            self.take_back(start);
+            self.roll_back_group(start);
             self.heads.clear();
             let reason = format!(
-                "its events from position {} on follow other events than this copy has",
+                "its events from position {} on do not continue this copy's history",
                 commit.start.events
             );
             return Err(Error::Journal { fault: JournalFault::Changed, reason });
@@ -215,7 +217,8 @@ impl Sequencer {
         self.shared.poisoned().map_or(Ok(()), Err)
     }
 
-    /// Makes the group of a commit, in a segment that has room for it. Returns the savepoint before it.
+    /// Builds the group for a commit, rotating the segment if necessary. Returns a savepoint for
+    /// rolling it back.
     fn build(
         &mut self,
         commit: &Commit<'_>,
@@ -224,7 +227,7 @@ impl Sequencer {
         let events = || commit.events.iter().map(|one| &one.event);
         loop {
             self.start_group();
-            self.times.go_on_from(commit.recorded_us);
+            self.times.continue_from(commit.recorded_us);
             self.group.recorded_us = commit.recorded_us;
             let slots = self.with_log(release, |own| {
                 let written = own.sequenced_view();
@@ -247,7 +250,7 @@ impl Sequencer {
                 return Ok(start);
             }
             let bound = self.group.bound(events());
-            self.take_back(start);
+            self.roll_back_group(start);
             reserved.transpose()?;
             if bound > FRAME_MAX_BYTES {
                 return Err(too_long(bound));

@@ -1,5 +1,5 @@
-//! Rotation, which goes on in a fresh segment. It writes and syncs the seal of the old one, then
-//! the header of the new one.
+//! Segment rotation. The writer first writes and syncs the old segment's seal, then the new
+//! segment's header.
 
 use std::sync::Arc;
 
@@ -31,17 +31,17 @@ impl Appender {
         size_after(self.size, self.shared.options.segment_max_bytes)
     }
 
-    /// Makes a fresh segment active, with room for a frame of `bound` bytes. If there is no file
-    /// for it, the log has not failed, and the next append tries again. If the seal cannot be
-    /// written, the store is poisoned.
+    /// Switches to a new segment with room for a frame of `bound` bytes. Failing to create its file
+    /// leaves the log intact, and the next append tries again. Failing to write the seal poisons
+    /// the store.
     pub(super) fn rotate(
         &mut self,
         bound: u64,
         recorded_us: u64,
         release: &mut Release,
     ) -> Result<()> {
-        // The group before may have failed to sync while this thread waited. Nothing is written
-        // after it then.
+        // The previous group may have failed to sync while this thread waited. Nothing may be
+        // written after such a failure.
         if let Some(error) = self.shared.poisoned() {
             return Err(error);
         }
@@ -60,7 +60,8 @@ impl Appender {
     /// usual if the disk has no space for the usual size.
     fn take_spare(&self, bound: u64) -> Result<Spare> {
         let least = SEGMENT_MIN_BYTES.max(HEADER_PAGE + bound + self.seal_len());
-        // Without a frame that waits, the segment was sealed for a compaction, perhaps early.
+        // If no frame is waiting, the segment may be nearly empty and sealed only for compaction.
+        // The next one need not be larger then.
         let is_early = bound == 0 && self.end.offset() < self.size / 2;
         let usual = if is_early { self.size } else { self.next_size() };
         let mut size = usual.max(least);

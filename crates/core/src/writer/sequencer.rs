@@ -26,14 +26,14 @@ use crate::outcome::{Outcome, Receipt};
 use crate::progress::Unobserved;
 use crate::submission::Append;
 
-/// How long an append that has to be checked against cold events may hold up the others.
+/// How long an append that has to be checked against cold storage may block other appends.
 const BUCKET_WAIT: Duration = Duration::from_secs(2);
 
 /// The result of validating an append.
 pub(super) enum Verdict {
     /// The append was added to the group.
     Accepted(Receipt),
-    /// The append has its outcome without being written.
+    /// The append succeeded without writing anything, for example because it is a duplicate.
     NothingToWrite(Receipt),
     /// The group has to be committed before the append can be validated or added.
     CommitFirst,
@@ -56,12 +56,12 @@ pub(super) fn too_long(actual: u64) -> Error {
 /// The stage of the log while the store is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Opened only.
+    /// Nothing has been written yet.
     Opened,
-    /// Ready for writes. The first append does this, not the opening.
+    /// The log is prepared for writing. This is deferred until the first append.
     Begun,
-    /// Closed for writes. An append that was admitted before the store was closed may come too
-    /// late.
+    /// The log is closed for writing. An append admitted just before closing can still arrive, and
+    /// is rejected.
     Finished,
 }
 
@@ -77,7 +77,7 @@ pub(super) struct Sequencer {
     pub(super) times: Times,
     pub(super) tokens: RecentTokens,
     pub(super) lanes: Lanes,
-    /// Set while a node tries a group, and the number of those so far.
+    /// The node's current trial, if any, and the number of trials so far.
     pub(super) trial: Option<Trial>,
     pub(super) trials: u64,
     stage: Stage,
@@ -104,23 +104,23 @@ impl Sequencer {
         }
     }
 
-    /// Completes a rotation that was interrupted after the seal. No frame waits for the segment.
+    /// Completes a rotation that was interrupted after the seal was written.
     pub(super) fn complete_rotation(&mut self, release: &mut LazyReleaseLock<'_>) -> Result<()> {
         self.rotate(0, release)
     }
 
-    /// Seals the active segment, and goes on in the next one.
+    /// Seals the active segment and starts the next one.
     pub(super) fn seal(&mut self, release: &mut LazyReleaseLock<'_>) -> Result<()> {
         self.rotate(0, release)?;
         self.start_group();
         Ok(())
     }
 
-    /// Goes on in a fresh segment with room for a frame of `bound` bytes.
+    /// Switches to a new segment with room for a frame of `bound` bytes.
     pub(super) fn rotate(&mut self, bound: u64, release: &mut LazyReleaseLock<'_>) -> Result<()> {
         if self.shared.options.is_node {
             // The next events may be recorded by a node whose clock is behind.
-            self.times.go_on_from(self.appender.end.frames().recorded_us);
+            self.times.continue_from(self.appender.end.frames().recorded_us);
         }
         self.appender.rotate(bound, self.times.recorded_us(), release.get())?;
         self.dictionary.clear();
@@ -161,7 +161,7 @@ impl Sequencer {
         }
     }
 
-    /// Unpacks an append, and refuses what the options of this opening do not allow.
+    /// Decodes an append and checks it against the store's options.
     pub(super) fn admit<'a>(&self, bytes: &'a [u8]) -> Result<Append<'a>> {
         let options = &self.shared.options;
         let mut append = Append::decode(bytes, options.max_payload_bytes)?;
@@ -204,8 +204,8 @@ impl Sequencer {
         }
     }
 
-    /// Does a step that reads the log before something is added to it. Fails if nothing may be. An index that is
-    /// damaged is built again.
+    /// Runs a step that reads the log in preparation for a write. Fails if the store cannot be
+    /// written to. If the step hits a damaged index, the index is rebuilt and the step is retried.
     pub(super) fn with_log<T>(
         &mut self,
         release: &mut LazyReleaseLock<'_>,
@@ -237,8 +237,8 @@ impl Sequencer {
         self.start_group();
     }
 
-    /// Writes, syncs and releases a group that hides events or shows them again. Appends after it are
-    /// validated against what readers see then.
+    /// Writes, syncs and releases a group with a tombstone. Later appends are validated against the
+    /// events that remain visible.
     pub(super) fn commit_tombstone(
         &mut self,
         tombstone: &Tombstone,
@@ -289,8 +289,8 @@ impl Sequencer {
         self.group.length() < bytes
     }
 
-    /// Does the slow part of finishing the group that needs no lock of the release: links and index
-    /// entries.
+    /// Hashes and indexes the group's new events. This is the slow part of finishing a group, and
+    /// it does not need the release lock.
     pub(super) fn prepare_group(&mut self) {
         self.group.link(&self.lanes, &mut self.heads);
         self.index_group();
@@ -309,8 +309,8 @@ impl Sequencer {
         Ok(self.appender.end.reached())
     }
 
-    /// Syncs the log and marks it in HEAD as closed in order. Leaves the next opening little to
-    /// read again.
+    /// Syncs the log and records a clean close in HEAD. A large tail is written as a run, so that
+    /// the next open has little to replay.
     pub(super) fn finish(&mut self, release: &mut Release) {
         let begun = std::mem::replace(&mut self.stage, Stage::Finished) == Stage::Begun;
         let appender = &mut self.appender;
@@ -322,7 +322,7 @@ impl Sequencer {
             release.store_published(false);
             return;
         }
-        // A writer that was killed has left the space allocated.
+        // A writer that was killed has left its unused space allocated, so that case counts too.
         let was_written = begun || !release.is_clean();
         if was_written {
             release.close();

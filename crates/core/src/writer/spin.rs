@@ -1,21 +1,22 @@
-//! Waiting for a moment without sleeping, because waking a thread takes longer than many an append.
-//! Other threads run meanwhile. Where they have long work, waiting threads sleep instead.
+//! Spin-waiting for very short delays, because waking a sleeping thread takes longer than many
+//! appends do. A spinning thread yields to other threads. If those keep the processor busy,
+//! spinning is suspended.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A yield that takes this long shows that the processor is wanted for long work.
+/// A yield that takes this long shows that other threads need the processor.
 const LONG: Duration = Duration::from_millis(1);
-/// No thread spins for this long after such a yield.
+/// How long spinning is suspended after such a yield.
 const REST: Duration = Duration::from_millis(100);
 
-/// The end of the rest, in ns since the first yield.
+/// When spinning may resume, in nanoseconds since the first yield.
 static RESTING_UNTIL: AtomicU64 = AtomicU64::new(0);
 
-/// Lets other threads run, and says whether to spin on. If not, the thread should sleep: a thread
-/// that yields beside long work gets the processor back some ms later, and one that sleeps gets it
-/// when it is woken.
+/// Yields to other threads, and returns whether to keep spinning. If not, the caller should sleep:
+/// on a busy processor a yielding thread waits milliseconds for its next turn, whereas a sleeping
+/// thread runs as soon as it is woken.
 pub(super) fn yield_once() -> bool {
     static START: OnceLock<Instant> = OnceLock::new();
     let start = *START.get_or_init(Instant::now);

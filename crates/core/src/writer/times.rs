@@ -3,10 +3,10 @@
 
 use crate::submission::TOKEN_MASK;
 
-/// Largest step back of the machine's clock after which clocks and ids go on counting from where
-/// they were. After a larger step the clock was wrong before, and they go back with it.
-const PUT_BACK_MAX_MS: u64 = 1000;
-/// Shortest time between two moments that are remembered.
+/// If the system clock steps back by at most this much, generated clocks and ids keep increasing. A
+/// larger step means that the clock was wrong before, so they follow it back.
+const STEP_BACK_MAX_MS: u64 = 1000;
+/// The minimum time between two marks.
 const BETWEEN_MARKS_MS: u64 = 1000;
 
 /// A moment in the log: all events before the position were recorded in this millisecond or earlier.
@@ -28,8 +28,8 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Continues from the newest recorded time in the log, the position after it, and the newest clock
-    /// that the store made.
+    /// Continues from the log's newest recorded time, its next position and the last generated
+    /// clock.
     pub(super) fn new(recorded_us: u64, next_position: u64, last_clock: u64) -> Self {
         let mark = Mark { ms: recorded_us / 1000, position: next_position };
         Self { now_us: 0, recorded_us, last_clock, ids: IdMaker::default(), marks: [mark; 2] }
@@ -46,13 +46,13 @@ impl Times {
         self.recorded_us = self.recorded_us.max(self.now_us);
     }
 
-    /// Takes the recorded time from the log of a node, which other nodes write too. It may be earlier than
-    /// that of a group which was only tried.
-    pub(super) fn go_on_from(&mut self, recorded_us: u64) {
+    /// Resets the recorded time to that of a replicated log, which other nodes also write. It may
+    /// be earlier than the time of a trial that was rolled back.
+    pub(super) fn continue_from(&mut self, recorded_us: u64) {
         self.recorded_us = recorded_us;
     }
 
-    /// Takes the newest clock that any node has made.
+    /// Continues from the newest clock that any node has generated.
     pub(super) fn note_clock(&mut self, clock: u64) {
         self.last_clock = clock;
     }
@@ -67,29 +67,30 @@ impl Times {
         u32::try_from((self.recorded_us - self.now_us) / 1_000_000).unwrap_or(u32::MAX)
     }
 
-    /// Makes a clock, in nanoseconds since 1970. It is above the one before it unless the machine's
-    /// clock was put back.
+    /// Generates a clock value in nanoseconds since 1970. It is greater than the previous one,
+    /// unless the system clock was set back.
     pub(super) fn clock(&mut self) -> u64 {
         let now = self.now_us.saturating_mul(1000);
         let continues =
-            (now..=now.saturating_add(PUT_BACK_MAX_MS * 1_000_000)).contains(&self.last_clock);
+            (now..=now.saturating_add(STEP_BACK_MAX_MS * 1_000_000)).contains(&self.last_clock);
         self.last_clock = if continues { self.last_clock + 1 } else { now };
         self.last_clock
     }
 
-    /// Makes an id that ends with `token`, if there is one. `seed` is called once a millisecond.
+    /// Generates an id that ends with `token`, if there is one. `seed` is called once per
+    /// millisecond.
     pub(super) fn id(&mut self, token: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
         self.ids.next(self.now_us / 1000, token, seed)
     }
 
-    /// A position before which no event was recorded in a millisecond.
+    /// Returns a lower bound for the positions of events recorded in the millisecond `ms`.
     pub(super) fn first_recorded_in(&self, ms: u64) -> u64 {
         self.marks.iter().rev().find(|mark| mark.ms < ms).map_or(0, |mark| mark.position)
     }
 }
 
-/// Makes UUIDs of version 7 (RFC 9562, section 5.7), which hold the milliseconds, then a random
-/// start that counts up. So ids of one store sort by the order in which they were made.
+/// Generates version 7 UUIDs (RFC 9562, section 5.7): a timestamp in milliseconds followed by a
+/// randomly seeded counter. A store's ids therefore sort in the order in which they were generated.
 #[derive(Debug, Clone, Default)]
 struct IdMaker {
     ms: u64,
@@ -100,7 +101,7 @@ struct IdMaker {
 impl IdMaker {
     fn next(&mut self, now_ms: u64, token: Option<u64>, seed: impl FnOnce() -> u128) -> [u8; 16] {
         const LOW_MASK: u128 = (1 << 74) - 1;
-        if now_ms > self.ms || self.ms - now_ms > PUT_BACK_MAX_MS || self.low == 0 {
+        if now_ms > self.ms || self.ms - now_ms > STEP_BACK_MAX_MS || self.low == 0 {
             self.ms = now_ms;
             // The top bit stays free, so counting within a millisecond cannot overflow.
             self.low = seed() & (LOW_MASK >> 1);

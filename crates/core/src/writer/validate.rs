@@ -19,22 +19,22 @@ use crate::outcome::Receipt;
 use crate::query::first_match;
 use crate::submission::Append;
 
-/// A group takes no further append beyond this size, so that callers do not wait for too many
-/// others.
+/// A group accepts no further append beyond this size, which bounds the latency of its first
+/// callers.
 const GROUP_BYTES: u64 = 4 << 20;
 
-/// Entities of an append's conditions up to which their heads are checked. They stay in memory.
+/// Conditions that name at most this many entities are checked against the cached heads.
 const FEW_ENTITIES: usize = 16;
 
-/// Events of the open group that a condition on payloads checks one by one. Declared indexes have only committed
-/// events, so a larger group is committed first.
+/// The most events of the open group that a payload condition checks one by one. Declared indexes
+/// cover only committed events, so a larger group is committed first.
 const UNINDEXED_EVENTS: u64 = 256;
 
 impl Sequencer {
-    /// Validates one append, with what it hides from readers or shows again. It leaves no trace unless the
-    /// verdict is `Accepted`.
+    /// Validates one append and its optional tombstone. The group is unchanged unless the verdict
+    /// is `Accepted`.
     ///
-    /// The verdict depends on the log and the append alone, so that every machine would reach the same.
+    /// The verdict depends only on the log and the append, so every node would reach the same one.
     pub(super) fn validate(
         &mut self,
         append: &Append<'_>,
@@ -48,7 +48,7 @@ impl Sequencer {
             return Ok(Verdict::CommitFirst);
         }
         let given_ids = append.events.first().is_some_and(|event| event.id.is_some());
-        let needs_search = !append.unless.is_empty() && !self.hold_by_heads(append)?;
+        let needs_search = !append.unless.is_empty() && !self.conditions_hold_by_heads(append)?;
         if needs_search && self.group.count() > UNINDEXED_EVENTS && self.uses_declared_index(append)
         {
             return Ok(Verdict::CommitFirst);
@@ -131,10 +131,10 @@ impl Sequencer {
         Ok(IdSearch::New)
     }
 
-    /// Searches for an append without ids that an RPC client has sent before. Its caller has called once, so the
-    /// receipt is no duplicate.
+    /// Searches for an earlier delivery of an append without ids that an RPC client has retried.
+    /// The application appended only once, so the receipt is not marked as a duplicate.
     fn find_sent_before(&self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
-        // Another node may have stored its repetition.
+        // On a node, always search: another node may have stored the retry.
         let is_node = self.shared.options.is_node;
         let retry_header = append
             .retry_header
@@ -190,8 +190,8 @@ impl Sequencer {
         Ok(IdSearch::Duplicate(Receipt { deleted, ..receipt(append, first, versions, true) }))
     }
 
-    /// Searches for the ids that are not found yet among those that the store made. Nobody knows such ids of
-    /// the open group.
+    /// Looks for the remaining ids among those that the store generated. The open group need not be
+    /// searched, because no caller can know its generated ids yet.
     fn find_made_ids(
         &mut self,
         append: &Append<'_>,
@@ -268,9 +268,10 @@ impl Sequencer {
         Err(Error::WrongExpectedVersion { entity: entity.to_owned(), expected, actual, index })
     }
 
-    /// Whether the heads alone show that all conditions hold: each filter names whole entities, and none of
-    /// these has an event after the condition's position. A search takes longer than the rest of the append.
-    fn hold_by_heads(&mut self, append: &Append<'_>) -> Result<bool> {
+    /// Whether the cached heads prove that all conditions hold: every filter names exact entities,
+    /// and none of them has an event after the condition's position. This avoids an index search,
+    /// which takes longer than the rest of the append.
+    fn conditions_hold_by_heads(&mut self, append: &Append<'_>) -> Result<bool> {
         let end = self.group.base + self.group.count();
         let mut named = SmallVec::<[(&str, u64); FEW_ENTITIES]>::new();
         for condition in &append.unless {
@@ -302,8 +303,8 @@ impl Sequencer {
     fn check_conditions(&self, append: &Append<'_>, view: &View) -> Result<()> {
         for (index, condition) in append.unless.iter().enumerate() {
             if let Some(position) = condition.after.filter(|after| *after >= view.end()) {
-                // The position is from another log, or from one that has lost its end, so nothing
-                // could ever match.
+                // The position comes from another log, or this log has lost its end. The condition
+                // would be meaningless.
                 let (head, condition) = (view.end().checked_sub(1), Some(index as u32));
                 return Err(Error::PositionAhead { position, head, condition });
             }
@@ -363,7 +364,7 @@ impl Sequencer {
             return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));
         }
         let (length, bound) = (self.group.length(), self.group.bound(append.events.iter()));
-        self.take_back(savepoint);
+        self.roll_back_group(savepoint);
         self.times = times;
         reserved?;
         Ok(if !savepoint.is_first() {
@@ -376,8 +377,9 @@ impl Sequencer {
     }
 }
 
-/// Whether the expected version is the newest one that nobody has deleted. A retention rule may hide
-/// its event, but a snapshot can still have it, and its state may be appended to.
+/// Whether the expected version is the entity's newest one that was not explicitly deleted. That
+/// event may have expired while a snapshot still includes it, and a caller who loaded the snapshot
+/// must be able to append.
 fn is_newest_undeleted(
     written: &View,
     entity: &str,
@@ -429,7 +431,7 @@ fn receipt_of<'a>(
     let count = versions.len() as u64;
     let ends = versions.first().copied().zip(versions.last().copied());
     let entity = entities.next();
-    // Entities that a compaction has removed have no name.
+    // The names of entities that compaction removed are empty, so they cannot be compared.
     let several = entity == Some("") || entities.any(|other| Some(other) != entity);
     Receipt {
         positions: count.checked_sub(1).map(|others| (first, first + others)),

@@ -1,21 +1,22 @@
-//! Callers that wait for their outcome. Those of a group wait at one gate, so that one system call wakes them
-//! all.
+//! Blocking callers wait here for their outcomes. All callers of a group share one gate, so a
+//! single system call wakes them all.
 
-// The condition variable of parking_lot wakes its threads one after the other.
+// This uses the standard library's `Condvar`, because that of `parking_lot` wakes its threads one
+// at a time.
 use crate::outcome::{Outcome, OutcomeSink};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The place at which some callers sleep.
+/// A condition variable that several blocking callers share.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    /// Whether one of them has got its outcome since they were woken.
-    has_news: Mutex<bool>,
+    /// Whether one of the callers has received its outcome since the last wake-up.
+    has_outcome: Mutex<bool>,
     opened: Condvar,
 }
 
 impl Gate {
     fn lock(&self) -> MutexGuard<'_, bool> {
-        self.has_news.lock().unwrap_or_else(PoisonError::into_inner)
+        self.has_outcome.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -27,7 +28,7 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Any gate is right. A caller who is woken for another group sleeps on.
+    /// Any gate works, because a caller that is woken for another group goes back to sleep.
     pub(crate) fn at(gate: Arc<Gate>) -> Arc<Self> {
         Arc::new(Self { outcome: OnceLock::new(), gate })
     }
