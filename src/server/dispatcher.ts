@@ -1,4 +1,5 @@
-// Dispatches each call: routes it, authorizes its caller, enforces the limits, and counts it.
+// Every call of every protocol passes through the dispatcher, which routes it, authorises its caller, enforces the limits, and
+// records it in the metrics and the request log.
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import {
@@ -52,7 +53,7 @@ export interface DispatchSettings extends ListenSettings {
 export class Dispatcher implements Responder {
   readonly #shared: Shared
   readonly #grpc: GrpcService
-  readonly #link: RpcService
+  readonly #rpc: RpcService
   readonly #gate: AcceptGate
   readonly #sessions: SessionReads | undefined
   readonly #admission: Admission
@@ -82,7 +83,7 @@ export class Dispatcher implements Responder {
       gate,
       sessions,
     })
-    this.#link = new RpcService(store, gate, memory, payloadSchemas)
+    this.#rpc = new RpcService(store, gate, memory, payloadSchemas)
     this.#log = logger && new RequestLog(logger)
     this.#stores = new RestrictedStores(store)
     const { signal: stopping } = this.#stop
@@ -142,7 +143,7 @@ export class Dispatcher implements Responder {
   async close(): Promise<void> {
     this.#stop.abort()
     this.#shared.followers.endAll()
-    await Promise.all([this.#grpc.close(), this.#link.close()])
+    await Promise.all([this.#grpc.close(), this.#rpc.close()])
   }
 
   async #acceptRpc(
@@ -152,7 +153,7 @@ export class Dispatcher implements Responder {
     head: Buffer,
   ): Promise<void> {
     const { method = '', url = '', headers } = request
-    const asking = { method, headers, isHttp2: false }
+    const credentials = { method, headers, isHttp2: false }
     const start = now()
     let caller: Caller | undefined
     let status = 101
@@ -161,13 +162,20 @@ export class Dispatcher implements Responder {
         throw new HttpError(404, 'ERR_NOT_FOUND', 'The only WebSocket is at /link.')
       }
       caller =
-        this.#shared.access.callerOf(asking) ?? (await this.#admission.verify(connection, asking))
+        this.#shared.access.callerOf(credentials) ??
+        (await this.#admission.verify(connection, credentials))
       if (socket.destroyed) return
       const right = authorize(caller, LINK) as Permission
       const cut = (): void => connection.cut()
-      const { share, release } = this.#admission.admit(connection, 'streams', asking, caller, cut)
+      const { share, release } = this.#admission.admit(
+        connection,
+        'streams',
+        credentials,
+        caller,
+        cut,
+      )
       connection.begin(release)
-      this.#link.accept(
+      this.#rpc.accept(
         request,
         socket,
         head,
@@ -192,7 +200,7 @@ export class Dispatcher implements Responder {
     let isStream = false
     let isWorking = true
     let isOver = false
-    // A call counts until its work is done too, or callers could pile up work by disconnecting.
+    // A call keeps its slot until its work is done too. Otherwise callers could pile up work by disconnecting.
     const settle = (): void => {
       if (isWorking || !isOver) return
       release?.()
@@ -218,7 +226,7 @@ export class Dispatcher implements Responder {
         shared.access.callerOf(exchange) ?? (await this.#admission.verify(connection, exchange))
       const right = authorize(caller, route)
       const authorized = route.right === null ? undefined : caller
-      // Probes are answered under any load: a server that is killed for being busy makes the others busier.
+      // Health checks and metrics bypass the limits, because restarting a server for being busy only overloads the others.
       if (!route.isProbe) {
         const pool = isStream ? 'streams' : 'requests'
         const cut = (): void => exchange.cut()
@@ -258,12 +266,12 @@ export class Dispatcher implements Responder {
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
   ): Promise<void> {
-    const asking = { method: 'POST', headers, isHttp2: true }
+    const credentials = { method: 'POST', headers, isHttp2: true }
     try {
       const caller = this.#grpc.isPublic(headers)
         ? undefined
-        : (this.#shared.access.callerOf(asking) ??
-          (await this.#admission.verify(connection, asking)))
+        : (this.#shared.access.callerOf(credentials) ??
+          (await this.#admission.verify(connection, credentials)))
       if (stream.destroyed) return
       const onForbidden = this.#log?.grpc(
         { connection, caller, route: headers[':path'] ?? '', start: now() },
@@ -272,7 +280,13 @@ export class Dispatcher implements Responder {
       const { right, reason, restriction } = caller ?? {}
       const store = this.#stores.of(restriction)
       const cut = (present?: Caller): void => this.#grpc.cut(stream, present)
-      const { share, release } = this.#admission.admit(connection, 'streams', asking, caller, cut)
+      const { share, release } = this.#admission.admit(
+        connection,
+        'streams',
+        credentials,
+        caller,
+        cut,
+      )
       stream.once('close', connection.begin(ignore))
       const known = { right, reason, restriction, store, share, connection, onForbidden }
       void this.#grpc.handle(stream, headers, known).then(release)
@@ -291,7 +305,7 @@ export class Dispatcher implements Responder {
   }
 }
 
-/** Returns the permission of a caller who may take a route, or throws. */
+/** Returns the caller's permission, or throws if the caller may not use the route. */
 function authorize(
   { right, restriction, reason = '', isForeign }: Caller,
   route: Route,

@@ -1,4 +1,8 @@
-// A server for a store: starts its components, and shuts them down.
+// The server makes a store available to other programs. One port carries the HTTP API (http/), the RPC connections of
+// `Store.connect()` (rpc-*.ts), and the gRPC protocols of KurrentDB (kurrent/) and EventfoldDB (eventfold/). They all share the
+// authentication and the limits in core/, so no protocol offers a way around them.
+//
+// This file starts the components and shuts them down. To follow a request, read core/port.ts and then dispatcher.ts.
 
 import { isIPv6 } from 'node:net'
 import { AcceptGate } from '../base/loop/accept-gate.js'

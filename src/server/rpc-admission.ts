@@ -1,5 +1,5 @@
-// Admits the appends of RPC clients, which arrive packed: applies the server's schemas, and searches for costly conditions. The
-// other protocols reach the same rules with events that are still objects.
+// Admits the appends of RPC clients: applies the server's schemas, and searches for costly conditions in advance. These appends
+// arrive packed as bytes, so they need their own code. The other protocols apply the same rules to event objects.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, hasCode, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
 import { packing } from '../base/loop/turn-budget.js'
@@ -18,8 +18,8 @@ import type { Session } from '../log/read/session.js'
 import type { CallDeclaration, Writer } from '../log/writer.js'
 import { eventBounds } from '../native/binding.js'
 import { EVENT, PAYLOAD_KIND } from '../native/layouts.js'
-import { type Admitted, admitConditions } from './core/conditions.js'
-import { outputsOf, type Unchecked } from './core/schema-outputs.js'
+import { type AdmittedConditions, admitConditions } from './core/conditions.js'
+import { outputsOf, type UncheckedEvent } from './core/schema-outputs.js'
 
 const USUAL_TYPES: Readonly<Record<number, string>> = {
   [PAYLOAD_KIND.json]: JSON_TYPE,
@@ -41,7 +41,7 @@ export function admittingWriter(
   schemas: PayloadSchemas | undefined,
   { context: { writer, session }, signal, channel }: Client,
 ): Writer {
-  /** Is set while a call has not been passed on. */
+  /** Set while an earlier call is still being admitted. Later calls wait for it. */
   let previous: Promise<unknown> | undefined
   const conditionsOf = (submission: Uint8Array) =>
     admitConditions(whole, session, submission, () => signal)
@@ -51,7 +51,7 @@ export function admittingWriter(
     declared: CallDeclaration<Args, Result, C>,
     args: Args,
     call: C | undefined,
-    searching: Promise<Admitted> | undefined,
+    searching: Promise<AdmittedConditions> | undefined,
   ): Promise<{ readonly result: Promise<unknown> }> {
     const given = declared.appendsOf?.(args)
     if (!given) return { result: writer.call(declared, args, call) }
@@ -77,7 +77,7 @@ export function admittingWriter(
   return {
     ...writer,
     call(declared, args, call) {
-      let searching: Promise<Admitted> | undefined
+      let searching: Promise<AdmittedConditions> | undefined
       if (previous === undefined) {
         const given = declared.appendsOf?.(args)
         searching = given ? conditionsOf(given) : undefined
@@ -97,7 +97,7 @@ export function admittingWriter(
 
 const ignore = (): void => {}
 
-/** Adds to `errors`, which are by the index of the append. */
+/** Applies the schemas to each append of a submission, and records failures in `errors` by the index of the append. */
 async function validateSubmission(
   given: Uint8Array,
   schemas: PayloadSchemas,
@@ -121,7 +121,7 @@ async function validateSubmission(
   return Buffer.concat(appends)
 }
 
-/** The errors with which the engine refuses an append that admission has made impossible. */
+/** The errors that the engine returns for an append which admission made unsatisfiable. They are replaced by the real error. */
 const STAND_INS = ['ERR_WRONG_EXPECTED_VERSION', 'ERR_POSITION_AHEAD'] as const
 
 function withErrors(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
@@ -164,14 +164,14 @@ async function validateEvents(
   packed: readonly Buffer[],
   schemas: PayloadSchemas,
 ): Promise<Buffer[]> {
-  const events: Unchecked[] = []
+  const events: UncheckedEvent[] = []
   for (const bytes of packed) {
     events.push(unpack(bytes))
     if (packing.isSpentSampled()) await packing.nextTurn()
   }
   const results = [...packed]
   for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
-    const event = events[nth] as Unchecked
+    const event = events[nth] as UncheckedEvent
     const { fact, payload, contentType } = event
     if (isEnvelopeType(contentType)) {
       const envelope = { ...event, tags: tagsOf(packed[nth] as Buffer) }
@@ -186,7 +186,7 @@ async function validateEvents(
 
 const payloadAt = (event: Buffer): number => event.length - event.readUInt32LE(EVENT.payloadLength)
 
-function unpack(event: Buffer): Unchecked {
+function unpack(event: Buffer): UncheckedEvent {
   let at: number = EVENT.bytes
   const text = (field: number): string => {
     const start = at

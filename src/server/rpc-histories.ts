@@ -1,4 +1,5 @@
-// Answers the loads of RPC clients: finds their snapshots, and reads what follows. See features/folds/remote-history.ts.
+// Serves the fold loads of RPC clients in one round trip: finds their snapshots, and reads the events after them. See
+// features/folds/remote-history.ts.
 import { invalidArgument } from '../base/errors.js'
 import { isThenable } from '../base/thenable.js'
 import { integer } from '../base/validate/options.js'
@@ -30,19 +31,19 @@ import type { EventType } from '../types/index.js'
 
 /** A fold has a state with decrypted payloads, and one without. */
 const MAX_STATES = 2
-/** Of the facts in a query's filters with those of its fold. */
+/** The most combinations of the facts in a query's filters with the facts of its fold. */
 const MAX_COMBINATIONS = 1024
 
 export const FOLD_CALLS: Readonly<Record<string, ReadingRow>> = {
   [HISTORIES.name]: {
-    run: (reads, requests: readonly HistoryRequest[], _call, open) =>
-      reads.whenRoom(() => answerAll(reads, open, requests)),
+    run: (reads, requests: readonly HistoryRequest[], _call, context) =>
+      reads.whenRoom(() => answerAll(reads, context, requests)),
   },
 }
 
 async function answerAll(
   reads: Reads,
-  open: StoreContext,
+  context: StoreContext,
   requests: readonly HistoryRequest[],
 ): Promise<HistoryAnswers<EngineBytes>> {
   if (!Array.isArray(requests)) throw invalidArgument('requests', 'must be a list')
@@ -51,8 +52,8 @@ async function answerAll(
   for (const request of requests.slice(0, MAX_HISTORIES)) {
     if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn()
     const before = buffer.length
-    // The client meets an error with calls of its own, so it reaches no other caller.
-    const answered = await answer(reads, open, request, buffer).catch(() => null)
+    // After an error, the client repeats this load with separate calls, so the error does not affect other loads in the group.
+    const answered = await answer(reads, context, request, buffer).catch(() => null)
     if (answered === null) buffer.rollBack(before)
     answers.push(answered)
   }
@@ -62,22 +63,22 @@ async function answerAll(
 /** Returns null if the client has to load by itself. */
 async function answer(
   reads: Reads,
-  open: StoreContext,
+  context: StoreContext,
   request: HistoryRequest,
   buffer: AnswerBuffer,
 ): Promise<PackedHistory | typeof CONTENDED | null> {
   const { fold, asOf, idempotencyKey, yields } = request
-  const { native } = open.session
+  const { native } = context.session
   const key = wellFormed(request.key, 'key')
-  if (yields && open.contention.has(key)) return CONTENDED
+  if (yields && context.contention.has(key)) return CONTENDED
   if (buffer.isFull || !isSmall(request)) return null
   // A node would have to catch up for a later position, and the whole group would wait.
   const bounds: Bounds =
     asOf === undefined ? {} : { asOf: integer(asOf, 'asOf', -1, native.newest()) }
-  const input = inputOf(open, key, request)
+  const input = inputOf(context, key, request)
   const states: PackedHistory[0][number][] = []
   let after = -1
-  for (const state of await findStates(open, input, request.states.map(checkWanted), bounds)) {
+  for (const state of await findStates(context, input, request.states.map(checkWanted), bounds)) {
     const { saved } = state ?? {}
     const room = saved && buffer.reserve(saved.length)
     if (saved && room === undefined) return null
@@ -91,7 +92,7 @@ async function answer(
   const isComplete =
     buffer.endsRead &&
     !(native.hasExpired && (await input.hiddenAfter(after, bounds, fold))) &&
-    !(idempotencyKey && (await receiptFor(open.session, idempotencyKey)))
+    !(idempotencyKey && (await receiptFor(context.session, idempotencyKey)))
   return [states, range, batchBytes, isComplete]
 }
 
@@ -102,15 +103,15 @@ function isSmall({ filters = [], facts = [], states }: HistoryRequest): boolean 
 }
 
 function inputOf(
-  open: StoreContext,
+  context: StoreContext,
   key: string,
   { filters, facts }: HistoryRequest,
 ): FoldInput<EventType> {
   if (facts !== undefined) checkFacts(facts, 'facts')
   const needs = { facts, decrypt: false }
   return filters === undefined
-    ? new EntityInput(open, key, needs)
-    : new MatchInput(open, checkFilters(filters, 'filters'), needs, key)
+    ? new EntityInput(context, key, needs)
+    : new MatchInput(context, checkFilters(filters, 'filters'), needs, key)
 }
 
 function checkWanted(wanted: WantedState): WantedState {

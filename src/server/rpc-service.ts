@@ -1,4 +1,4 @@
-// A server's RPC endpoint on the network.
+// The WebSocket endpoint through which `Store.connect()` makes its RPC calls.
 
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
@@ -22,7 +22,6 @@ import { admittingWriter } from './rpc-admission.js'
 import { FOLD_CALLS } from './rpc-histories.js'
 import { ServedSockets } from './rpc-sockets.js'
 
-/** Takes the clients of `Store.connect()`. */
 export class RpcService {
   readonly #options: Omit<ConnectionOptions, 'open' | 'right'>
   readonly #gate: AcceptGate
@@ -74,10 +73,10 @@ export class RpcService {
       readInTurns(signal, share.turns)
       socket.once('close', () => ended.abort(closed()))
       const writer = admittingWriter(this.#whole, this.#schemas, { context, signal, channel })
-      const open = Object.create(context, { writer: { value: writer } })
+      const clientContext = Object.create(context, { writer: { value: writer } })
       const connection = this.#connections.add(channel, {
         ...this.#options,
-        open,
+        open: clientContext,
         right,
         share,
         onForbidden,

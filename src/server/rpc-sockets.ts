@@ -1,4 +1,4 @@
-// The sockets of a server's RPC clients: acknowledges their uploads, keeps them within the server's memory, and ends dead ones.
+// Supervises the sockets of RPC clients: acknowledges their uploads, keeps them within the memory budget, and closes dead ones.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
@@ -13,7 +13,7 @@ const TICK_MS = 200
 const PING_TICKS = 20_000 / TICK_MS
 /** Pings in a row without progress after which a client counts as gone. */
 const MAX_SILENT = 2
-/** The least progress between two pings of a client whose large upload takes memory. */
+/** The fewest bytes that a client must send between two pings while its large upload holds memory. */
 const UPLOAD_BYTES = 16 << 10
 
 interface RpcSocket {
@@ -22,7 +22,7 @@ interface RpcSocket {
   readonly channel: Channel
   readonly connection: Connection
   readonly reservation: Reservation
-  /** The socket's bytes when a frame was last complete. The rest is in the buffers of the WebSocket. */
+  /** The socket's `bytesRead` when the last frame was complete. Later bytes are in the buffers of the WebSocket. */
   framedBytes: number
   atTick: { readonly received: number; readonly sent: number }
   receivedAtPing: number
@@ -33,7 +33,7 @@ interface RpcSocket {
 export class ServedSockets {
   readonly #memory: MemoryBudget
   readonly #all = new Set<RpcSocket>()
-  /** Those in the middle of a large message, the oldest first. */
+  /** The sockets that are in the middle of a large message, oldest first. */
   readonly #uploading = new Set<RpcSocket>()
   #ticker: NodeJS.Timeout | undefined
 
@@ -73,8 +73,8 @@ export class ServedSockets {
   }
 
   /**
-   * Stops reading from a client that holds much while memory is short. The oldest upload goes on, because parts of messages
-   * free nothing, unless complete calls have taken the memory.
+   * Updates a client's memory use, and stops reading from it if the budget is exceeded. The oldest upload continues, because a
+   * partial message frees no memory until it is complete. Even that one pauses if complete calls alone exceed the budget.
    */
   #account(served: RpcSocket): void {
     const { socket, channel, connection, reservation } = served
@@ -101,12 +101,12 @@ export class ServedSockets {
       const { socket, channel, atTick } = served
       this.#account(served)
       const [received, sent] = [socket.bytesRead, channel.sentBytes]
-      // A client cannot see that its bytes arrive, or that they are not read on purpose.
+      // Send a pong during an upload or a pause, because the client cannot otherwise tell either from a dead connection.
       const isDue = (received !== atTick.received || channel.isPaused) && sent === atTick.sent
       if (isDue && channel.unsentBytes === 0) this.#pong(served)
       if (received !== atTick.received || channel.sentBytes !== atTick.sent)
         served.atTick = { received, sent: channel.sentBytes }
-      // One that does not read its answers is paused too, and that is its own doing.
+      // A client that the server has paused is not silent, unless the pause is because it does not read its responses.
       if (channel.isPaused && channel.unsentBytes < SMALL_CALL_BYTES) served.silentPings = 0
       if (++served.ticks % PING_TICKS === 0) this.#ping(served)
     }

@@ -36,7 +36,10 @@ function exportsOf(module: Exports): Exports {
   return inner?.__esModule === true ? inner : module
 }
 
-/** Returns what a server checks payloads against: the module at a path, and the declarations of the store that it serves. */
+/**
+ * Returns the schemas that a server validates payloads with: those of the module at `path`, and the store's declarations of
+ * personal data.
+ */
 export async function loadSchemas(
   path: string | undefined,
   ofStore?: Declarations,

@@ -1,4 +1,5 @@
-// Holds the port of a node that clones or catches up: alive, so that nobody restarts it, and not ready.
+// Listens on a node's port while the node clones or catches up. It reports the node as live, so that an orchestrator does not
+// restart it, but not as ready.
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import { AcceptGate } from '../base/loop/accept-gate.js'
@@ -13,7 +14,7 @@ const LIVE = {
   headers: { 'content-type': 'application/json' },
   body: '{"status":"live"}\n',
 }
-/** gRPC clients take this status for UNAVAILABLE. */
+/** gRPC clients map this HTTP status to UNAVAILABLE. */
 const STARTING = new HttpError(
   503,
   'ERR_JOURNAL',

@@ -1,4 +1,4 @@
-// The thread of a server.
+// The entry point of the worker thread in which a server runs, so that it does not compete with the program's event loop.
 
 import { workerData } from 'node:worker_threads'
 import { toData } from '../base/error-data.js'
@@ -26,14 +26,17 @@ import { finishReads } from './core/watched-files.js'
 import { listen } from './listen.js'
 import { loadSchemas, surviveRejections } from './schema-module.js'
 
-/** The program's thread answers in the end, however busy it is, and no other one can. */
+/**
+ * The connection to the program's thread has no timeout: that thread responds eventually, and there is no other to fail over
+ * to.
+ */
 const PROGRAM = singleConnection({
   timeoutMs: Number.POSITIVE_INFINITY,
   isNetwork: false,
   silence: () => toData(closed()),
 })
 
-/** Reads and appends through the program's engine. What else changes the store is done by the program's thread. */
+/** Attaches to the program's engine for reads and appends. All other changes are sent to the program's thread. */
 async function attachTo(
   { key, path, integrity, port }: Attached,
   schemas: PayloadSchemas | undefined,

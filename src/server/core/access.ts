@@ -1,4 +1,4 @@
-// Authentication: the permission of a request, from its token, its cookie, or where it comes from.
+// Authentication: finds the permission of a request from its token, its cookie or, without either, the host that it addresses.
 
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
@@ -10,7 +10,7 @@ import type { Restriction } from './restriction.js'
 import type { SignedTokens, Verdict } from './signed-tokens.js'
 import { cookieValueOf, SIGNED_TOKEN, type Tokens } from './tokens.js'
 
-/** What identifies a caller. */
+/** The parts of a request that identify its caller. */
 export interface Credentials {
   readonly method: string
   readonly headers: IncomingHttpHeaders
@@ -18,7 +18,7 @@ export interface Credentials {
 }
 
 export interface Caller {
-  /** The caller's permission. */
+  /** The caller's permission, or undefined if it is not authenticated. */
   readonly right: Permission | undefined
   /** The name or subject of its token. */
   readonly tokenName?: string
@@ -26,24 +26,24 @@ export interface Caller {
   readonly restriction?: Restriction | undefined
   /** When its token expires, in milliseconds since 1970. */
   readonly expiresAt?: number
-  /** Why there is no permission, and what to do. */
+  /** Why the caller has no permission, and what to do about it. */
   readonly reason?: string
-  /** Whether a page of another site has made the request. */
+  /** Set for a cross-site request from a browser. */
   readonly isForeign?: true
 }
 
 const SEND = "send 'Authorization: Bearer TOKEN'"
-/** Browsers drop larger cookies without a word. */
+/** Browsers silently drop larger cookies. */
 const MAX_COOKIE_LENGTH = 4000
-const OF_PROXY = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
-/** Names that nobody can register, and so nobody can point at this machine from outside. */
+const PROXY_HEADER = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
+/** Host names that cannot be registered publicly, so an outsider cannot point them at this machine. */
 const PRIVATE_NAME = /^[^.]+$|\.(?:local|internal|svc|home\.arpa)$/
 
 export class Access {
   readonly #tokens: Tokens
   readonly #signed: SignedTokens | undefined
   readonly #settings: ServeSettings
-  /** Browsers keep cookies by host, whatever the port, so each store has a name of its own. */
+  /** Browsers share cookies between the ports of a host, so each store uses its own cookie name. */
   readonly #cookieName: string
 
   constructor(
@@ -62,29 +62,32 @@ export class Access {
     return (this.#settings.tokens ?? this.#settings.jwt) !== undefined
   }
 
-  /** Returns undefined for a signed token that needs `verify()` first. */
-  callerOf(asking: Credentials): Caller | undefined {
+  /** Identifies the caller synchronously. Returns undefined for a signed token that needs `verify()` first. */
+  callerOf(credentials: Credentials): Caller | undefined {
     // A browser never adds this header by itself, so a page of another site can send only a token that it has.
-    const token = bearerOf(asking) ?? this.#passwordOf(asking)
+    const token = bearerOf(credentials) ?? this.#passwordOf(credentials)
     if (token !== undefined) return this.#ofToken(token)
-    if (isForeign(asking)) {
-      const instead = this.#settings.origins.includes(asking.headers.origin?.toLowerCase() ?? '')
+    if (isForeign(credentials)) {
+      const instead = this.#settings.origins.includes(
+        credentials.headers.origin?.toLowerCase() ?? '',
+      )
         ? SEND
         : 'call from its server instead'
       return {
-        ...nobody(`A page of another site has made the request: ${instead}`),
+        ...unauthenticated(`A page of another site made the request: ${instead}`),
         isForeign: true,
       }
     }
-    const cookie = this.#cookieOf(asking)
-    if (cookie === undefined) return this.#withoutToken(asking)
+    const cookie = this.#cookieOf(credentials)
+    if (cookie === undefined) return this.#withoutToken(credentials)
     if (this.#isSigned(cookie)) return this.#ofToken(cookie)
-    return this.#tokens.ofCookie(cookie) ?? this.#withoutToken(asking)
+    return this.#tokens.ofCookie(cookie) ?? this.#withoutToken(credentials)
   }
 
   /** `mayFetch` allows asking the identity provider for an unknown key. It rejects if the provider does not answer. */
-  verify(asking: Credentials, mayFetch = true): Promise<Caller> {
-    const token = bearerOf(asking) ?? this.#passwordOf(asking) ?? this.#cookieOf(asking)
+  verify(credentials: Credentials, mayFetch = true): Promise<Caller> {
+    const token =
+      bearerOf(credentials) ?? this.#passwordOf(credentials) ?? this.#cookieOf(credentials)
     return this.verifyToken(token ?? '', mayFetch)
   }
 
@@ -110,12 +113,15 @@ export class Access {
   }
 
   /**
-   * KurrentDB's clients send a token as the password of Basic. It counts only in gRPC, because browsers add that header by
-   * themselves. A server that needs no token ignores unknown ones, such as the `changeit` of many connection strings.
+   * KurrentDB's clients send a token as the password of Basic authentication. It is accepted only over gRPC, because browsers
+   * add that header automatically. A server that needs no token ignores unknown passwords, such as the `changeit` of many
+   * connection strings.
    */
-  #passwordOf(asking: Credentials): string | undefined {
-    const isGrpc = asking.isHttp2 && asking.headers['content-type']?.startsWith('application/grpc')
-    const password = isGrpc && !isForeign(asking) ? basicOf(asking.headers)?.password : undefined
+  #passwordOf(credentials: Credentials): string | undefined {
+    const isGrpc =
+      credentials.isHttp2 && credentials.headers['content-type']?.startsWith('application/grpc')
+    const password =
+      isGrpc && !isForeign(credentials) ? basicOf(credentials.headers)?.password : undefined
     if (password === undefined) return undefined
     return this.needsToken || this.#tokens.ofToken(password) !== undefined ? password : undefined
   }
@@ -138,26 +144,28 @@ export class Access {
     const known = this.#tokens.ofToken(token)
     if (known !== undefined) return known
     if (this.#isSigned(token)) return undefined
-    return nobody('The server does not know the token: use one that it has')
+    return unauthenticated('The server does not know the token: use one that it has')
   }
 
   #ofVerdict(verdict: Verdict): Caller {
-    if (typeof verdict === 'string') return nobody(`The signed token is refused: ${verdict}`)
+    if (typeof verdict === 'string')
+      return unauthenticated(`The signed token is refused: ${verdict}`)
     if (verdict.expiresAt <= dateNow()) return EXPIRED
     if (verdict.jti !== undefined && this.#tokens.revoked.has(verdict.jti))
-      return nobody('The token is revoked: get a new one')
+      return unauthenticated('The token is revoked: get a new one')
     return verdict
   }
 
   #withoutToken({ headers, isHttp2 }: Credentials): Caller {
     const { tls, insecure, host: own } = this.#settings
-    if (this.needsToken) return nobody(`This server needs a token: ${SEND}`)
-    if (Object.keys(headers).some((name) => OF_PROXY.test(name))) {
-      return nobody(`A request that a proxy has passed on needs a token: ${SEND}`)
+    if (this.needsToken) return unauthenticated(`This server needs a token: ${SEND}`)
+    if (Object.keys(headers).some((name) => PROXY_HEADER.test(name))) {
+      return unauthenticated(`A request that came through a proxy needs a token: ${SEND}`)
     }
     // The TLS handshake has checked the client's certificate.
     if (tls?.ca !== undefined) return { right: 'append' }
-    // A site can point its own name at this machine. Its pages then count as ours, and only the name reveals them.
+    // With DNS rebinding, a site points its own name at this machine. Its pages then look same-origin, and only the Host header
+    // reveals them.
     const name = nameOf(hostOf(headers))
     if (isLoopback(name) || name.endsWith('.localhost')) return { right: 'append' }
     // Browsers speak HTTP/2 only over TLS, where the certificate proves the name.
@@ -165,16 +173,18 @@ export class Access {
       isHttp2 || isIP(name) !== 0 || PRIVATE_NAME.test(name) || name === own?.toLowerCase()
     if (insecure && isKnown) return { right: 'append' }
     const instead = insecure ? 'its address' : 'localhost'
-    return nobody(`Under this Host the server needs a token: call it by ${instead}, or ${SEND}`)
+    return unauthenticated(
+      `Under this Host the server needs a token: call it by ${instead}, or ${SEND}`,
+    )
   }
 }
 
-const nobody = (reason: string): Caller => ({
+const unauthenticated = (reason: string): Caller => ({
   right: undefined,
   reason: reason.endsWith('?') ? reason : `${reason}.`,
 })
 
-export const EXPIRED = nobody('The token has expired: get a new one')
+export const EXPIRED = unauthenticated('The token has expired: get a new one')
 
 const bearerOf = ({ headers }: Credentials): string | undefined =>
   /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]
@@ -196,11 +206,14 @@ function nameOf(host: string): string {
   return host.replace(/:\d*$/, '').replace(/^\[(.*)\]$/, '$1')
 }
 
-/** `SameSite` is not enough: other ports of a host, and its neighbours in a domain, are the same site. */
+/**
+ * Detects a cross-origin request. `SameSite` is not enough, because it treats other ports and sibling subdomains as the same
+ * site.
+ */
 function isForeign({ method, headers }: Credentials): boolean {
   const site = headers['sec-fetch-site']
   if (site === 'same-origin' || site === 'none') return false
-  // A link that somebody follows shows its answer to that person only.
+  // Following a link is harmless, because only the user sees the response, not the linking page.
   if (site !== undefined) return method !== 'GET' || headers['sec-fetch-dest'] !== 'document'
   const { origin } = headers
   if (origin === undefined) return false

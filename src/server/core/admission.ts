@@ -1,4 +1,4 @@
-// The calls under way: keeps them within the server's limits, and ends them when their tokens expire or are revoked.
+// Tracks the calls in progress, keeps them within the server's limits, and ends them when their tokens expire or are revoked.
 import { hasRoom } from '../../base/loop/memory-budget.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
 import { clearTimeout, dateNow, setTimeout } from '../../base/platform.js'
@@ -8,30 +8,30 @@ import type { Connection } from './connection.js'
 import type { Limits } from './limits.js'
 import { stopping, tooMany } from './problem.js'
 
-/** The numbers of calls under way. */
+/** The number of calls in progress in each pool. */
 export interface Load {
   requests: number
   streams: number
   anonymous: number
 }
 
-export interface Admitted {
+export interface CallSlot {
   readonly share: Share
   /** Frees the call's slot. */
   release(): void
 }
 
-/** Ends a call. `caller` says what is left of its token, if that is the reason. */
+/** Aborts a call. If the reason is an expired or revoked token, `caller` has the permission that remains. */
 type Cut = (caller?: Caller) => void
 
-/** A call under way that has a permission. */
+/** A call in progress whose caller has a permission. */
 interface AuthorizedCall {
-  readonly asking: Credentials
+  readonly credentials: Credentials
   readonly right: Permission
   readonly cut: Cut
 }
 
-/** The longest wait before the clock is read again, because it may be set meanwhile. */
+/** The longest wait before the clock is read again, because the system time may be changed meanwhile. */
 const CLOCK_CHECK_MS = 60_000
 
 export class Admission {
@@ -41,7 +41,7 @@ export class Admission {
   readonly #stopping: AbortSignal
   readonly #onRefused: (limit: keyof Load | 'connections') => void
   readonly #authorized = new Set<AuthorizedCall>()
-  /** Of the tokens that have calls under way. */
+  /** The share of the server's resources that each token uses, while it has calls in progress. */
   readonly #shares = new Map<string | undefined, Share>()
   readonly #anonymous = new Share(true)
 
@@ -58,10 +58,10 @@ export class Admission {
   }
 
   /** Verifies a signed token that is not cached. Meanwhile its call counts as anonymous. */
-  async verify(connection: Connection, asking: Credentials): Promise<Caller> {
+  async verify(connection: Connection, credentials: Credentials): Promise<Caller> {
     const release = this.#reserve(connection, 'anonymous')
     try {
-      return await this.#access.verify(asking)
+      return await this.#access.verify(credentials)
     } finally {
       release()
     }
@@ -71,22 +71,23 @@ export class Admission {
   admit(
     connection: Connection,
     pool: 'requests' | 'streams',
-    asking: Credentials,
+    credentials: Credentials,
     caller: Caller | undefined,
     cut: Cut,
-  ): Admitted {
+  ): CallSlot {
     if (caller?.right === undefined)
       return { share: this.#anonymous, release: this.#reserve(connection, 'anonymous') }
     const { right, expiresAt, restriction, tokenName } = caller
-    // A tenant gains nothing by having many tokens. A name has no line break, so it is never taken for limits.
+    // Tokens with the same restriction use one share, so a tenant gains nothing by having many. Token names contain no line
+    // break, so the two kinds of key cannot collide.
     const key = restriction === undefined ? tokenName : `\n${restriction.digest}`
     const share = this.#shares.get(key) ?? new Share(restriction !== undefined)
     const free = this.#reserve(connection, pool, share[pool])
     this.#shares.set(key, share)
     share[pool]++
-    const call = { asking, right, cut }
+    const call = { credentials, right, cut }
     this.#authorized.add(call)
-    // A request that began in time gets its answer.
+    // A request that began before its token expired gets time to finish. A stream does not.
     const graceMs = pool === 'requests' ? this.#limits.sendMs : 0
     const cancel =
       expiresAt === undefined ? undefined : callAt(expiresAt + graceMs, () => cut(EXPIRED))
@@ -106,12 +107,13 @@ export class Admission {
   }
 
   resetStreams(): void {
-    for (const { asking, cut } of this.#authorized) if (asking.isHttp2) cut()
+    for (const { credentials, cut } of this.#authorized) if (credentials.isHttp2) cut()
   }
 
   async #cutIfRevoked(call: AuthorizedCall): Promise<void> {
     const caller =
-      this.#access.callerOf(call.asking) ?? (await this.#access.verify(call.asking, false))
+      this.#access.callerOf(call.credentials) ??
+      (await this.#access.verify(call.credentials, false))
     const { right } = caller
     const isRevoked =
       right === undefined || PERMISSIONS.indexOf(right) < PERMISSIONS.indexOf(call.right)
@@ -137,7 +139,7 @@ export class Admission {
   }
 }
 
-/** Returns the function that cancels the call. */
+/** Runs `callback` at a wall-clock time. Returns a function that cancels the timer. */
 function callAt(time: number, callback: () => void): () => void {
   let timer: NodeJS.Timeout
   const wait = (): void => {

@@ -1,5 +1,5 @@
-// Sends long responses at the pace of their readers. When a reader stalls, the read is given up with all the memory that it
-// holds. Another read resumes after the last item once the reader is back.
+// Sends long responses at the pace of their readers. When a reader stalls, the read from the store is abandoned, which frees
+// its memory. Once the reader continues, a new read resumes after the last item that was sent.
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 
 /** Waits for a write, and resolves with false if the reader stalls instead. */
@@ -8,7 +8,7 @@ export type IsTaken = (written: Promise<void>) => Promise<boolean>
 export interface Sender {
   /** The time after which a write that has not finished counts as stalled. */
   readonly stalledMs: number
-  /** Reads and sends from where it has stopped. It has to return when `isTaken` resolves with false. */
+  /** Reads and sends, resuming where the last call stopped. It must return when `isTaken` resolves with false. */
   send(isTaken: IsTaken): Promise<void>
   /** Whether nothing more is to be sent. */
   isOver(): boolean

@@ -1,4 +1,4 @@
-// The certificate of a server, its key, and the authority of its clients' certificates.
+// Loads a server's TLS certificate, its key and the authority for client certificates, and reloads them when the files change.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createServer, type Server } from 'node:tls'
@@ -8,7 +8,7 @@ import { warn } from '../../base/warnings.js'
 import type { ServeSettings } from '../../open/serve-options.js'
 import { readTexts, watchTexts } from './watched-files.js'
 
-/** Returns a server that makes handshakes with the files as they are by then, and the function that ends this. */
+/** Returns a TLS server whose handshakes always use the current files, and a function that stops watching them. */
 export async function tlsServer(
   files: NonNullable<ServeSettings['tls']>,
   pollMs: number,
@@ -19,7 +19,7 @@ export async function tlsServer(
     requestCert: files.ca !== undefined,
     rejectUnauthorized: true,
   })
-  /** The dates of the certificate in use, until they have been warned of. */
+  /** The validity period of the certificate in use. It is cleared after a warning, so that there is only one. */
   let validity: { from: number; to: number } | undefined
   const checkDates = (): void => {
     const time = dateNow()
@@ -59,7 +59,7 @@ export async function tlsServer(
   return { server, stop }
 }
 
-/** Returns the authorities in a file, each as the end of a chain of trust. */
+/** Returns the certificate authorities in a file, marked so that each can act as a trust anchor. */
 function trustedIn(text: string, path: string | undefined): string {
   const refuse = (problem: string, cause?: unknown): Error =>
     invalidArgument('options.tls.ca', problem, undefined, { cause })
@@ -67,7 +67,7 @@ function trustedIn(text: string, path: string | undefined): string {
     throw refuse(`names ${path}, which has a revocation list that would not be checked: remove it`)
   let all: X509Certificate[]
   try {
-    // Node.js ignores what is no certificate, and with an empty file it would trust all public authorities.
+    // Node.js ignores text that is not a certificate, and with an empty file it would trust all public authorities.
     all = (text.match(CERTIFICATE) ?? ['']).map((pem) => new X509Certificate(pem))
   } catch (cause) {
     const problem = `must name the certificates of an authority, in PEM, but ${path} has something else`

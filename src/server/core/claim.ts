@@ -1,4 +1,4 @@
-// The claim `tetralog` of a signed token: a permission, and the events to which it is limited.
+// Reads the claim `tetralog` of a signed token, which grants a permission and may limit it to certain events.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
@@ -12,7 +12,7 @@ export interface Claim {
   readonly restriction?: Restriction | undefined
 }
 
-/** The name of the claim, unless an identity provider has another. */
+/** The name of the claim, unless `--jwt-claim` sets another one for an identity provider. */
 export const CLAIM = 'tetralog'
 
 type Claims = Readonly<Record<string, unknown>>
@@ -26,8 +26,9 @@ export function requiredClaimIn(payload: Claims, name = CLAIM): Claim {
 }
 
 /**
- * Without the claim, a token that is signed with the secret may append anything, as in EventfoldDB. So one that seems to have
- * misplaced it is refused. It is not used where it is found, because users may be able to edit that part of their tokens.
+ * Returns the claim of a token that is signed with the shared secret. Without the claim, such a token may append anything, as
+ * in EventfoldDB, so a token that seems to have the claim in the wrong place is refused. The misplaced claim is not used,
+ * because users may be able to edit that part of their tokens.
  */
 export function claimIn(payload: Claims, ofProvider = CLAIM): Claim {
   if (payload[CLAIM] !== undefined) return requiredClaimIn(payload)
@@ -39,7 +40,9 @@ export function claimIn(payload: Claims, ofProvider = CLAIM): Claim {
   )
 }
 
-/** Some providers can add only text to a token, or lists of text. */
+/**
+ * Decodes a claim that is wrapped in a string or a list of one item, because some providers can add nothing else to a token.
+ */
 function unwrapped(value: unknown): unknown {
   const only = Array.isArray(value) && value.length === 1 ? value[0] : value
   try {

@@ -1,6 +1,6 @@
-// The writer checks the conditions of an append while all other appends wait. So a server searches for a costly condition first, as
-// an ordinary read in its caller's turns, and moves the condition's `after` to where that search ended. The writer then checks only
-// the events that came since.
+// The writer checks the conditions of an append while all other appends wait, so one costly condition could stall every client.
+// The server therefore evaluates such a condition first as an ordinary read, charged to its caller, and advances the
+// condition's `after` to where that search ended. The writer then checks only the events that arrived since.
 import { fromData } from '../../base/error-data.js'
 import { now } from '../../base/platform.js'
 import { hasConditions, viewOf } from '../../log/append/packed.js'
@@ -10,13 +10,13 @@ import type { Session } from '../../log/read/session.js'
 import { packedQuerySpec } from '../../log/read/spec.js'
 import type { CostlyCondition } from '../../native/binding.js'
 
-/** So many filters of an append may search a log of any length. */
+/** An append with up to this many searching filters is admitted however long the log is. */
 const FREE_SEARCHES = 8
-/** The events that more filters may search together. */
+/** With more filters than that, this is the most events that they may search in total. */
 const MAX_SEARCHED_EVENTS = 5_000_000
-/** The time for which a search may hold up other appends. */
+/** How long the writer's search may block other appends. */
 const QUICK_MS = 2
-/** Under a flood of appends, the events that came during a search may never become few. */
+/** Limits the repeated searches, because under heavy load each may leave as many new events as the last. */
 const MAX_ROUNDS = 4
 
 /** A packed condition begins with its `after`. */
@@ -28,41 +28,41 @@ export const afterOf = (submission: Uint8Array, { start }: CostlyCondition): num
 const setAfter = (submission: Uint8Array, { start }: CostlyCondition, after: number): void =>
   viewOf(submission).setFloat64(start, after, true)
 
-export interface Admitted {
-  /** The conditions that have a new `after`. */
+export interface AdmittedConditions {
+  /** The conditions that were searched in advance, and whose `after` may have moved. */
   readonly searched: readonly CostlyCondition[]
-  /** The errors of the appends that ask for too much, by their index. */
+  /** The errors of the appends whose conditions are too costly, by the index of the append. */
   readonly errors: ReadonlyMap<number, Error>
 }
 
 /**
- * Admits the conditions of a submission, and changes them in its bytes. Returns undefined if none is costly.
- * `whole` is the session of the server, and `session` has the caller's limits.
+ * Searches for the costly conditions of a submission in advance, and updates their `after` in place. Returns undefined if none
+ * is costly. `whole` is the server's unrestricted session, and `session` has the caller's restriction.
  */
 export function admitConditions(
   whole: Session,
   session: Session,
   submission: Uint8Array,
   signalOf: () => AbortSignal,
-): Promise<Admitted> | undefined {
+): Promise<AdmittedConditions> | undefined {
   if (!hasConditions(submission)) return undefined
   const { addon } = whole
   // A server of a shared directory may not have seen the newest events yet.
   const isCurrent = addon.catchUpNow()
   if (isCurrent && addon.costlyConditions(submission).length === 0) return undefined
 
-  const admit = async (): Promise<Admitted> => {
+  const admit = async (): Promise<AdmittedConditions> => {
     if (!isCurrent) await addon.head()
     let conditions = addon.costlyConditions(submission)
-    if (priceErrors(conditions).size > 0) {
-      // Nor the newest indexes.
+    if (costErrors(conditions).size > 0) {
+      // It may not have seen the newest indexes either, and an index can make a condition cheap.
       await addon.indexes()
       conditions = addon.costlyConditions(submission)
     }
-    const errors = priceErrors(conditions)
+    const errors = costErrors(conditions)
     const admitted = conditions.filter(({ append }) => !errors.has(append))
     await searchAhead(session, submission, admitted, signalOf())
-    // These fail at once, unless the writer finds that their append is a repetition of a stored one.
+    // An impossible `after` makes these appends fail without a search, unless the writer recognises them as duplicates.
     for (const condition of conditions)
       if (errors.has(condition.append)) setAfter(submission, condition, Number.MAX_SAFE_INTEGER)
     return { searched: admitted, errors }
@@ -70,15 +70,15 @@ export function admitConditions(
   return admit()
 }
 
-function priceErrors(conditions: readonly CostlyCondition[]): Map<number, Error> {
+function costErrors(conditions: readonly CostlyCondition[]): Map<number, Error> {
   const ofAppends = new Map<number, CostlyCondition[]>()
   for (const one of conditions)
     if (ofAppends.get(one.append)?.push(one) === undefined) ofAppends.set(one.append, [one])
-  const errors = [...ofAppends].map(([append, own]) => [append, priceError(own)] as const)
+  const errors = [...ofAppends].map(([append, own]) => [append, costError(own)] as const)
   return new Map(errors.filter((entry): entry is [number, Error] => entry[1] !== undefined))
 }
 
-function priceError(conditions: readonly CostlyCondition[]): Error | undefined {
+function costError(conditions: readonly CostlyCondition[]): Error | undefined {
   if (conditions.reduce((sum, { searches }) => sum + searches, 0) <= FREE_SEARCHES) return undefined
   const actual = conditions.reduce((sum, { searches, events }) => sum + searches * events, 0)
   if (actual <= MAX_SEARCHED_EVENTS) return undefined
@@ -110,8 +110,8 @@ async function searchAhead(
   const epoch = native.deletionEpoch
   let after = given.reduce((one, other) => Math.max(one, other), -1)
   let last = await search()
-  // A node may lack an undeletion that another has acknowledged. For a quick search, asking the journal takes longer than the
-  // writer does.
+  // This node may not have applied an `undelete()` that another has acknowledged, so it must catch up before it trusts its
+  // search. If the search was quick, it is cheaper to let the writer repeat it.
   if (session.catchUp !== undefined) {
     if (last.ms < QUICK_MS) return restore()
     await session.catchUp()
@@ -121,7 +121,7 @@ async function searchAhead(
     }
   }
   for (let round = 1; round < MAX_ROUNDS; round++) {
-    // The writer has to search only the events that came meanwhile, at about the same pace.
+    // Estimate how long the writer needs for the events that arrived meanwhile, at the pace of the last search.
     const arrived = native.catchUpNow() ? native.newest() - last.head : Number.POSITIVE_INFINITY
     const share = Math.min(arrived / Math.max(last.head - after, 1), 1)
     if (last.ms * share < QUICK_MS) return

@@ -1,19 +1,19 @@
-// One connection, and the time that it may stay without a call.
+// Tracks the calls on one connection, and closes the connection when it has been idle for too long.
 import type { ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import type { Limits } from './limits.js'
 import { HttpError, refuseSocket } from './problem.js'
 
-/** Time for the last bytes of a connection to leave. */
-const PARTING_MS = 2000
+/** How long a closing connection has to flush its last bytes. */
+const CLOSING_MS = 2000
 
 export class Connection {
-  /** Whether it came when there were too many, and is only held to be notified of that. */
+  /** Whether it exceeded the connection limit, and is only kept open so that the client gets an error message. */
   readonly isSurplus: boolean
   /** The caller's IP address. */
   readonly address: string | undefined
-  /** What speaks on it, once that is known. */
+  /** One of these is set once the protocol is known. */
   http1: Socket | undefined
   http2: ServerHttp2Session | undefined
   readonly #raw: Socket
@@ -32,7 +32,7 @@ export class Connection {
     this.#wait(limits.firstRequestMs)
     raw.once('close', () => {
       clearTimeout(this.#timer)
-      // Node.js does not notify requests that wait behind another one.
+      // Node.js emits no 'close' for pipelined requests that are still waiting behind another one.
       for (const end of this.#calls) end()
     })
   }
@@ -45,18 +45,18 @@ export class Connection {
     return this.#raw.bytesRead
   }
 
-  /** Whether it has had a call before the newest one. */
+  /** Whether the connection carried an earlier call than the newest one. */
   get isReused(): boolean {
     return this.#begunCalls > 1
   }
 
-  /** Counts a call. Returns the function that ends it. `onEnd` is called once, at the latest when the connection closes. */
+  /** Registers a call, and returns a function that ends it. `onEnd` runs once, at the latest when the connection closes. */
   begin(onEnd: () => void): () => void {
     const end = (): void => {
       if (!this.#calls.delete(end)) return
       onEnd()
       if (this.isBusy || this.#raw.destroyed) return
-      if (this.#isLeaving) this.#part()
+      if (this.#isLeaving) this.#closeGracefully()
       else this.#wait(this.#limits.idleMs)
     }
     clearTimeout(this.#timer)
@@ -65,25 +65,25 @@ export class Connection {
     return end
   }
 
-  /** Closes it when its calls have ended. */
+  /** Closes the connection gracefully, once its calls have ended. */
   leave(): void {
     if (this.#isLeaving) return
     this.#isLeaving = true
     this.http2?.close()
-    if (!this.isBusy) this.#part()
+    if (!this.isBusy) this.#closeGracefully()
   }
 
   cut(): void {
-    // After an orderly end, some clients take half a response for a whole one.
+    // Reset the connection, because after an orderly close some clients mistake a partial response for a complete one.
     if (this.isBusy && (this.http1 ?? this.#raw).writable) this.#raw.resetAndDestroy()
     this.http2?.destroy()
     this.http1?.destroy()
     this.#raw.destroy()
   }
 
-  #part(): void {
+  #closeGracefully(): void {
     clearTimeout(this.#timer)
-    this.#timer = setTimeout(() => this.cut(), PARTING_MS).unref()
+    this.#timer = setTimeout(() => this.cut(), CLOSING_MS).unref()
     if (this.http1 !== undefined) this.http1.destroySoon()
     else if (this.http2 === undefined) this.cut()
   }
@@ -93,7 +93,7 @@ export class Connection {
     this.#timer = setTimeout(() => {
       const { http1 } = this
       if (http1 !== undefined && http1.bytesRead > this.#readWhenIdle) {
-        const detail = 'The headers of the request came too slowly: send it again.'
+        const detail = 'The request headers arrived too slowly: send it again.'
         refuseSocket(http1, new HttpError(408, 'ERR_TIMEOUT', detail))
       }
       this.leave()

@@ -1,5 +1,6 @@
-// Callers that cancel many calls. By default node:http2 allows 1,000 resets of streams and then 33 a second, and beyond that
-// fails the whole connection. The server needs no such guard: a call counts against its limits until its work is done.
+// Supports clients that cancel many calls. By default node:http2 allows a burst of 1,000 stream resets and then 33 a second,
+// and beyond that fails the whole connection. The server needs no such protection, because a cancelled call counts against its
+// limits until its work is done.
 import type { ServerHttp2Stream } from 'node:http2'
 import process from 'node:process'
 import { now } from '../../base/platform.js'
@@ -13,8 +14,8 @@ const BURST = 500
 const RATE_PER_MS = 16 / 1000
 
 /**
- * Returns a listener for the streams of one connection, where Node.js needs it. It calls `retire` before the limit is
- * reached. The limit ends with a GOAWAY, so the calls under way go on, and the client opens a new connection for others.
+ * On Node.js 20, returns a listener that counts the stream resets of one connection, and calls `retire` before the limit is
+ * reached. Retiring sends a GOAWAY, so the calls in progress continue, and the client opens a new connection for later ones.
  */
 export function resetWatcher(
   retire: () => void,

@@ -1,12 +1,14 @@
-// The deletion epoch that a limited client sees. The store's own would let it count the deletions of other tenants.
+// The deletion epoch that a client with a limited token sees. The store's real epoch would reveal how often other tenants
+// delete.
 import { randomInt } from 'node:crypto'
 import type { Session } from '../../log/read/session.js'
 import type { Restriction } from './restriction.js'
 
 export class OwnDeletions {
   /**
-   * Grows when a deletion concerns the client's events. It begins at random, so that a state which was made under other limits or
-   * at another server never seems current, and above any store's epoch, so that older nodes do not take it for one they have.
+   * Increases when a deletion affects the client's events. It starts at a random number, so that a state which was built under
+   * another restriction or on another server never looks current. That number is above any store's epoch, so that nodes of an
+   * older release do not mistake it for one of theirs.
    */
   epoch = randomInt(2 ** 40, 2 ** 48)
   readonly #whole: Session
@@ -21,7 +23,7 @@ export class OwnDeletions {
     this.#examined = whole.native.deletionEpoch
   }
 
-  /** Brings `epoch` up to the deletions so far. The calls that check a client's state wait for this. */
+  /** Updates `epoch` for all deletions so far. Calls that check whether a client's state is current wait for this. */
   async update(): Promise<void> {
     const { deletionEpoch } = this.#whole.native
     while (this.#examined < deletionEpoch) {

@@ -1,4 +1,5 @@
-// One port for all protocols. The first bytes of a connection distinguish HTTP/1 from HTTP/2; with TLS, ALPN does.
+// Accepts connections for all protocols on one port. Without TLS, the first bytes of a connection distinguish HTTP/1 from
+// HTTP/2. With TLS, ALPN does.
 import { once } from 'node:events'
 import { createServer as createHttp1, type IncomingMessage, type ServerResponse } from 'node:http'
 import {
@@ -18,7 +19,7 @@ import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
 import { HttpError, refuseSocket } from './problem.js'
 
-/** Those who answer what comes in. */
+/** Handles the requests, WebSockets and HTTP/2 streams that arrive on a port. */
 export interface Responder {
   request(connection: Connection, request: IncomingMessage, response: ServerResponse): void
   webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void
@@ -34,9 +35,9 @@ export interface Responder {
 
 const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0')
 const TLS_HANDSHAKE = 0x16
-/** Room for a thousand subscribers who come back at once. */
+/** Large enough for a thousand subscribers that reconnect at once. */
 const BACKLOG = 4096
-/** Time for the resets of streams to leave before their connection is cut. */
+/** How long stream resets have to reach the client before their connection is destroyed. */
 const RESETS_MS = 1000
 
 const ignore = (): void => {}
@@ -47,7 +48,7 @@ export class Port {
   readonly #gate: AcceptGate
   readonly #tls: TlsServer | undefined
   readonly #listeners: Server[] = []
-  /** By their addresses, which are all that a socket has in common with the one of TLS above it. */
+  /** Keyed by address and port, which are all that a TCP socket has in common with the TLS socket that wraps it. */
   readonly #connections = new Map<string, Connection>()
   readonly #ofSocket = new WeakMap<object, Connection>()
   readonly #http1
@@ -64,7 +65,7 @@ export class Port {
       const connection = this.#connections.get(addressesOf(socket))
       socket.on('error', ignore)
       if (connection === undefined) socket.destroy()
-      else this.#speak(connection, socket, socket.alpnProtocol === 'h2')
+      else this.#startProtocol(connection, socket, socket.alpnProtocol === 'h2')
     })
 
     const of = (socket: object): Connection => this.#ofSocket.get(socket) as Connection
@@ -73,7 +74,7 @@ export class Port {
     const http1Options = {
       maxHeaderSize: limits.headerBytes,
       requireHostHeader: false,
-      // The server times requests by their progress.
+      // The server has its own timeouts, which are based on progress.
       requestTimeout: 0,
       headersTimeout: 0,
       // Newer versions of Node.js parse the body of an upgrade themselves, so it could not be read again below.
@@ -81,17 +82,17 @@ export class Port {
     }
     this.#http1 = createHttp1(http1Options)
     this.#http1.keepAliveTimeout = limits.idleMs
-    // It gets its connections from other listeners. Deno closes each after one response if the server is not listening.
+    // This server never listens itself: it is handed its connections. Deno would then close each after one response.
     Object.defineProperty(this.#http1, 'listening', { value: true })
     this.#http1.on('request', answer).on('checkContinue', answer).on('checkExpectation', answer)
     this.#http1.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
       const connection = of(request.socket)
-      // An answer that is under way would run into the new protocol.
+      // A response that is still being written would corrupt the new protocol.
       if (connection.isBusy) connection.cut()
       else if (isWebSocket(request)) {
         responder.webSocket(connection, request, socket, head)
       } else {
-        // Java and curl offer HTTP/2 in this way. The request is read again without the offer.
+        // Java and curl offer an upgrade to HTTP/2. Decline it by parsing the request again without the Upgrade header.
         socket.unshift(Buffer.concat([headWithoutUpgrade(request), head]))
         this.#http1.emit('connection', socket)
       }
@@ -108,7 +109,7 @@ export class Port {
         maxHeaderListSize: limits.headerBytes,
         initialWindowSize: limits.streamWindowBytes,
       },
-      // In MB. What waits for slow readers counts, and with the default of 10 they would lock out new streams.
+      // In MB. Data that is queued for slow readers counts towards this, so the default of 10 would block new streams.
       maxSessionMemory: 1024,
       ...RESET_OPTIONS,
     })
@@ -130,7 +131,7 @@ export class Port {
     return this.#connections.size
   }
 
-  /** Listens on an address, or on both loopbacks. Returns the port. */
+  /** Listens on `host`, or on the IPv4 and IPv6 loopback addresses if there is none. Returns the port. */
   async listen(host: string | undefined, port: number): Promise<number> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -145,7 +146,7 @@ export class Port {
     }
   }
 
-  /** Resolves when all connections have closed. Those that take too long are cut. */
+  /** Stops listening, and resolves when all connections have closed. Those that take too long are destroyed. */
   async close(): Promise<void> {
     for (const listener of this.#listeners.splice(0)) listener.close()
     if (this.#connections.size === 0) return
@@ -155,7 +156,7 @@ export class Port {
       }
     }
     let timer = setTimeout(() => {
-      // After a GOAWAY, clients take the end of the connection for the end of its responses.
+      // Reset the streams first, because after a GOAWAY clients treat a closed connection as the normal end of its responses.
       this.#responder.resetStreams()
       cutAll(true)
       timer = setTimeout(cutAll, RESETS_MS, false)
@@ -172,7 +173,7 @@ export class Port {
     const listener = createServer(options, (socket) => this.#accept(socket))
     await once(listener.listen({ host, port, backlog: BACKLOG, exclusive: true }), 'listening')
     listener.on('error', ({ message }) => {
-      warn('TETRALOG_SERVER_FAILED', `The server could not take a connection: ${message}.`)
+      warn('TETRALOG_SERVER_FAILED', `The server could not accept a connection: ${message}.`)
     })
     this.#listeners.push(listener)
     return (listener.address() as AddressInfo).port
@@ -185,7 +186,7 @@ export class Port {
     const isTooMany = isSurplus && this.#surplus >= this.#limits.refusedConnections
     const addresses = addressesOf(socket)
     if (isTooMany || socket.remotePort === undefined) return void socket.destroy()
-    // One that had the same addresses is dead, although that was not noticed yet.
+    // An earlier connection with the same address and port must be dead, although that was not noticed yet.
     this.#connections.get(addresses)?.cut()
     const connection = new Connection(socket, this.#limits, isSurplus)
     this.#connections.set(addresses, connection)
@@ -196,7 +197,7 @@ export class Port {
       if (this.#connections.size === 0) this.#onEmpty()
     })
     firstBytes(socket, (bytes) => {
-      if (this.#tls === undefined) this.#speak(connection, socket, mayBeHttp2(bytes))
+      if (this.#tls === undefined) this.#startProtocol(connection, socket, mayBeHttp2(bytes))
       else if (bytes[0] === TLS_HANDSHAKE) this.#tls.emit('connection', socket)
       else {
         const detail = 'This server speaks TLS: call it with https://.'
@@ -205,7 +206,7 @@ export class Port {
     })
   }
 
-  #speak(connection: Connection, socket: Socket, isHttp2: boolean): void {
+  #startProtocol(connection: Connection, socket: Socket, isHttp2: boolean): void {
     if (isHttp2) return void this.#http2.emit('connection', socket)
     connection.http1 = socket
     this.#ofSocket.set(socket, connection)
@@ -239,13 +240,13 @@ function mayBeHttp2(bytes: Buffer): boolean {
 }
 
 /** Calls back with enough bytes to detect the protocol. They stay in the socket, which is paused. */
-function firstBytes(socket: Socket, tell: (bytes: Buffer) => void): void {
+function firstBytes(socket: Socket, onBytes: (bytes: Buffer) => void): void {
   let bytes = Buffer.alloc(0)
   socket.on('data', function take(chunk: Buffer) {
     bytes = Buffer.concat([bytes, chunk])
     if (bytes.length < HTTP2_PREFACE.length && mayBeHttp2(bytes)) return
     socket.off('data', take).pause().unshift(bytes)
-    tell(bytes)
+    onBytes(bytes)
   })
 }
 
@@ -271,6 +272,6 @@ function cannotListen(cause: NodeJS.ErrnoException, host: string | undefined, po
   if (cause.code === 'EACCES') {
     return refuse('port', `is ${port}, which this user may not open: choose one above 1023`)
   }
-  const problem = `is '${host ?? 'localhost'}', where the server cannot listen (${cause.code}): give an address of this machine`
+  const problem = `is '${host ?? 'localhost'}', where the server cannot listen (${cause.code}): use an address of this machine`
   return refuse('host', problem)
 }

@@ -1,4 +1,4 @@
-// Errors as problem details (RFC 9457).
+// Converts errors into HTTP responses with problem details (RFC 9457).
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { type ErrorCode, TetralogError } from '../../base/errors.js'
@@ -16,10 +16,10 @@ type Code =
 
 export const PROBLEM_TYPE = 'application/problem+json'
 
-/** Time for a refused sender to see its answer. To close while bytes still come would reset the connection. */
+/** How long a client that is still sending gets to read its error. Closing while bytes arrive would reset the connection. */
 export const LINGER_MS = 2000
 
-/** All other errors are failures of the server. */
+/** The HTTP status of each error code. All other codes become 500. */
 const STATUS: { readonly [C in ErrorCode]?: number } = {
   ERR_INVALID_ARGUMENT: 400,
   ERR_FORBIDDEN: 403,
@@ -78,20 +78,20 @@ export function tooMany(what: string, limit: number): HttpError {
   return new HttpError(503, 'ERR_OVERLOADED', detail, { limit })
 }
 
-/** Words in the store's messages that mean nothing in JSON. */
-const IN_JAVASCRIPT = /, or give undefined|(?<=together with )options\./g
+/** Parts of the store's messages that apply only to JavaScript callers. */
+const IN_JAVASCRIPT = /, or pass undefined|(?<=together with )options\./g
 
 export function httpErrorOf(error: unknown, method: string): HttpError {
   if (error instanceof HttpError) return error
   if (!(error instanceof TetralogError)) {
-    warn('TETRALOG_SERVER_FAILED', `A request has failed: ${(error as Error)?.stack ?? error}`)
-    const detail = 'The server has failed; its standard error says why.'
+    warn('TETRALOG_SERVER_FAILED', `A request failed: ${(error as Error)?.stack ?? error}`)
+    const detail = 'The server failed unexpectedly: see its standard error for the cause.'
     return new HttpError(500, 'ERR_INTERNAL', detail, {
       written: method === 'GET' || method === 'HEAD' ? false : 'unknown',
     })
   }
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }
-  // Callers over HTTP have no object of options, but parameters and members of the same names.
+  // HTTP callers pass no options object. They use parameters and body members of the same names.
   const plain = (text: string): string =>
     text
       .replace(/^(?:options|filter|index)\./, '')
@@ -105,7 +105,7 @@ export function httpErrorOf(error: unknown, method: string): HttpError {
   })
 }
 
-/** Answers on a connection of HTTP/1 where Node.js does not, and closes it. */
+/** Writes an error response directly to an HTTP/1 socket, where Node.js provides no response object, and closes the socket. */
 export function refuseSocket(socket: Socket, { status, headers, body }: HttpError): void {
   if (!socket.writable) return
   const all = { ...headers, 'content-length': Buffer.byteLength(body), connection: 'close' }

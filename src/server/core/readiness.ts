@@ -1,4 +1,4 @@
-// Whether a load balancer should send callers to a store.
+// Decides whether a load balancer should send requests to this server.
 import type { Store } from '../../store.js'
 import type { BucketStats, NodeProblem } from '../../types/index.js'
 
@@ -21,9 +21,9 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 ]
 
 /**
- * Returns the reason why a node does not follow its journal, and whether callers should avoid it. A journal that is
- * unavailable is so for all nodes at once, and taking them all out would end the reads too. A store whose bucket another one has taken over
- * is stuck too, and has a `conflict`: it refuses writes, and its reads are out of date.
+ * Returns why a node is not following its journal, and whether clients should avoid it (`isStuck`). An unreachable journal does
+ * not make a node stuck: it affects all nodes at once, and removing them all would stop reads too. A store whose bucket was
+ * taken over by another is stuck, and has a `conflict`: it refuses writes, and its reads are out of date.
  */
 export async function troubleOf(store: Store): Promise<{
   reason: NodeProblem['reason'] | undefined

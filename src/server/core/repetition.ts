@@ -1,4 +1,4 @@
-// Whether an append that the store takes for a duplicate has the same events as the first one. The store compares only ids.
+// Checks whether an append that the store reports as a duplicate really has the same events. The store compares only their ids.
 
 import { stringifyJson } from '../../base/platform.js'
 import { jsonLine } from '../../features/transfer/format.js'
@@ -16,7 +16,10 @@ import { outputsOf } from './schema-outputs.js'
 /** What typed languages send for an id that is not set: the nil UUID, or the number 0. */
 const ZERO_IDS: readonly unknown[] = [NIL_UUID, uuidFrom('0')]
 
-/** Returns the index of an event whose id was probably never set, if a new append would be dropped for it; or -1. */
+/**
+ * Finds an event whose id was probably never set, and which made the store mistake a new append for a duplicate. Returns its
+ * index, or -1.
+ */
 export async function indexOfUnsetId(
   store: Store,
   events: readonly NewEvent[],
@@ -26,7 +29,10 @@ export async function indexOfUnsetId(
   return index < 0 || (await isRepetition(store, events, duplicate)) ? -1 : index
 }
 
-/** What was deleted or redacted since cannot be compared, and counts as the same. */
+/**
+ * Compares events with the stored ones that a receipt names. Deleted or redacted content cannot be compared, and counts as
+ * equal.
+ */
 export async function isRepetition(
   store: Store,
   events: readonly NewEvent[],
@@ -52,7 +58,7 @@ export async function isRepetition(
 const exactPayloadOf = (event: RecordedEvent): unknown =>
   kindOf(event.contentType) === PAYLOAD_KIND.json ? parseExact(event.text()) : event.payload
 
-/** `hasOutput` says that the stored payload is what a schema makes of the given one. */
+/** `hasOutput` means that the stored payload is the schema's output for the submitted one. */
 function isSame(given: NewEvent, stored: RecordedEvent, hasOutput: boolean): boolean {
   const tags = new Set(given.tags)
   const { kind, payload, metadata } = storedFields(stored)

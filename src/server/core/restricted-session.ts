@@ -1,4 +1,5 @@
-// The reads of a limited token. Each call of the engine is narrowed or refused here, so a new call does not compile without a rule.
+// Enforces a limited token's restriction on reads. Every method of the engine is either narrowed or refused here, so a new
+// method does not compile until it has a rule.
 import { fromData, toData } from '../../base/error-data.js'
 import { forbiddenIfLimited, fromNative, TetralogError } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
@@ -42,8 +43,8 @@ export class RestrictedSession extends Session {
   }
 
   /**
-   * Returns a number that changes whenever a deletion or a redaction changes what this token sees of a stream, and with nothing
-   * else. It is undefined while the token sees all events up to `version` whole.
+   * Returns a hash that changes exactly when a deletion or redaction changes what this token sees of a stream. Returns
+   * undefined while the token sees all events up to `version` intact.
    */
   async fingerprintOf(entity: string, version: number): Promise<string | undefined> {
     const { addon } = this.#whole
@@ -55,12 +56,14 @@ export class RestrictedSession extends Session {
     return !hasScopes && intact === version + 1 ? undefined : hash
   }
 
-  /** The epochs that its clients name are their own. A comparison with the store's would let them count the deletions of others. */
+  /**
+   * Its clients use the epochs of `deletions`. Comparing those with the store's would reveal the deletions of other tenants.
+   */
   override isAtEpoch(): boolean {
     return false
   }
 
-  /** It has only the calls of `Engine`. */
+  /** Despite its type, this has only the methods of `Engine`. */
   override get addon(): NativeStore {
     return this.native as NativeStore
   }
@@ -101,7 +104,7 @@ const refuse = (action: string) => (): never => {
 
 const reject = (action: string) => async (): Promise<never> => refuse(action)()
 
-/** An error about damage lists the entities that it affects, whoever owns them. */
+/** Rethrows an error without the names of damaged entities, which may belong to other tenants. */
 function throwWithoutNames(thrown: unknown): never {
   const error = fromNative(thrown)
   if (!(error instanceof TetralogError) || error.code !== 'ERR_CORRUPT') throw error
@@ -131,7 +134,7 @@ const restrictedRead = (read: AddonRead): AddonRead =>
     nextNative: (isCold) => read.nextNative(isCold),
     wantPreviousLinks: () => read.wantPreviousLinks(),
     count: (isCold) => read.count(isCold),
-    // A plan has the sizes of whole indexes.
+    // A query plan would reveal the sizes of whole indexes.
     explain: reject('explain()'),
     cancel: () => read.cancel(),
   })
@@ -154,7 +157,8 @@ function restrictedEngine(
     newestLost: (spec) => addon.newestLost(narrowed(spec, packed)),
     versionAsync: async (entity) =>
       restriction.owns(entity) ? addon.versionAsync(entity) : newestOf(entity),
-    // Hidden and expired events of its own entities count in any scope, because a compaction removes theirs.
+    // Hidden and expired events of the token's entities count whatever their scope, because compaction removes an event's
+    // scope.
     async lastVersion(entity) {
       if (!restriction.names(entity)) return newestOf(entity)
       const last = await addon.lastVersion(entity)
@@ -179,7 +183,7 @@ function restrictedEngine(
     info: () => stringifyJson({ ...(parseJson(addon.info()) as Info), damage: [] }),
     infoState: () => addon.infoState(),
 
-    // These show how busy the store is, and the short hash that a checkpoint needs.
+    // These reveal how busy the store is, and the short hash that a checkpoint needs.
     async head() {
       const head = await addon.head()
       await deletions.update()

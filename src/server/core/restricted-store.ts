@@ -1,5 +1,5 @@
-// The store as a limited token sees it. Every protocol gets it instead of the whole store. It adds the token's restriction to
-// reads and appends, for the engine to apply, and denies the calls that it does not list.
+// The store as a limited token sees it. Every protocol uses it in place of the whole store. It attaches the token's restriction
+// to reads and appends, where the engine enforces it, and denies every call that is not explicitly allowed.
 import { forbiddenIfLimited, overloaded, RESTRICTION_ENTRY } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
 import { withAuthor } from '../../features/deletion/authors.js'
@@ -35,7 +35,7 @@ export const clientSettingsOf = ({ shared }: StoreContext): AppendSettings =>
 
 export class RestrictedStores {
   readonly #whole: Store
-  /** A store has buffers, so an idle token does not keep its own. */
+  /** Held weakly, so that an idle token does not keep the buffers of its store in memory. */
   readonly #stores = new WeakMap<Restriction, WeakRef<Store>>()
 
   constructor(whole: Store) {
@@ -66,7 +66,7 @@ export function inNameOf(
 
 const packer = new Packer()
 
-/** Returns the entry among the expected versions by which an append carries packed limits. */
+/** Encodes a packed restriction as an entry in an append's list of expected versions, which is how it reaches the engine. */
 function entryOf(limits: Uint8Array): Uint8Array {
   packer.reset()
   packer.lengthAndText(RESTRICTION_ENTRY, 'entity')
@@ -76,7 +76,10 @@ function entryOf(limits: Uint8Array): Uint8Array {
   return new Uint8Array(packer.written())
 }
 
-/** With the plain key, a tenant could hold the lock of another's entity, or see that it is contended. */
+/**
+ * Gives each restriction its own lock keys. Otherwise a tenant could hold the lock of another's entity, or see that it is
+ * contended.
+ */
 const ownKey = ({ digest }: Restriction, key: string): string => `${digest} ${key}`
 
 function restrictedContext(whole: StoreContext, restriction: Restriction): StoreContext {
@@ -116,7 +119,10 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
 /** The most bytes that a restriction may add to appends in flight. They are not counted in the server's memory budget. */
 const MAX_ADDED_BYTES = 64 << 20
 
-/** An append with an idempotency key carries the limits as its token spells them, because the key may be stored under these. */
+/**
+ * The two encodings of a restriction. An append with an idempotency key uses `keyed`, which has the patterns as the token
+ * spells them, because an earlier release may have stored the key under that spelling.
+ */
 interface Entries {
   readonly plain: Uint8Array
   readonly keyed: Uint8Array
@@ -160,7 +166,7 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
         return whole.call(BIND_VAULT, change)
       },
     ],
-    // It has saved no state, so it has lost none.
+    // A limited token saves no state, so it cannot have lost any.
     [REFUSE_LOST_STATE, async () => {}],
   ])
   return {

@@ -1,4 +1,5 @@
-// The limits of a token. The engine gives them one canonical form, in crates/core/src/filter/restriction.rs.
+// A restriction holds the entity and scope patterns of a limited token. The engine reduces them to a canonical form, in
+// crates/core/src/filter/restriction.rs.
 import { hash } from 'node:crypto'
 import { fromNative } from '../../base/errors.js'
 import { Packer } from '../../log/codec/packer.js'
@@ -8,7 +9,7 @@ import { canonicalLimits, isEntityWithin } from '../../native/binding.js'
 
 const packer = new Packer()
 
-/** The events that exist for a limited token. */
+/** Describes the events that a limited token can see and append. */
 export class Restriction {
   /** The canonical form, as a packed filter. */
   readonly packed: Uint8Array
@@ -19,7 +20,7 @@ export class Restriction {
   readonly hasEntities: boolean
   readonly hasScopes: boolean
 
-  /** Throws if the engine refuses the patterns, as for their number. */
+  /** Throws if the engine rejects the patterns, for example because there are too many. */
   constructor(patterns: Pick<CheckedFilter, 'entity' | 'scope'>) {
     packer.reset()
     writeFilter(packer, patterns)
@@ -34,12 +35,14 @@ export class Restriction {
     this.hasScopes = patterns.scope !== undefined
   }
 
-  /** Whether it names an entity as its own. With scopes, it may still have only some of its events. */
+  /**
+   * Whether its entity patterns match an entity. If it has scopes too, it may still cover only some of that entity's events.
+   */
   names(entity: string): boolean {
     return this.hasEntities && isEntityWithin(this.packed, entity)
   }
 
-  /** Whether it has all events of an entity. */
+  /** Whether it covers all events of an entity. */
   owns(entity: string): boolean {
     return !this.hasScopes && this.names(entity)
   }

@@ -1,5 +1,5 @@
-// The lines of a token file that begin with `revoked`. Ids arrive from jq, spreadsheets and chats, with quotes and commas around
-// them. A word that may be an id counts as one, because a revocation must not fail unnoticed.
+// Parses the lines of a token file that begin with `revoked`. People paste ids from jq, spreadsheets and chats, with quotes and
+// commas around them. Every word that could be an id is treated as one, because a revocation must not fail unnoticed.
 
 const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/i
 const PUNCTUATION = /[\s,;"'`‘’“”[\]{}()<>]+/
@@ -7,7 +7,7 @@ const PUNCTUATION = /[\s,;"'`‘’“”[\]{}()<>]+/
 /** Some programs print UUIDs in upper case. */
 export const comparableId = (id: string): string => (UUID.test(id) ? id.toLowerCase() : id)
 
-/** Returns what the rest of a line may name, or nothing if it lacks an id, as where a script has printed `null`. */
+/** Returns all possible ids in the rest of a line. The list is empty if there is none, as when a script printed `null`. */
 export function idsIn(line: string): string[] {
   const text = line.replace(/(?:^|\s)#.*/, '').trim()
   const words = text.split(PUNCTUATION).filter((word) => word !== '')

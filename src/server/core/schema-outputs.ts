@@ -1,8 +1,8 @@
-// What schemas make of payloads, apart from packing them.
+// Runs payloads through their schemas without packing or appending them.
 import { packing } from '../../base/loop/turn-budget.js'
 import type { PayloadSchemas } from '../../log/append/payload-schemas.js'
 
-export interface Unchecked {
+export interface UncheckedEvent {
   readonly entity: string
   readonly fact: string
   readonly contentType?: string | undefined
@@ -12,11 +12,11 @@ export interface Unchecked {
 /** Returns the payload to store for each event, or rejects like an append of them. */
 export function outputsOf(
   schemas: PayloadSchemas,
-  events: readonly Unchecked[],
+  events: readonly UncheckedEvent[],
 ): Promise<unknown[]> {
   return schemas.append(events, async (answered) => {
     const outputs: unknown[] = []
-    for (const { entity, fact, payload, contentType } of answered as Unchecked[]) {
+    for (const { entity, fact, payload, contentType } of answered as UncheckedEvent[]) {
       outputs.push(
         schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
       )

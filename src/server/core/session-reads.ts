@@ -1,8 +1,9 @@
-// Reads on a node, for callers that a load balancer sends to any node. They must not see older state than they have written
-// or seen.
+// Session consistency on a cluster node. A load balancer may send a caller to any node, and the caller must not read older
+// state than it has already written or seen.
 //
-// A read first catches up with the journal, which needs nothing from the caller. A node that does not follow its journal reads
-// its own copy, unless the caller shows that it has seen more: by a position, or by the session token of an earlier response.
+// A read first catches up with the journal, which needs nothing from the caller. A node that cannot follow its journal reads
+// its own copy, unless the caller proves that it has seen more, with a position or with the session token of an earlier
+// response.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -23,11 +24,14 @@ const STALE_HEADER = 'tetralog-stale'
 const PROBLEM_CHECK_MS = 100
 const TOKEN = /^(\d{1,16})\.(\d{1,16})$/
 
-/** Stands for the deletions in the token of a limited caller, who must not count those of others. No copy is known to have them. */
+/**
+ * Replaces the deletion count in a limited caller's session token, which must not reveal the deletions of other tenants. It is
+ * so high that a stale node never satisfies it.
+ */
 const UNCOUNTED = Number.MAX_SAFE_INTEGER
 
 /** Two counts that only grow, and are the same on all nodes at the same entry of the journal. */
-interface Seen {
+interface SessionCounts {
   events: number
   deletions: number
 }
@@ -35,22 +39,22 @@ interface Seen {
 type Reason = NodeProblem['reason']
 
 export class SessionReads {
-  readonly #open: StoreContext
-  /** The round that is under way, and the one that later reads share. */
+  readonly #context: StoreContext
+  /** The catch-up round in progress, and the next one, which all reads that arrive meanwhile share. */
   #present: Promise<unknown> = Promise.resolve()
   #next: Promise<Reason | undefined> | undefined
 
-  /** Returns undefined for a store that is no node. */
+  /** Returns undefined unless the store is a cluster node. */
   static of(store: Store): SessionReads | undefined {
-    const open = contextOf(store, 'serve')
-    return open.info.isNode ? new SessionReads(open) : undefined
+    const context = contextOf(store, 'serve')
+    return context.info.isNode ? new SessionReads(context) : undefined
   }
 
-  private constructor(open: StoreContext) {
-    this.#open = open
+  private constructor(context: StoreContext) {
+    this.#context = context
   }
 
-  /** Begins a request, with the session token that it has brought. */
+  /** Begins a request, with the session token that it sent. */
   begin(token: string | string[] | undefined, isLimited: boolean): SessionRequest {
     const [, events = '0', deletions = '0'] = TOKEN.exec(String(token)) ?? []
     if (token && !TOKEN.test(String(token))) {
@@ -62,19 +66,19 @@ export class SessionReads {
     return new SessionRequest(this, seen, isLimited)
   }
 
-  /** What the copy has now. */
-  applied(): Seen {
-    const { session } = this.#open
+  /** Returns the counts that this node has applied. */
+  applied(): SessionCounts {
+    const { session } = this.#context
     if (session.closed) return { events: 0, deletions: 0 }
     const { native } = session
     return { events: native.newest() + 1, deletions: native.deletionEpoch + native.expiries }
   }
 
   get isFollowing(): boolean {
-    return this.#open.session.health.problem === undefined
+    return this.#context.session.health.problem === undefined
   }
 
-  /** Resolves when the copy has all that the journal has now, or with the problem that keeps it from that. */
+  /** Resolves once this node has applied everything that is in the journal now, or with the problem that prevents it. */
   catchUp(): Promise<Reason | undefined> {
     this.#next ??= this.#present.then(() => {
       this.#next = undefined
@@ -86,14 +90,14 @@ export class SessionReads {
   }
 
   async #round(): Promise<Reason | undefined> {
-    const { session, writer } = this.#open
+    const { session, writer } = this.#context
     let caughtUp: Promise<{ error?: unknown }> | undefined
     let outcome: { error?: unknown } | undefined
     let reason: Reason | undefined
     do {
       reason = (await writer.call(CLUSTER_STATS, undefined))?.problem?.reason
       if (reason !== undefined) break
-      // A node without a problem that cannot catch up in time is far behind. Another one should answer.
+      // A healthy node that cannot catch up in time is far behind. Fail, so that the client tries another one.
       if (outcome !== undefined) throw outcome.error
       caughtUp ??= Promise.resolve(session.catchUp?.()).then(
         () => ({}),
@@ -109,18 +113,18 @@ export class SessionReads {
 
 export class SessionRequest {
   readonly #reads: SessionReads
-  readonly #seen: Seen
+  readonly #seen: SessionCounts
   readonly #isLimited: boolean
-  /** Is set if the read is of a copy that may be old. */
+  /** Why the node could not catch up. If this is set, the read may be stale. */
   #reason: Reason | undefined
 
-  constructor(reads: SessionReads, seen: Seen, isLimited: boolean) {
+  constructor(reads: SessionReads, seen: SessionCounts, isLimited: boolean) {
     this.#isLimited = isLimited
     this.#reads = reads
     this.#seen = seen
   }
 
-  /** Notes that the caller knows the event at a position. */
+  /** Records that the caller has seen the event at a position. */
   saw(position: number): void {
     this.#seen.events = Math.max(this.#seen.events, position + 1)
   }
@@ -133,13 +137,13 @@ export class SessionRequest {
     this.refuseIfStale(events <= position || events < seen.events || deletions < seen.deletions)
   }
 
-  /** The same for state that a token does not measure, such as that of consumers. */
+  /** Like `beforeRead()`, for state that the session token does not track, such as that of consumers. */
   async beforeStateRead(): Promise<void> {
     await this.beforeRead()
     this.refuseIfStale(this.#seen.events > 0)
   }
 
-  /** Throws if the copy lacks something that the caller has seen, and the journal could not be asked for it. */
+  /** Throws if the node lacks something that the caller has seen, and could not catch up with the journal. */
   refuseIfStale(lacksSeen: boolean): void {
     if (lacksSeen && this.#reason !== undefined) throw staleCopy(this.#reason)
   }
@@ -158,7 +162,7 @@ export class SessionRequest {
     return this.#reason !== undefined
   }
 
-  /** The headers of its response. The token never goes back, also not in that of a node which is behind. */
+  /** Returns the session headers for the response. The token never decreases, even on a node that is behind. */
   headers(): Record<string, string> {
     const [own, seen] = [this.#reads.applied(), this.#seen]
     const deletions = this.#isLimited ? UNCOUNTED : Math.max(own.deletions, seen.deletions)

@@ -32,7 +32,7 @@ export interface VerifiedToken extends Claim {
   readonly tokenName: string
 }
 
-/** A token, or what is wrong with it. */
+/** A verified token, or the reason why it was refused. */
 export type Verdict = VerifiedToken | string
 
 export class SignedTokens {
@@ -40,7 +40,7 @@ export class SignedTokens {
   #secrets: readonly Uint8Array[] = []
   #keySet: JWTVerifyGetKey | undefined
   #fetcher: KeySetFetcher | undefined
-  /** By a digest of the token. It is replaced whenever the keys change. */
+  /** Keyed by a hash of the token. The cache is replaced whenever the keys change. */
   #cache = new Map<string, VerifiedToken>()
   readonly #watches: (() => void)[] = []
 
@@ -122,9 +122,11 @@ export class SignedTokens {
     const { provider, jwks } = this.#settings
     const { iss, client_id: client, aud = client } = payload
     const hasIssuer = provider?.issuers?.includes(iss as string)
-    // Beside a key set, the secret is for the operator's own tokens. A provider may use it too while it changes over to keys.
+    // If there is a key set too, the secret is for the operator's own tokens. A provider may also use it while it migrates to
+    // public keys.
     const hasSecret = jwks !== undefined && decodeProtectedHeader(token).alg === 'HS256'
-    // Own tokens may append without a claim, so a misspelt issuer must not turn a provider's tokens into them.
+    // The operator's tokens may append without a claim, so a provider's token must not pass as one because of a misspelt
+    // issuer.
     const isDoubtful = provider?.claim !== undefined && iss !== undefined && !(CLAIM in payload)
     const isOwn = hasSecret && !hasIssuer && !isDoubtful
     if (provider === undefined || isOwn) return claimIn(payload, provider?.claim)

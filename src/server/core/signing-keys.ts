@@ -16,8 +16,8 @@ const GOOD_SECRET_BYTES = 32
 const MAX_KEY_SET_BYTES = 1 << 20
 
 /**
- * Returns the secret in the text of a file, without the white space that an editor may have added. An issuer that reads the same
- * file may keep that, so a second secret has it.
+ * Returns the secret in a file, without the trailing white space that an editor may have added. An issuer that reads the same
+ * file may keep that white space, so the variant with it is returned as a second secret.
  */
 export function secretsIn(text: string, path: string): [Uint8Array, ...Uint8Array[]] {
   const secret = Buffer.from(plainText(text).trimEnd())
@@ -39,7 +39,7 @@ export function secretsIn(text: string, path: string): [Uint8Array, ...Uint8Arra
 
 const MAKE_SECRET = "'openssl rand -hex 32' makes a good one"
 
-/** Its errors quote nothing, because the text may be a private key. */
+/** Parses a key set. Its errors never quote the text, which may be a private key. */
 export function keySetIn(text: string, source: string): JSONWebKeySet {
   const refuse = (problem: string): Error =>
     invalidArgument('options.jwt.jwks', `names ${source}, which ${problem}`)
@@ -52,8 +52,8 @@ export function keySetIn(text: string, source: string): JSONWebKeySet {
   // A provider may withdraw its last key.
   const fewest = isKeySetUrl(source) ? 0 : 1
   if (!Array.isArray(keys) || keys.length < fewest || !keys.every(isRecord))
-    throw refuse(`is not a key set like {"keys":[{"kty":"RSA",…}]}: give the provider's jwks_uri`)
-  if (keys.some((key) => 'd' in key)) throw refuse('has a private key: give only public keys')
+    throw refuse(`is not a key set like {"keys":[{"kty":"RSA",…}]}: pass the provider's jwks_uri`)
+  if (keys.some((key) => 'd' in key)) throw refuse('has a private key: include only public keys')
   const forSigning = keys.filter(({ use }) => use !== 'enc')
   const usable = forSigning.filter((key) => problemOf(key) === undefined)
   const wrong = forSigning.find((key) => !usable.includes(key))
@@ -74,7 +74,7 @@ const ALGORITHMS: Readonly<Record<string, RegExp>> = {
 }
 const MIN_RSA_BITS = 2048
 
-/** Says why a key cannot verify tokens. `jose` would skip it without a word. */
+/** Returns why a key cannot verify tokens. `jose` would skip such a key silently. */
 function problemOf(key: JWK): string | undefined {
   const { kty, crv, alg, use = 'sig', key_ops: operations = ['verify'] } = key
   const algorithms = ALGORITHMS[kty === 'RSA' ? kty : `${kty} ${crv}`]
@@ -105,7 +105,7 @@ export class KeySetFetcher {
   #text: string | undefined
   #isFailing = false
   #waiting = 0
-  /** Whether a request is on its way. Its answer may lack a key that was published since. */
+  /** Whether a request has already been sent. Its response may lack a key that was published since. */
   isDownloading = false
 
   /** `take` gets each text that differs from the last one, and throws if it is invalid. */
@@ -117,7 +117,7 @@ export class KeySetFetcher {
 
   /** Resolves with whether the provider has answered. Callers share a request, so made-up tokens cannot flood the provider. */
   async refresh(): Promise<boolean> {
-    // Tokens with known keys need anonymous slots too, while they are verified.
+    // Leave half of the anonymous slots free, because tokens with known keys need one while they are verified.
     if (++this.#waiting > this.#limits.anonymous / 2) return false
     this.#fetching ??= this.#fetch().finally(() => {
       this.#fetching = undefined

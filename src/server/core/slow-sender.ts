@@ -1,4 +1,4 @@
-// Senders that stall. A request may take any time while bytes arrive.
+// Detects clients that stall while sending a request. A request may take any length of time as long as bytes keep arriving.
 import type { Socket } from 'node:net'
 import { setInterval } from '../../base/platform.js'
 import type { Limits } from './limits.js'
@@ -6,8 +6,8 @@ import type { Limits } from './limits.js'
 export type SendLimits = Pick<Limits, 'sendMs' | 'sendBytes'>
 
 /**
- * Calls `onSlow` with a message whenever a socket has brought too little, until the returned interval is cleared. The whole
- * connection counts, because over HTTP/2 a request may have to wait behind others.
+ * Calls `onSlow` with a message whenever a socket has delivered too few bytes, until the returned interval is cleared. It
+ * measures the whole connection, because over HTTP/2 a request may have to wait behind others.
  */
 export function watchSender(
   socket: Pick<Socket, 'bytesRead'>,

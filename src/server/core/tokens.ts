@@ -1,4 +1,4 @@
-// The tokens that a server knows.
+// Static tokens: those in the token file, the startup token, and the token that cluster nodes share.
 import { hash, randomBytes } from 'node:crypto'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
@@ -10,12 +10,17 @@ export const TOKEN = /^[\w.~+/=-]{16,512}$/
 /** The form of a JWT. Its first part is a JSON object in base64. */
 export const SIGNED_TOKEN = /^e[\w-]{15,}\.[\w-]+\.[\w-]*$/
 
-/** Words, each with a short number at most, as in `billing-k8s-eu1`. Random tokens do not look so. */
+/**
+ * Matches one word of a name such as `billing-k8s-eu1`, with at most a short number in it. Random tokens do not look like that.
+ */
 const WORD = /^(?:[A-Z]+|[A-Z]?[a-z]*)(?:\d{1,4}[a-z]*)?$/
 const looksLikeName = (token: string): boolean =>
   token.split(/[._/-]|(?<=[a-z]{3})(?=[A-Z][a-z]{2})/).every((word) => WORD.test(word))
 
-/** A word after a token that looks like a limit, as in `entity=acme/*`. It would only be a part of the token's name. */
+/**
+ * Matches an attempt to limit a token, such as `entity=acme/*`. It would have no effect, and only become part of the token's
+ * name.
+ */
 const LIMIT = /^--(?:entity|scope|expires)|^(?:entity|scope|exp|expires)=|[/:-]\*["']?$/i
 
 export const MAX_NAME_LENGTH = 256
@@ -32,7 +37,10 @@ export const newToken = (): string => randomBytes(24).toString('base64url')
 
 const digest = (text: string): string => hash('sha256', text, 'base64url')
 
-/** Returns what a cookie has instead of a token. It holds as long as the token, in every process that knows that. */
+/**
+ * Returns the value that a cookie holds in place of a token. It is valid as long as the token is, on every server that has the
+ * token.
+ */
 export const cookieValueOf = (token: string): string => digest(`cookie ${token}`)
 
 interface KnownToken {
@@ -41,14 +49,14 @@ interface KnownToken {
 }
 
 export class Tokens {
-  /** The token for `admin` that is made at the start. */
+  /** The `admin` token that is created when the server starts. */
   readonly own: string
-  /** By a digest of the cookie's value, so that the time of a search says nothing of a secret. */
+  /** Keyed by a hash of the cookie value, so that the timing of a lookup reveals nothing about a token. */
   #known = new Map<string, KnownToken>()
   /** The ids (`jti`) of the signed tokens that are revoked. */
   revoked: ReadonlySet<string> = new Set()
 
-  /** `ofNodes` has `admin` permission unless a file is followed. */
+  /** `ofNodes` is the cluster's token. It has the `admin` permission until a token file is loaded, which then decides. */
   constructor(own: string, ofNodes: string | undefined) {
     this.own = own
     this.#take(ofNodes === undefined ? [] : [[ofNodes, 'admin']])
@@ -62,7 +70,7 @@ export class Tokens {
     return this.#known.get(digest(value))
   }
 
-  /** Reads a file, now and whenever it changes. Returns the function that ends this. */
+  /** Loads a token file, now and whenever it changes. Returns a function that stops watching it. */
   async follow(
     path: string,
     pollMs: number,
@@ -81,7 +89,7 @@ export class Tokens {
     this.revoked = revoked
     warnOf(doubts[0])
     return watchTexts([path], texts, pollMs, (changed) => {
-      // The other lines count, or a mistake would keep a token alive that was taken out with it.
+      // Apply the valid lines despite mistakes. Otherwise a typo would keep alive a token that was removed in the same edit.
       const { entries, names, revoked, mistakes, doubts } = entriesOf(changed.join(), takesSigned)
       this.#take(entries, names)
       this.revoked = revoked
@@ -102,7 +110,10 @@ export class Tokens {
   }
 }
 
-/** Mistakes, and doubts about lines that count, quote nothing: any word may be a secret. */
+/**
+ * Parses a token file. `mistakes` describes invalid lines, and `doubts` lines that are applied but look wrong. Neither quotes
+ * the file, because any word may be a secret.
+ */
 export function entriesOf(
   text: string,
   takesSigned = false,
@@ -145,7 +156,7 @@ export function entriesOf(
       )
     } else if (entries.has(token)) {
       mistakes.push(`${location} has the token of an earlier line`)
-      // It may be meant to take a permission away.
+      // Keep the lower of the two permissions, because the line may be meant to take one away.
       const rights = [right, entries.get(token)]
       entries.set(token, PERMISSIONS.find((one) => rights.includes(one)) ?? right)
     } else if (!label[0]?.startsWith('#') && label.some((one) => LIMIT.test(one))) {

@@ -1,5 +1,5 @@
-// Files that are read again when they change. Their contents are compared, because notices and times of files say nothing where
-// symbolic links are exchanged, as in the volumes of Kubernetes.
+// Reloads files when they change. It polls and compares their contents, because change notifications and modification times are
+// unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
 import { readFile } from 'node:fs/promises'
 import { fromSystem } from '../../base/errors.js'
@@ -22,14 +22,14 @@ export function readTexts(paths: readonly string[], decode = plainText): Promise
   return Promise.all(paths.map(read))
 }
 
-/** Waits for the reads that are under way. A thread that ends while it opens a file leaves that open. */
+/** Waits for the reads in progress. A thread that ends while it is opening a file leaks the descriptor. */
 export async function finishReads(): Promise<void> {
   await Promise.allSettled(reads)
 }
 
 /**
- * Calls `take` with texts that differ from the last ones, once two polls have found the same: a file may be half written. What
- * cannot be read or taken is reported once. Returns the function that ends this.
+ * Calls `take` when the files have changed and two polls in a row agree, because a file may be half written. A failure to read
+ * or apply them causes one warning. Returns a function that stops watching.
  */
 export function watchTexts(
   paths: readonly string[],

@@ -1,4 +1,4 @@
-// The call Append.
+// EventfoldDB's Append call.
 import { isUtf8 } from 'node:buffer'
 import { TetralogError } from '../../base/errors.js'
 import { isJson } from '../../features/transfer/json-scanner.js'
@@ -10,24 +10,27 @@ import type { Exchange } from '../grpc/exchange.js'
 import { Writer } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
 import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
-import { usualUuid } from './uuids.js'
+import { canonicalUuid } from './uuids.js'
 
 const MAX_TYPE_BYTES = 256
-/** Type, metadata and payload together. The store takes more, but a program is to behave alike on both servers. */
+/**
+ * The limit for type, metadata and payload together. The store allows more, but a program should behave the same on both
+ * servers.
+ */
 const MAX_EVENT_BYTES = 65_462
 
 const invalid = (message: string): GrpcError => new GrpcError('INVALID_ARGUMENT', message)
 
-/** The checks come in EventfoldDB's order, which decides the status of a request with two faults. */
+/** The checks run in EventfoldDB's order, which decides the status of a request with two faults. */
 export async function append(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
   const { stream, expected, events } = appendRequest(request)
-  const entity = usualUuid(stream, 'stream_id')
+  const entity = canonicalUuid(stream, 'stream_id')
   if (expected === undefined) {
-    throw invalid('expected_version is missing: give any, no_stream or exact.')
+    throw invalid('expected_version is missing: set any, no_stream or exact.')
   }
-  if (events.length === 0) throw invalid('events is empty: give at least one.')
+  if (events.length === 0) throw invalid('events is empty: send at least one.')
   for (const [index, event] of events.entries()) {
-    event.id = usualUuid(event.id, `events[${index}].event_id`)
+    event.id = canonicalUuid(event.id, `events[${index}].event_id`)
   }
   refuseSameIds(events)
   const fault = faultOf(events)
@@ -88,8 +91,8 @@ function faultOf(events: readonly ProposedEvent[]): GrpcError | undefined {
 }
 
 /**
- * Answers an append with a faulty event. A repetition and a wrong version come before the fault. The store reports both for an
- * append of the same ids that expects a version which no stream reaches, so that it writes nothing.
+ * Handles an append that contains an invalid event. EventfoldDB reports a duplicate or a wrong version before such a fault. To
+ * detect those without writing anything, this appends the same ids with an expected version that no stream can reach.
  */
 async function earlierReceipt(
   store: Store,
@@ -112,7 +115,7 @@ async function earlierReceipt(
   }
 }
 
-/** Both payload and metadata keep their bytes. What is JSON is marked so, for filters and for other readers. */
+/** Payload and metadata keep their exact bytes. Valid JSON is marked as JSON, so that filters and other readers can use it. */
 function newEvent(entity: string, { id, type, metadata, payload }: ProposedEvent): NewEvent {
   return {
     entity,

@@ -1,4 +1,4 @@
-// Stored events as the message RecordedEvent.
+// Encodes stored events as EventfoldDB's RecordedEvent message.
 import { storedBytes } from '../../log/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { delimitedSize, uint64Size, type Writer } from '../grpc/protobuf.js'

@@ -1,5 +1,5 @@
-// The calls ReadStream, ReadAll and ListStreams. Each answers with one message, which is complete or refused: clients
-// take what they get for all there is.
+// The calls ReadStream, ReadAll and ListStreams. Each responds with one message, which is either complete or refused, because
+// clients would mistake a truncated result for the whole.
 import type { Store } from '../../store.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import type { Exchange } from '../grpc/exchange.js'
@@ -7,7 +7,7 @@ import { plainRequest } from '../grpc/plain-request.js'
 import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
 import { writeEvent } from './events.js'
-import { isStream, UUID_LENGTH, usualUuid } from './uuids.js'
+import { canonicalUuid, isStream, UUID_LENGTH } from './uuids.js'
 
 const READ_LESS = 'read in parts, with a smaller max_count'
 
@@ -24,9 +24,9 @@ export async function beforeStreamRead(
 
 export async function readStream(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
   const { name, from, count } = plainRequest(request, 'name', 'from', 'count')
-  const entity = usualUuid(name, 'stream_id')
+  const entity = canonicalUuid(name, 'stream_id')
   if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
-  const answer = new Answer(exchange, READ_LESS)
+  const answer = new BoundedResponse(exchange, READ_LESS)
   for await (const events of store.stream(entity, { from, limit: count }).batches()) {
     if (exchange.isOver) return
     for (const event of events) writeEvent(answer.writer, event)
@@ -41,9 +41,9 @@ export async function readStream(store: Store, request: Buffer, exchange: Exchan
 export async function readAll(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
   const { from, count } = plainRequest(request, 'from', 'count')
   await exchange.session?.beforeRead(from - 1)
-  const answer = new Answer(exchange, READ_LESS)
+  const answer = new BoundedResponse(exchange, READ_LESS)
   let left = count
-  /** Returns the number of events that it has examined, and the position after them. */
+  /** Returns the number of events that it examined, and the position after them. */
   const read = async (start: number, limit: number): Promise<[seen: number, next: number]> => {
     let seen = 0
     let next = start
@@ -60,7 +60,7 @@ export async function readAll(store: Store, request: Buffer, exchange: Exchange)
     }
     return [seen, next]
   }
-  // The limit keeps a small page cheap. Only if events of other entities were among them does the read go on.
+  // The limit keeps a small page cheap. The read continues only if it skipped entities that are not EventfoldDB streams.
   const [seen, next] = await read(from, count)
   if (seen === count && left > 0 && !exchange.isOver) await read(next, Number.MAX_SAFE_INTEGER)
   await answer.send()
@@ -73,7 +73,7 @@ export async function listStreams(
 ): Promise<void> {
   plainRequest(request)
   await exchange.session?.beforeRead()
-  const answer = new Answer(exchange, 'page through GET /entities of the HTTP API')
+  const answer = new BoundedResponse(exchange, 'page through GET /entities of the HTTP API')
   const { writer } = answer
   for await (const rows of store.entities().batches()) {
     if (exchange.isOver) return
@@ -92,8 +92,8 @@ export async function listStreams(
   await answer.send()
 }
 
-/** A message that grows by batches, within the limits. */
-class Answer {
+/** A response message that is built batch by batch, within the limits for its size and for the server's memory. */
+class BoundedResponse {
   readonly writer = new Writer()
   readonly #start = this.writer.beginMessage()
   readonly #exchange: Exchange

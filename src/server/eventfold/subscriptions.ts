@@ -1,4 +1,5 @@
-// The calls SubscribeAll and SubscribeStream. They never end with OK, after which clients subscribe again without a pause.
+// The calls SubscribeAll and SubscribeStream. They never end with the status OK, because clients would then resubscribe without
+// a pause.
 
 import { closed } from '../../base/errors.js'
 import { isAtEnd } from '../../log/subscribe/subscription.js'
@@ -12,7 +13,7 @@ import { Writer } from '../grpc/protobuf.js'
 import { cutOff, stopping } from '../grpc/status.js'
 import { writeEvent } from './events.js'
 import { beforeStreamRead } from './reads.js'
-import { isStream, usualUuid } from './uuids.js'
+import { canonicalUuid, isStream } from './uuids.js'
 
 export async function subscribeAll(
   store: Store,
@@ -22,7 +23,7 @@ export async function subscribeAll(
   const { from } = plainRequest(request, 'from')
   exchange.whenStopping(() => exchange.fail(stopping()))
   await exchange.session?.beforeRead(from - 1)
-  // The store refuses a position that the log has not reached. These clients wait for it.
+  // The store refuses a position beyond the end of the log, but EventfoldDB's clients expect to wait for it.
   const start = Math.min(from, (await store.head()) + 1)
   const isWanted = (event: RecordedEvent) => event.position >= from && isStream(event.entity)
   await new Feed(store, exchange, undefined, isWanted, start).run()
@@ -34,14 +35,14 @@ export async function subscribeStream(
   exchange: Exchange,
 ): Promise<void> {
   const { name, from } = plainRequest(request, 'name', 'from')
-  const entity = usualUuid(name, 'stream_id')
+  const entity = canonicalUuid(name, 'stream_id')
   exchange.whenStopping(() => exchange.fail(stopping()))
   if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
   const start = await positionOf(store, entity, from)
   await new Feed(store, exchange, { entity }, (event) => event.version >= from, start).run()
 }
 
-/** Returns a position before which a stream has nothing from a version on. */
+/** Returns a position from which a subscription sees every event of a stream from `version` on. */
 async function positionOf(store: Store, entity: string, version: number): Promise<number> {
   // The head is taken first, so that an event which the read does not find lies after it.
   const head = await store.head()
@@ -55,7 +56,7 @@ class Feed {
   readonly #exchange: Exchange
   readonly #filter: Filter | undefined
   readonly #isWanted: (event: RecordedEvent) => boolean
-  /** The position after the last event that was sent or passed. */
+  /** The position after the last event that was sent or skipped. */
   #next: number
   #isCaughtUp = false
 
@@ -84,7 +85,10 @@ class Feed {
     })
   }
 
-  /** Its return frees the subscription with its batches, so a subscriber that does not read costs one write. */
+  /**
+   * Returns when the subscriber stalls. That frees the subscription and its batches, so the subscriber holds only one pending
+   * write.
+   */
   async #followUntilStalled(isTaken: IsTaken): Promise<void> {
     const options = { from: this.#next, signal: this.#exchange.signal }
     const subscription = this.#store.subscribe(this.#filter, options)

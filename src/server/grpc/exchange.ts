@@ -1,4 +1,4 @@
-// One call on its HTTP/2 stream: requests come in, messages go out, and a status ends it.
+// One gRPC call on its HTTP/2 stream. It reads the requests, sends the responses, and ends the call with a status.
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import { overloaded } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
@@ -22,7 +22,7 @@ const HEADERS = {
 }
 const OK = { 'grpc-status': '0' }
 
-/** Timers of Node.js fire at once beyond this. Such a deadline is left to the client. */
+/** Node.js fires longer timers immediately, so a later deadline is left for the client to enforce. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1
 
 /** What the calls of a service have in common. */
@@ -30,7 +30,7 @@ export interface Shared {
   readonly limits: Limits
   readonly memory: MemoryBudget
   readonly gate: AcceptGate
-  /** Is set on a node. */
+  /** Set on a cluster node. */
   readonly sessions?: SessionReads | undefined
   isStopping: boolean
 }
@@ -40,18 +40,18 @@ export class Exchange {
   readonly headers: IncomingHttpHeaders
   /** The caller's permission, if its token was checked. */
   right: Permission | undefined
-  /** Is set if the caller's token is limited. */
+  /** Set if the caller's token is limited. */
   restriction: Restriction | undefined
-  /** A method calls it when it denies one request in a response, instead of ending the call. */
+  /** Logs a refusal. A method calls it when it denies one request of a streaming call without ending the call. */
   onForbidden: (() => void) | undefined
   /** Resolves when the stream is closed. */
   readonly closed: Promise<void>
-  /** Is set on a node, for callers with a permission. */
+  /** Set on a cluster node, for authenticated callers. */
   session: SessionRequest | undefined
   readonly #stream: ServerHttp2Stream
   readonly #share: Share | undefined
   readonly #reservation: Reservation
-  /** The bytes that the method holds, and those of requests that it has not taken yet. */
+  /** The bytes that the method holds in memory, and the bytes of requests that it has not read yet. */
   #held = 0
   #unread = 0
   #onStop: (() => void) | undefined
@@ -88,7 +88,7 @@ export class Exchange {
     })
   }
 
-  /** Whether the status is settled, or the caller is gone. Nothing more is sent then. */
+  /** Whether the call has its final status, or the caller has disconnected. Nothing more is sent after that. */
   get isOver(): boolean {
     return this.#isOver || this.#isGone
   }
@@ -103,7 +103,7 @@ export class Exchange {
     return socket === undefined ? '' : `${socket.remoteAddress}:${socket.remotePort}`
   }
 
-  /** Is aborted when the call is over. It is made on demand, because appends need none. */
+  /** Aborts when the call is over. It is created lazily, because appends do not need it. */
   get signal(): AbortSignal {
     if (this.#aborter === undefined) {
       this.#aborter = new AbortController()
@@ -124,7 +124,7 @@ export class Exchange {
     else this.#deadline = setTimeout(exceeded, Math.ceil(ms))
   }
 
-  /** Says how many bytes the call holds now. Throws if all calls together would hold too many. */
+  /** Sets the number of bytes that the call holds in memory. Throws if that would exceed the server's memory budget. */
   hold(bytes: number): void {
     this.#reserve(bytes, this.#unread)
   }
@@ -142,14 +142,14 @@ export class Exchange {
     throw overloaded(problem, this.shared.memory.used)
   }
 
-  /** Returns what it holds to the budget. */
+  /** Returns the call's memory to the budget. */
   release(): void {
     this.#reservation.release()
   }
 
   /**
-   * Pings a caller whose request has not come with its headers. One that uses Nagle's algorithm would else wait 40 ms for TCP's
-   * delayed acknowledgement.
+   * Pings a caller whose request did not arrive with its headers. A client that uses Nagle's algorithm would otherwise wait 40
+   * ms for TCP's delayed acknowledgement.
    */
   prompt(): void {
     setImmediate(() => {
@@ -195,8 +195,8 @@ export class Exchange {
   }
 
   /**
-   * Yields the messages of a streamed request, and holds its sender back while they are not taken. It throws if the call is over
-   * first, so that a part is never taken for the whole.
+   * Yields the messages of a streamed request, and pauses the sender while too many are unread. It throws if the call ends
+   * first, so that a partial request is never mistaken for a complete one.
    */
   async *requests(
     maxBytes: number,
@@ -209,7 +209,7 @@ export class Exchange {
       const isFull = frames.surplus > limits.readAheadBytes
       if (isFull) stream.pause()
       else if (stream.isPaused()) stream.resume()
-      // Node.js goes on to collect a window of bytes for a paused stream.
+      // Node.js still buffers up to one flow-control window for a paused stream.
       this.#reserve(this.#held, frames.length + (isFull ? limits.windowBytes : 0))
     }
     stream.on('end', () => this.#wakeReader?.())
@@ -225,7 +225,7 @@ export class Exchange {
     })
     // Such a call may be idle for hours, but not while it holds memory that others need.
     const watch = watchSender(connection, limits, (message) => {
-      // What it holds during a write waits for the caller to read, not to send.
+      // While a write is pending, the held memory is waiting for the caller to read, so it does not indicate a slow sender.
       const held = stream.writableLength > 0 ? 0 : this.#held
       if (held + this.#unread > SMALL_CALL_BYTES)
         this.fail(new GrpcError('DEADLINE_EXCEEDED', message))
@@ -257,8 +257,8 @@ export class Exchange {
   }
 
   /**
-   * Sends messages, and resolves when the connection has taken them or the call is over. They go in pieces, because
-   * Node.js refuses new streams on a connection that has much to write.
+   * Sends messages, and resolves when the connection has accepted them or the call is over. They are written in pieces, because
+   * Node.js refuses new streams on a connection with much unsent data.
    */
   async send(bytes: Buffer): Promise<void> {
     for (let at = 0; at < bytes.length && !this.isOver; at += PIECE_BYTES) {
@@ -294,12 +294,12 @@ export class Exchange {
     else this.#endWithHeaders({ ...HEADERS, ...this.session?.headers(), ...this.#trailers })
   }
 
-  /** Ends a request that is no call with a status of HTTP. */
+  /** Rejects a request that is not a gRPC call, with an HTTP status. */
   refuse(status: number): void {
     if (this.isOver) return
     this.#over()
     this.#awaitCaller()
-    const message = 'The server takes POST with the content type application/grpc.'
+    const message = 'The server accepts only POST with the content type application/grpc.'
     const trailers = trailersOf(new GrpcError('UNIMPLEMENTED', message))
     this.#endWithHeaders({
       ':status': status,
@@ -308,10 +308,10 @@ export class Exchange {
     })
   }
 
-  /** Says how a call without an end of its own ends when the server stops. Other calls are left to finish. */
-  whenStopping(goodbye: () => void): void {
-    if (this.shared.isStopping) goodbye()
-    else this.#onStop = goodbye
+  /** Registers how an open-ended call, such as a subscription, ends when the server stops. Other calls are left to finish. */
+  whenStopping(onStop: () => void): void {
+    if (this.shared.isStopping) onStop()
+    else this.#onStop = onStop
   }
 
   stop(): void {
@@ -344,7 +344,10 @@ export class Exchange {
     })
   }
 
-  /** A status cannot overtake messages, so the stream of a caller that does not take them is reset. */
+  /**
+   * Resets the stream if the caller does not read in time. A status would not reach it, because it cannot overtake pending
+   * messages.
+   */
   #awaitCaller(): void {
     clearTimeout(this.#timeout)
     this.#timeout = setTimeout(() => {

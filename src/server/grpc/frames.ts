@@ -1,8 +1,8 @@
-// Splits the bytes of a stream into messages.
+// Splits the bytes of an HTTP/2 stream into length-prefixed gRPC messages.
 import { NO_BYTES, PREFIX_BYTES } from './protobuf.js'
 import { GrpcError } from './status.js'
 
-/** Memory grows with the bytes that have come, not with the length that they claim. */
+/** Memory grows with the bytes that have arrived, not with the length that a prefix claims. */
 export class Frames {
   readonly #maxBytes: number
   #bytes = NO_BYTES
@@ -13,13 +13,14 @@ export class Frames {
     this.#maxBytes = maxBytes
   }
 
-  /** The number of bytes that have come and were not taken. */
+  /** The number of bytes that have arrived and were not taken yet. */
   get length(): number {
     return this.#end - this.#start
   }
 
   /**
-   * The number of bytes behind the next message; negative until that is complete. Throws if its prefix is refused.
+   * The number of bytes after the next message, which is negative until that message is complete. Throws if its prefix is
+   * invalid.
    */
   get surplus(): number {
     if (this.length < PREFIX_BYTES) return -1
@@ -34,7 +35,7 @@ export class Frames {
     throw new GrpcError('RESOURCE_EXHAUSTED', message)
   }
 
-  /** A chunk is copied, because it keeps all that was read with it in memory. */
+  /** Copies the chunk, because it is a view that would keep a whole read buffer in memory. */
   add(chunk: Buffer): void {
     if (this.#end + chunk.length > this.#bytes.length) {
       const larger = Buffer.allocUnsafe(this.length + Math.max(chunk.length, this.length))

@@ -38,22 +38,22 @@ async function check(store: Store, exchange: Exchange): Promise<void> {
 }
 
 async function watch(store: Store, exchange: Exchange): Promise<void> {
-  const goodbye = (): void => {
+  const onStop = (): void => {
     // A message of one piece is written before send() returns.
     exchange.send(response(false)).catch(() => {})
     exchange.fail(stopping())
   }
-  let told = await isServing(store, exchange)
+  let reported = await isServing(store, exchange)
   const { isNode } = contextOf(store, 'stats').info
-  if (!told && !isNode) return goodbye()
-  exchange.whenStopping(goodbye)
-  await exchange.send(response(told))
-  // A node may get stuck, and come free again.
+  if (!reported && !isNode) return onStop()
+  exchange.whenStopping(onStop)
+  await exchange.send(response(reported))
+  // A node may get stuck and recover, so keep reporting changes.
   while (isNode && !exchange.isOver) {
     await pause(POLL_MS)
     const present = await isServing(store, exchange)
-    if (present !== told && !exchange.isOver) await exchange.send(response(present))
-    told = present
+    if (present !== reported && !exchange.isOver) await exchange.send(response(present))
+    reported = present
   }
 }
 

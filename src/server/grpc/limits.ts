@@ -1,4 +1,4 @@
-// Limits on what callers may cost the server.
+// The limits of gRPC calls.
 import { LIMITS as SERVER } from '../core/limits.js'
 
 const KIB = 1024
@@ -11,18 +11,18 @@ export const LIMITS = {
   requestBytes: 4 * MIB,
   /** For calls that need no permission. */
   openRequestBytes: 4 * KIB,
-  /** Clients take 4 MiB unless configured otherwise, and say so themselves. */
+  /** Clients accept only 4 MiB unless configured otherwise, and report that limit themselves. */
   answerBytes: 64 * MIB,
-  /** Of a streamed request, beyond the message that its method takes next. */
+  /** How much of a streamed request is buffered beyond the next message. */
   readAheadBytes: MIB,
   windowBytes: SERVER.streamWindowBytes,
   sendMs: 60_000,
   sendBytes: SERVER.sendBytes,
-  /** The time for each piece of an answer to be taken. */
+  /** How long the caller may take to read each piece of a response. */
   stallMs: SERVER.stallMs,
-  /** The time for an answer to be taken when the server stops. */
+  /** How long the caller has to read its response when the server stops. */
   stoppingMs: 2000,
-  /** The time after which a subscriber that takes nothing keeps only its position. */
+  /** After a subscriber has read nothing for this long, the server keeps only its position. */
   stalledMs: 250,
   /** A subscription ends when its node has not followed the journal for this long. */
   cutOffMs: SERVER.heartbeatMs,

@@ -4,16 +4,16 @@ import type { Exchange } from './exchange.js'
 
 interface Rules {
   readonly needs: Permission | 'nothing'
-  /** Whether a method that needs no permission tells more to a caller who has one. */
+  /** Whether the token is checked although none is needed, because authenticated callers get a fuller response. */
   readonly checksToken?: boolean
-  /** The largest message that it takes, instead of the service's limit. */
+  /** The largest request message, if it differs from the service's limit. */
   readonly requestBytes?: number
 }
 
 interface WithOneRequest extends Rules {
   /** Whether callers may hold the request back until its headers are acknowledged: see `Exchange.prompt()`. */
   readonly promptsCaller?: boolean
-  /** What it throws ends the call. */
+  /** An error that it throws ends the call with the matching status. */
   readonly run: (store: Store, request: Buffer, exchange: Exchange) => Promise<void>
 }
 
@@ -25,12 +25,12 @@ interface WithManyRequests extends Rules {
 
 export type Method = WithOneRequest | WithManyRequests
 
-/** The methods of one gRPC service. A method that has no row cannot be called. */
+/** The methods of one gRPC service. A method that is not listed cannot be called. */
 export interface MethodTable {
   /** The full name, with its package. */
   readonly service: string
   readonly methods: Readonly<Record<string, Method>>
-  /** What to use instead of the methods that have no row. */
+  /** Advice for callers of a method that is not listed. */
   readonly instead?: string
   /** Turns an error into the one that the service's clients expect. */
   readonly errorOf?: (error: unknown) => unknown

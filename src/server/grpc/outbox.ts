@@ -1,9 +1,12 @@
-// The responses of a call that several tasks write to.
+// Queues the responses of a call that several tasks write to.
 import type { Exchange } from './exchange.js'
 import { Writer } from './protobuf.js'
 import type { Message } from './schema.js'
 
-/** Messages that are put while a write is under way leave together. Its user bounds them, by `bytes`. */
+/**
+ * Messages that are queued during a write are sent together. The queue has no limit of its own, so its owner must watch
+ * `bytes`.
+ */
 export class Outbox<T> {
   readonly #exchange: Exchange
   readonly #type: Message<T>
@@ -20,7 +23,7 @@ export class Outbox<T> {
     this.#onSent = onSent
   }
 
-  /** What the connection has not taken yet. */
+  /** The bytes that the connection has not accepted yet. */
   get bytes(): number {
     return this.#sending + this.#writer.length
   }

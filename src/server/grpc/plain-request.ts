@@ -1,4 +1,5 @@
-// Requests that have only a name and numbers. A field that is missing is 0 or empty; of two, the last counts.
+// Decodes requests that have only a name and numbers. A missing field is 0 or empty. If a field occurs twice, the last value
+// wins.
 import { Reader } from './protobuf.js'
 
 /** `name` is that of a stream, or of a service. */

@@ -41,9 +41,9 @@ export class NotUtf8 extends GrpcError {
   }
 }
 
-/** Reads the fields of a stranger's message. It trusts no length, and each step uses up at least a byte. */
+/** Reads the fields of an untrusted message. Every length is checked, and every step consumes at least one byte. */
 export class Reader {
-  /** The number of the field that `next()` has come to. */
+  /** The number of the field that `next()` moved to. */
   field = 0
   readonly #bytes: Buffer
   readonly #end: number
@@ -66,13 +66,13 @@ export class Reader {
     return true
   }
 
-  /** Numbers above 2^53 − 1 become that one, which no log reaches either. */
+  /** Numbers above 2^53 − 1 are clamped to that value, which no log reaches either. */
   uint64(): number {
     this.#expect(VARINT)
     return this.#varint()
   }
 
-  /** Returns all 64 bits, as a number with a sign. */
+  /** Returns all 64 bits as a signed integer. */
   int64(): bigint {
     const start = this.#at
     const rounded = this.uint64()
@@ -85,19 +85,19 @@ export class Reader {
 
   double(): number {
     this.#expect(FIXED_64)
-    return this.#bytes.readDoubleLE(this.#pass(8))
+    return this.#bytes.readDoubleLE(this.#advance(8))
   }
 
   /** Returns a view, not a copy. */
   bytes(): Buffer {
     this.#expect(DELIMITED)
-    const start = this.#pass(this.#varint())
+    const start = this.#advance(this.#varint())
     return this.#bytes.subarray(start, this.#at)
   }
 
   string(): string {
     this.#expect(DELIMITED)
-    const start = this.#pass(this.#varint())
+    const start = this.#advance(this.#varint())
     const length = this.#at - start
     const recent = RECENT[length]
     if (recent !== undefined && this.#hasAt(start, recent)) return recent
@@ -117,16 +117,16 @@ export class Reader {
 
   message(): Reader {
     this.#expect(DELIMITED)
-    const start = this.#pass(this.#varint())
+    const start = this.#advance(this.#varint())
     return new Reader(this.#bytes, start, this.#at)
   }
 
-  /** Passes a field that a newer client may know. */
+  /** Skips the value of an unknown field, which a newer client may send. */
   skip(depth = 0): void {
     if (this.#wireType === VARINT) this.#varint()
-    else if (this.#wireType === DELIMITED) this.#pass(this.#varint())
-    else if (this.#wireType === FIXED_64) this.#pass(8)
-    else if (this.#wireType === FIXED_32) this.#pass(4)
+    else if (this.#wireType === DELIMITED) this.#advance(this.#varint())
+    else if (this.#wireType === FIXED_64) this.#advance(8)
+    else if (this.#wireType === FIXED_32) this.#advance(4)
     else if (this.#wireType === GROUP_START) this.#skipGroup(depth + 1)
     else throw malformed(`field ${this.field} has the wire type ${this.#wireType}`)
   }
@@ -151,8 +151,8 @@ export class Reader {
     throw malformed(`field ${this.field} has the wire type ${this.#wireType}, not ${wireType}`)
   }
 
-  /** Returns where the bytes begin that it has passed. */
-  #pass(length: number): number {
+  /** Advances by `length` bytes, and returns the offset at which they begin. */
+  #advance(length: number): number {
     const start = this.#at
     if (length > this.#end - start) throw malformed(`it ends inside of field ${this.field}`)
     this.#at += length
@@ -187,7 +187,7 @@ export function delimitedSize(length: number): number {
   return 1 + varintBytes(length) + length
 }
 
-/** Writes fields into memory that grows. Values that are 0 or empty are written too, which every reader takes. */
+/** Writes fields into a growing buffer. Zero and empty values are written too, which every decoder accepts. */
 export class Writer {
   #bytes = NO_BYTES
   #at = 0
@@ -196,7 +196,7 @@ export class Writer {
     return this.#at
   }
 
-  /** Returns what was written, and begins anew. */
+  /** Returns what was written, and empties the writer. */
   take(): Buffer {
     const written = this.#bytes.subarray(0, this.#at)
     this.#bytes = NO_BYTES

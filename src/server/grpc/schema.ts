@@ -1,5 +1,5 @@
-// Messages that are declared as tables of fields, with their types inferred. Unlike generated code, it bounds the lists, the
-// depth and the number of fields of a stranger's message while it reads them.
+// Declares protobuf messages as tables of fields, from which their TypeScript types are inferred. Unlike generated code, the
+// decoder limits the list lengths, the depth and the number of fields of an untrusted message while it reads it.
 import { Reader, Writer } from './protobuf.js'
 import { GrpcError } from './status.js'
 
@@ -7,7 +7,7 @@ import { GrpcError } from './status.js'
 const MAX_FIELDS = 2 ** 21
 const MAX_DEPTH = 100
 
-/** What is left for the message that is being decoded. */
+/** The number of fields and levels that the message being decoded may still use. */
 export interface Allowance {
   fields: number
   depth: number
@@ -21,7 +21,7 @@ export interface Type<T> {
 export interface Message<T> extends Type<T> {
   decode(bytes: Buffer): T
   encode(value: T): Buffer
-  /** Writes it as a message of a stream, with the prefix. */
+  /** Writes the value with gRPC's length prefix. */
   frame(value: T, writer?: Writer): Writer
 }
 
@@ -31,7 +31,7 @@ export type ValueOf<T> = T extends Type<infer V> ? V : never
 type Field = readonly [number: number, type: Type<unknown>, max?: number]
 type Fields = Readonly<Record<string, Field>>
 
-/** A field that is missing is undefined. Of two that are not repeated, the last counts. */
+/** A missing field is undefined. If a field that is not repeated occurs twice, the last value wins. */
 export type Values<F extends Fields> = {
   -readonly [K in keyof F]?:
     | (F[K]['length'] extends 3 ? ValueOf<F[K][1]>[] : ValueOf<F[K][1]>)
@@ -63,8 +63,10 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
     while (nextField(reader, left)) {
       const field = byNumber.get(reader.field)
       if (field === undefined) reader.skip()
-      else if (field.max === undefined) values[field.name] = field.type.read(reader, left)
-      else {
+      else if (field.max === undefined) {
+        // An empty `oneof()` reads as undefined, and leaves an earlier choice in place.
+        values[field.name] = field.type.read(reader, left) ?? values[field.name]
+      } else {
         values[field.name] ??= []
         if ((values[field.name] as unknown[]).push(field.type.read(reader, left)) > field.max)
           throw tooMany(`${field.max} ${field.name}`)
@@ -100,7 +102,30 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
   }
 }
 
-/** A type that travels as another one. */
+/** A message that consists of one oneof. Its value has only the member that came last, or is undefined if there is none. */
+export function oneof<const F extends Fields>(fields: F): Type<Values<F> | undefined> {
+  const byNumber = new Map(
+    Object.entries(fields).map(([name, [number, type]]) => [number, { name, type }]),
+  )
+  const { write } = message(fields)
+  return {
+    read(outer, left) {
+      const reader = outer.message()
+      if (--left.depth < 0) throw tooMany(`${MAX_DEPTH} levels`)
+      let last: Values<F> | undefined
+      while (nextField(reader, left)) {
+        const field = byNumber.get(reader.field)
+        if (field === undefined) reader.skip()
+        else last = { [field.name]: field.type.read(reader, left) } as Values<F>
+      }
+      left.depth++
+      return last
+    },
+    write: (writer, field, values) => write(writer, field, values ?? {}),
+  }
+}
+
+/** A type that is encoded as another one, and converted on reading and writing. */
 export function mapped<Wire, T>(
   type: Type<Wire>,
   from: (wire: Wire) => T,
@@ -130,7 +155,7 @@ export const bytes: Type<Uint8Array> = {
   write: (writer, field, value) => writer.bytes(field, value),
 }
 
-/** uint32, uint64 and enums. What is above 2^53 − 1 is read as that number. */
+/** uint32, uint64 and enums. Values above 2^53 − 1 are clamped to that number. */
 export const uint: Type<number> = {
   read: (reader) => reader.uint64(),
   write: (writer, field, value) => writer.uint64(field, value),

@@ -1,4 +1,6 @@
-// gRPC on the streams of node:http2. Each protocol is a table of methods.
+// A gRPC server on top of node:http2. It is written here, rather than taken from a library, so that it shares the port, the
+// authentication and the limits with the other protocols. Each service is a table of methods. This file finds the method for a
+// call and checks the caller's permission, and exchange.ts moves the bytes.
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { forbidden } from '../../base/errors.js'
 import { answering } from '../../base/loop/turn-budget.js'
@@ -15,12 +17,12 @@ import type { Method, MethodTable } from './methods.js'
 import { GrpcError, grpcErrorOf, stopping } from './status.js'
 
 interface Caller {
-  /** Is undefined for a caller that the server does not know. */
+  /** Undefined for an unauthenticated caller. */
   readonly right: Permission | undefined
   /** Why it has no permission. */
   readonly reason?: string | undefined
   readonly restriction?: Restriction | undefined
-  /** The store as it sees it. */
+  /** The store as the caller sees it. */
   readonly store: Store
   readonly share?: Share
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
@@ -49,15 +51,15 @@ export class GrpcService {
     this.#shared = { ...shared, isStopping: false }
   }
 
-  /** Whether a request is for a method whose caller does not matter. */
+  /** Whether a request is for a method that ignores credentials. */
   isPublic(headers: IncomingHttpHeaders): boolean {
     const method = this.#methods.get(headers[':path'] ?? '')
     return method?.needs === 'nothing' && !method.checksToken
   }
 
   /**
-   * Answers a call. It never rejects. It resolves when the stream is closed and the work is done too, so that a caller
-   * cannot pile up work by cancelling.
+   * Handles a call, and never rejects. It resolves only when the stream is closed and the work is done, so that a caller cannot
+   * pile up work by cancelling.
    */
   async handle(
     stream: ServerHttp2Stream,

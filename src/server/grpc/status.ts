@@ -1,4 +1,4 @@
-// How a call ends: gRPC's status codes, and the one that each error of the store becomes.
+// gRPC's status codes, and how the store's errors map to them.
 
 import { type ErrorCode, TetralogError } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
@@ -36,8 +36,11 @@ export class GrpcError extends Error {
   }
 }
 
-/** Clients decide anew after FAILED_PRECONDITION, so only a version conflict may become it. The rest is INTERNAL. */
-const OF_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
+/**
+ * Clients reload and retry their decision after FAILED_PRECONDITION, so only a version conflict maps to it. Unlisted codes
+ * become INTERNAL.
+ */
+const STATUS_BY_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
   ERR_WRONG_EXPECTED_VERSION: 'FAILED_PRECONDITION',
   ERR_ID_CONFLICT: 'INVALID_ARGUMENT',
   ERR_INVALID_ARGUMENT: 'INVALID_ARGUMENT',
@@ -64,16 +67,19 @@ export function grpcErrorOf(error: unknown): GrpcError {
       'tetralog-written': String(error.written),
     }
     return new GrpcError(
-      OF_CODE[error.code] ?? 'INTERNAL',
+      STATUS_BY_CODE[error.code] ?? 'INTERNAL',
       `${error.code}: ${error.message}`,
       details,
     )
   }
   warn(
     'TETRALOG_CALL_FAILED',
-    `A gRPC call has failed: ${error instanceof Error ? error.stack : String(error)}`,
+    `A gRPC call failed: ${error instanceof Error ? error.stack : String(error)}`,
   )
-  return new GrpcError('INTERNAL', 'The server has failed: its warnings say why.')
+  return new GrpcError(
+    'INTERNAL',
+    'The server failed unexpectedly: see its warnings for the cause.',
+  )
 }
 
 export function cutOff(): GrpcError {
@@ -87,10 +93,10 @@ export function stopping(): GrpcError {
   return new GrpcError('UNAVAILABLE', 'The server is stopping: call again after a pause.')
 }
 
-/** Clients take 8 KiB of trailers, and an escaped byte has three characters. */
+/** Clients accept 8 KiB of trailers, and an escaped byte takes three characters. */
 export const MESSAGE_BYTES = 1024
 
-/** Makes any text fit into a trailer. */
+/** Truncates and percent-encodes a text for use in a trailer. */
 export function escaped(text: string): string {
   return Buffer.from(text)
     .toString('latin1', 0, MESSAGE_BYTES)

@@ -1,5 +1,5 @@
-// Appends over HTTP. Nothing is kept for an Idempotency-Key but the ids of its events, which are derived from it. So a
-// repetition is known at any age and in any process, and is compared with the stored events.
+// Appends over HTTP. An Idempotency-Key needs no storage of its own, because the ids of the events are derived from it. A retry
+// is therefore recognised after any time and by any server, and is compared with the stored events.
 
 import { invalidArgument } from '../../base/errors.js'
 import { demand } from '../../base/permissions.js'
@@ -39,7 +39,7 @@ export async function appendEvents(call: Call): Promise<void> {
   if (second !== undefined)
     throw invalidArgument(
       'expect',
-      'is given twice: use only one of the address, the body and a header',
+      'is set twice: set it in only one of the URL, the body and a header',
     )
   const options = { expect, unless, durability: body.durability } as AppendOptions
   try {
@@ -56,7 +56,7 @@ export async function appendEvents(call: Call): Promise<void> {
   }
 }
 
-/** Returns the append as the store should get it. Refuses what the store would take, but not from this caller. */
+/** Prepares an append for the store. Refuses what the store would accept but this caller may not do. */
 export async function admitAppend(call: Call, body: AppendBody): Promise<AppendBody> {
   const { events, expect, unless } = body
   if (events.some((event) => isReserved(event?.entity)))
@@ -66,7 +66,9 @@ export async function admitAppend(call: Call, body: AppendBody): Promise<AppendB
   return unless === undefined ? body : { ...body, unless: await admittedConditions(call, unless) }
 }
 
-/** `root` leads from the route to the top. It is relative, so that it holds where a proxy serves the store below a path. */
+/**
+ * `root` is the relative path from the route to the root, so that Location stays valid behind a proxy that adds a path prefix.
+ */
 export function sendReceipt({ exchange, metrics }: Call, receipt: Receipt, root: string): void {
   exchange.session?.saw(receipt.lastPosition)
   if (receipt.duplicate || receipt.count === 0) exchange.json(200, receipt, etagAfter(receipt))
@@ -106,7 +108,7 @@ async function appendWithKey(
 ): Promise<Receipt> {
   const index = events.findIndex(({ id }) => id !== undefined)
   if (index >= 0) {
-    const problem = `does not go with an ${KEY}, of which the ids are made: leave one of them out`
+    const problem = `cannot be combined with an ${KEY}, from which the ids are derived: leave one of them out`
     throw invalidArgument(`events[${index}].id`, problem)
   }
   const idempotencyKey = Buffer.from(stringifyJson(['request', key]))

@@ -1,4 +1,4 @@
-// Bodies of requests. They are JSON whatever their content type says, because curl calls everything a form.
+// Reads request bodies. They are parsed as JSON whatever their content type says, because curl labels everything as a form.
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
@@ -13,7 +13,7 @@ import type { NewEvent } from '../../types/index.js'
 import { conditionsOf } from './conditions.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
 import { withExactNumbers } from './filters.js'
-import { type Parsed, parseLarge, parseSmall } from './parsing.js'
+import { type ParsedJson, parseLarge, parseSmall } from './parsing.js'
 
 const SMALL_BODY_BYTES = 16 * 1024
 /** For bodies with filters, or lists of positions. */
@@ -31,7 +31,7 @@ export interface AppendBody {
   readonly durability?: unknown
 }
 
-/** Reads a small object. No body is an object without members. With `hasFilters`, every number in `match` is exact. */
+/** Reads a small JSON object. An empty body counts as `{}`. With `hasFilters`, the numbers in `match` keep all their digits. */
 export async function readObject<K extends string>(
   exchange: Exchange,
   known: readonly K[],
@@ -91,10 +91,10 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
   }
 }
 
-/** Reads one object, or a list of them, in another format. */
+/** Reads one JSON object or a list of them, and converts each with `read`. */
 export async function readEach<T>(
   body: Buffer,
-  read: (parsed: Parsed, index: number) => T,
+  read: (parsed: ParsedJson, index: number) => T,
 ): Promise<T[]> {
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   try {
@@ -135,7 +135,7 @@ async function cut(bytes: Buffer): Promise<Piece[]> {
 
 async function eventsOf<T>(
   pieces: readonly Piece[],
-  read: (parsed: Parsed, index: number) => T,
+  read: (parsed: ParsedJson, index: number) => T,
 ): Promise<T[]> {
   const events: T[] = []
   for (const piece of pieces) {
@@ -146,7 +146,7 @@ async function eventsOf<T>(
   return events
 }
 
-function eventOf({ value, texts }: Parsed, index: number): NewEvent {
+function eventOf({ value, texts }: ParsedJson, index: number): NewEvent {
   const argument = `events[${index}]`
   if (!isRecord(value)) throw invalidArgument(argument, `must be an object, not ${describe(value)}`)
   const line = value as Fields<string>

@@ -16,7 +16,7 @@ import type { NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { isNested, readEach } from './bodies.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
-import { type Parsed, scanInTurns } from './parsing.js'
+import { type ParsedJson, scanInTurns } from './parsing.js'
 
 export const CLOUD_EVENT = 'application/cloudevents+json'
 export const CLOUD_EVENTS = 'application/cloudevents-batch+json'
@@ -24,7 +24,7 @@ const BYTES = 'application/octet-stream'
 const HEADER = 'ce-'
 /** Some attributes hold JSON, which is parsed in one turn of the event loop. */
 const MAX_ATTRIBUTE_BYTES = 1 << 20
-/** Common clients take 16 KiB of headers, and far more would end an HTTP/2 connection with all its calls. */
+/** Common clients accept 16 KiB of headers, and far more would end an HTTP/2 connection with all its calls. */
 const MAX_HEADER_BYTES = 15 * 1024
 
 const mediaTypeOf = (headers: IncomingHttpHeaders): string =>
@@ -51,7 +51,7 @@ export async function readCloudEvents(exchange: Exchange): Promise<Incoming[]> {
   return readEach(body, readStructured)
 }
 
-function readStructured({ value, jsonOf }: Parsed, index: number): Incoming {
+function readStructured({ value, jsonOf }: ParsedJson, index: number): Incoming {
   const argument = `events[${index}]`
   if (!isRecord(value) || !('specversion' in value))
     throw invalidArgument(argument, 'must be a CloudEvent, with specversion, id, source and type')
@@ -66,8 +66,8 @@ function readStructured({ value, jsonOf }: Parsed, index: number): Incoming {
   return incomingOf(value, jsonOf, `${argument}.`)
 }
 
-/** `prefix` makes the name of an attribute that of an argument. */
-function incomingOf(attributes: object, jsonOf: Parsed['jsonOf'], prefix: string): Incoming {
+/** `prefix` is put before the name of an attribute in error messages. */
+function incomingOf(attributes: object, jsonOf: ParsedJson['jsonOf'], prefix: string): Incoming {
   try {
     return readCloudEvent(attributes, jsonOf)
   } catch (error) {
@@ -125,7 +125,10 @@ export function binaryOf(event: RecordedEvent): { headers: Record<string, string
   return { headers, body: Buffer.from(buffer, byteOffset, length) }
 }
 
-/** An id is unique only within its source. Returns the events with other ids, if the supposed duplicates are of other sources. */
+/**
+ * A CloudEvent's id is unique only within its source. If apparent duplicates came from other sources, returns the events with
+ * ids that include the source.
+ */
 export async function withIdsBySource(
   store: Store,
   incoming: readonly Incoming[],

@@ -33,7 +33,7 @@ export async function sendFoldEvents(call: Call): Promise<void> {
   const partial = boolean(body.partial ?? false, 'partial')
   const key = idempotencyKeyOfCommand(body.command, entity, 'command')
   const asOf = await endOfRead(call, body.asOf, entity === undefined ? after : -1)
-  // Nothing validates a decision that appends nothing, so it must not be made on a node that is cut off.
+  // A decision that appends nothing is never checked by the writer, so it must not be made on a stale node.
   exchange.session?.refuseIfStale(key !== undefined)
   const bounds: Bounds = { signal: exchange.signal, ...(body.asOf !== undefined && { asOf }) }
   const refuseHidden = async (): Promise<void> => {
@@ -62,7 +62,7 @@ export async function sendFoldEvents(call: Call): Promise<void> {
     }
   }
   await sendLines(exchange, read, async () => {
-    // Events may have expired during the read. The answer is then cut, and the next request gets the error.
+    // Events may have expired during the read. The response is then aborted, and the next request gets the error.
     await refuseHidden()
     // Looked up last, so that a command never decides on a state that has its own events.
     const receipt = key && (await receiptFor(context.session, key, entity))

@@ -7,7 +7,7 @@ import { admitConditions, afterOf } from '../core/conditions.js'
 import { matchOf } from './filters.js'
 import type { Call } from './route.js'
 
-/** Returns `unless` as the store takes it. Other languages send null for an `after` that is not set. */
+/** Converts `unless` from JSON to what the store accepts. Other languages send null for an `after` that is not set. */
 export function conditionsOf(unless: unknown): unknown {
   const plain = (given: unknown): unknown => {
     if (!isRecord(given) || !('match' in given)) return given
@@ -20,7 +20,7 @@ export function conditionsOf(unless: unknown): unknown {
   return Array.isArray(unless) ? unless.map(plain) : plain(unless)
 }
 
-/** Returns the conditions as the writer should check them, or throws if they ask for too much. */
+/** Searches for costly conditions in advance, and returns them with their new `after`. Throws if they are too costly. */
 export async function admittedConditions(
   { whole, store, exchange }: Call,
   unless: unknown,

@@ -1,4 +1,4 @@
-// The files of the console, which lie in the folder console/ of the package.
+// Serves the files of the web console, from the folder console/ of the package.
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, extname, isAbsolute, join } from 'node:path'
 import process from 'node:process'
@@ -14,7 +14,7 @@ const TYPES: Readonly<Record<string, string>> = {
   '.svg': 'image/svg+xml',
 }
 
-/** Only the server's own files count, and the browser refuses every call that makes markup of a string. */
+/** The content security policy allows only the server's own files, and forbids every API that turns a string into markup. */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",
@@ -28,13 +28,13 @@ const POLICY = [
   "trusted-types 'none'",
 ].join('; ')
 
-const MISSING = `The console is not here: its files are in the package tetralog, and a bundle does not take them along.
+const MISSING = `The console is not here: its files are in the package tetralog, and a bundle does not include them.
 Install tetralog where the bundle runs. The HTTP API works without it.
 `
 
 let files: ReadonlyMap<string, ConsoleFile> | undefined
 
-/** Returns the file for `/` or `/console/…`. A path is only ever a key of a table, so it reaches nothing else on the disk. */
+/** Returns the file for `/` or `/console/…`. The path is only used as a map key, so it cannot reach other files on the disk. */
 export function consoleFile(path: string): ConsoleFile | undefined {
   files ??= readFiles()
   return files.get(path)
@@ -57,7 +57,9 @@ function readFiles(): Map<string, ConsoleFile> {
   return found
 }
 
-/** The package finds itself by its name: from src/, from dist/, and from a bundle beside which it is installed. */
+/**
+ * Resolves the package by its name, which works from src/, from dist/, and from a bundle with the package installed beside it.
+ */
 function consoleFolder(): string | undefined {
   // As in binding.mjs: a CommonJS bundle has no URL, and webpack breaks an imported createRequire().
   const isBundled = typeof __filename === 'string' && isAbsolute(__filename)

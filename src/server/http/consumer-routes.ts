@@ -29,7 +29,7 @@ import { appendEffects, createConsumer, receiveEvents, settleEvents } from './wo
 const CONSUMER = inPath('name', { ...nameOf(256), examples: ['jobs'] }, 'The name of the consumer.')
 const NO_CONSUMER = { 404: 'No consumer has this name.' }
 const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
-const OF_WRITES = {
+const WRITE_PROBLEMS = {
   409: 'The consumer runs with consume(), or the store is read-only.',
   507: 'The disk is full.',
 }
@@ -133,7 +133,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     ),
     answers: { 200: json('The consumer.', ref('Consumer')) },
     problems: {
-      ...OF_WRITES,
+      ...WRITE_PROBLEMS,
       404: 'It was deleted meanwhile.',
       409: 'The consumer runs with consume(), its workers have another filter, order or due, or the store is read-only.',
     },
@@ -147,7 +147,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     summary: 'Deletes a consumer',
     parameters: [CONSUMER],
     answers: { 204: { description: 'It is deleted.' } },
-    problems: { ...NO_CONSUMER, ...OF_WRITES },
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS },
     answer: deleteConsumer,
   },
   {
@@ -186,8 +186,8 @@ export const CONSUMER_ROUTES: readonly Route[] = [
         ),
       ),
     },
-    problems: { ...NO_CONSUMER, ...OF_WRITES },
-    // Waiting workers must not take the room of other requests, or count as slow ones.
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS },
+    // A long poll counts as a stream, so that waiting workers neither use up request slots nor appear as slow requests.
     isStream: () => true,
     answer: receiveEvents,
   },
@@ -219,7 +219,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
         objectOf({ ignored: LEASES }),
       ),
     },
-    problems: { ...NO_CONSUMER, ...OF_WRITES },
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS },
     answer: settleEvents,
   },
   {
@@ -236,7 +236,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     body: { required: true, content: NEW_EVENTS },
     answers: RECEIPTS,
     problems: {
-      ...OF_WRITES,
+      ...WRITE_PROBLEMS,
       404: 'There is no such consumer or event.',
       409: 'A version or condition does not hold, or the store is read-only.',
     },

@@ -73,7 +73,7 @@ export async function retryParked(call: Call): Promise<void> {
 export async function skipParked(call: Call): Promise<void> {
   const { key } = await readObject(call.exchange, ['key'])
   if (key === undefined) {
-    throw invalidArgument('body.key', 'is missing: give the entity or scope that is parked')
+    throw invalidArgument('body.key', 'is missing: pass the entity or scope that is parked')
   }
   await call.store.consumers.skip(await nameOf(call), key as string)
   call.exchange.json(200, { keys: 1 })

@@ -1,4 +1,5 @@
-// GET /copy: the files of a node for 'tetralog clone'. They are those of a backup, which no append or compaction changes.
+// GET /copy streams the files of a node to 'tetralog clone'. It sends a temporary backup, so appends and compactions cannot
+// change the files meanwhile.
 import { createHash, hash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
@@ -13,13 +14,13 @@ import { HttpError } from '../core/problem.js'
 import type { Exchange } from './exchange.js'
 import type { Call } from './route.js'
 
-const SIGN_MS = 1000
+const PROGRESS_MS = 1000
 const PIECE_BYTES = 1 << 20
 
-/** The folders of the copies under way. */
+/** The folders of the copies in progress. */
 const inUse = new Set<string>()
 
-const say = (exchange: Exchange, line: CopyLine): Promise<void> =>
+const sendLine = (exchange: Exchange, line: CopyLine): Promise<void> =>
   exchange.write(`${stringifyJson(line)}\n`)
 
 export async function sendCopy({ store, exchange, stopping }: Call): Promise<void> {
@@ -45,7 +46,7 @@ export async function sendCopy({ store, exchange, stopping }: Call): Promise<voi
       await prepare(store, folder, exchange)
     } catch (error) {
       const why = `${(error as Error).message} (it makes a backup in ${tmpdir()} first; its variable TMPDIR selects another directory)`
-      await say(exchange, { error: why })
+      await sendLine(exchange, { error: why })
       return exchange.end()
     }
     await sendFiles(folder, exchange)
@@ -74,13 +75,13 @@ async function newFolder(store: Store): Promise<string> {
   return folder
 }
 
-/** This is not `store.backup()`, after which the journal may be pruned as if the copy were kept. */
+/** Makes the backup. It avoids `store.backup()`, which would allow the journal to be pruned as if this copy were kept. */
 async function prepare(store: Store, folder: string, exchange: Exchange): Promise<void> {
   const { session } = contextOf(store, 'backup')
   let preparing = { bytes: 0, share: 0 }
-  const sign = (): void => void say(exchange, { preparing })
-  const timer = setInterval(sign, SIGN_MS)
-  sign()
+  const reportProgress = (): void => void sendLine(exchange, { preparing })
+  const timer = setInterval(reportProgress, PROGRESS_MS)
+  reportProgress()
   try {
     const onProgress = ({ bytes, share }: typeof preparing): void => {
       preparing = { bytes, share }
@@ -102,19 +103,19 @@ async function sendFiles(folder: string, exchange: Exchange): Promise<void> {
     const [file, found] = [path.replaceAll(sep, '/'), await stat(join(folder, path))]
     if (found.isFile() && isCopied(file)) files.push({ file, bytes: found.size })
   }
-  await say(exchange, {
+  await sendLine(exchange, {
     files: files.length,
     total: files.reduce((sum, { bytes }) => sum + bytes, 0),
   })
   for (const one of files) {
     const [path, sum] = [join(folder, one.file), createHash('sha256')]
-    await say(exchange, one)
+    await sendLine(exchange, one)
     for await (const piece of createReadStream(path, { highWaterMark: PIECE_BYTES })) {
       if (exchange.isAbandoned) return
       sum.update(piece)
       await exchange.write(piece)
     }
-    await say(exchange, { sha256: sum.digest('hex') })
+    await sendLine(exchange, { sha256: sum.digest('hex') })
     await rm(path)
   }
 }

@@ -23,14 +23,14 @@ export function corsHeaders(
   }
 }
 
-/** Returns the answer to an OPTIONS request, or undefined if it is no preflight. */
+/** Returns the response headers for an OPTIONS request, or undefined if it is not a preflight. */
 export function preflightHeaders(
   origins: readonly string[],
   headers: IncomingHttpHeaders,
 ): Headers | undefined {
   if (origins.length === 0 || !('access-control-request-method' in headers)) return undefined
   if (corsHeaders(origins, headers) !== undefined) {
-    // Only the token grants anything, so a page may add what its libraries want.
+    // Only the token grants access, so a page may send any other headers that its libraries add.
     const asked = headers['access-control-request-headers']
     return { ...PREFLIGHT, ...(asked && { 'access-control-allow-headers': asked }) }
   }

@@ -24,10 +24,13 @@ import {
 } from './schemas.js'
 
 const DELETED = { 200: json('What has changed for readers.', ref('Deleted')) }
-const OF_WRITES = { 409: 'The store is read-only.', 507: 'The disk is full.' }
+const WRITE_PROBLEMS = { 409: 'The store is read-only.', 507: 'The disk is full.' }
 const NAMES = { ...listOf(TEXT), minItems: 1 }
 
-/** A null is refused here: leaving a member out can mean hiding more. */
+/**
+ * Builds the route for deletions or redactions. Null is not treated as a missing member here, because omitting one can hide
+ * more events.
+ */
 function hidingRoute(
   method: 'delete' | 'redact',
   path: string,
@@ -54,7 +57,7 @@ function hidingRoute(
     body: jsonBody(onlyOf(members)),
     answers: DELETED,
     problems: {
-      ...OF_WRITES,
+      ...WRITE_PROBLEMS,
       409: 'The entity has another version, the log is shorter, or the store is read-only.',
     },
     async answer(call) {
@@ -66,7 +69,7 @@ function hidingRoute(
       if (match === undefined)
         throw invalidArgument(
           'body.match',
-          'is missing: give an entity, or a filter like {"id":"…"}',
+          'is missing: pass an entity, or a filter like {"id":"…"}',
         )
       await exchange.session?.beforeRead()
       const options = { ...given, signal: exchange.signal } as RedactOptions
@@ -90,7 +93,7 @@ export const DELETION_ROUTES: readonly Route[] = [
     summary: 'Deletes one event',
     parameters: [inPath('position', COUNT, 'Its position in the log.')],
     answers: DELETED,
-    problems: { ...OF_WRITES, 404: 'There is no event, or it is deleted.' },
+    problems: { ...WRITE_PROBLEMS, 404: 'There is no event, or it is deleted.' },
     async answer(call) {
       const { id, entity, position } = await eventOf(call)
       await sendResult(
@@ -140,7 +143,7 @@ export const DELETION_ROUTES: readonly Route[] = [
     summary: 'Undoes a deletion or redaction',
     parameters: [inPath('id', UUID, 'Its id.')],
     answers: DELETED,
-    problems: { ...OF_WRITES, 400: 'It is not in force, or cannot be undone.' },
+    problems: { ...WRITE_PROBLEMS, 400: 'It is not in force, or cannot be undone.' },
     answer: async (call) =>
       sendResult(call, await call.store.undelete(call.parameters.get('id') as string)),
   },
@@ -157,7 +160,7 @@ export const DELETION_ROUTES: readonly Route[] = [
         objectOf({ events: COUNT, bytes: COUNT, segments: COUNT, 'filesLeft?': COUNT }),
       ),
     },
-    problems: OF_WRITES,
+    problems: WRITE_PROBLEMS,
     async answer({ store, exchange }) {
       const { dryRun } = await readObject(exchange, ['dryRun'])
       exchange.json(

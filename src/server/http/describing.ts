@@ -1,15 +1,15 @@
 // Shorthands for the descriptions of routes.
-import type { Answer, Parameter, Schema } from './route.js'
+import type { Parameter, ResponseSpec, Schema } from './route.js'
 import { TEXT } from './schemas.js'
 
 export const JSON_TYPE = 'application/json'
 
-export const json = (description: string, schema: Schema): Answer => ({
+export const json = (description: string, schema: Schema): ResponseSpec => ({
   description,
   content: { [JSON_TYPE]: schema },
 })
 
-export const text = (description: string): Answer => ({
+export const text = (description: string): ResponseSpec => ({
   description,
   content: { 'text/plain': TEXT },
 })

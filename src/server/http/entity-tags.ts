@@ -1,6 +1,6 @@
 // ETags and conditional requests. An ETag is the version of an entity. A read adds the number of tombstones, if there are any,
-// because a deletion or redaction changes a response without changing the version. A limited token must not count the deletions of
-// others, so its reads add a hash of its limits and of what is removed from the stream.
+// because a deletion or redaction changes a response without changing the version. That number would reveal the deletions of
+// other tenants, so for a limited token it is replaced by a hash of the restriction and of what was removed from the stream.
 import { hash } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
 import { describe } from '../../base/describe.js'
@@ -26,7 +26,7 @@ export async function etagOf(store: Store, entity: string): Promise<{ etag?: str
     const tombstones = deletionEpoch + expiries
     return { etag: tombstones === 0 ? `"${version}"` : `"${version}.${tombstones}"` }
   } catch (error) {
-    // The read may end before the damage, and has its own rules for names.
+    // Leave these errors to the read itself, which may end before the damage and has its own rules for names.
     const codes = ['ERR_CORRUPT', 'ERR_INVALID_ARGUMENT', 'ERR_LIMIT_EXCEEDED'] as const
     if (codes.some((code) => hasCode(error, code))) return {}
     throw error
@@ -52,11 +52,11 @@ export function expectedByHeaders(
   if (new Set(events.map(({ entity }) => entity)).size !== 1)
     throw invalidArgument(
       name,
-      'needs events of exactly one entity: give expect in the body instead',
+      'needs events of exactly one entity: set expect in the body instead',
     )
   if (noneMatch !== undefined) {
     if (noneMatch === '*' && match === undefined) return 'none'
-    throw invalidArgument(name, 'must be * in an append, and does not go with If-Match')
+    throw invalidArgument(name, 'must be * in an append, and cannot be combined with If-Match')
   }
   if (match === '*') return 'exists'
   const version = ETAG.exec(match as string)?.[1]

@@ -37,7 +37,7 @@ const FORMAT = query(
   { ...TEXT, enum: FORMATS },
   'Returns CloudEvents, whatever Accept says.',
 )
-const OF_LISTS = [
+const LIST_PARAMETERS = [
   LIMIT,
   query('backwards', FLAG, 'The newest first. Not for subscriptions.'),
   FORMAT,
@@ -127,7 +127,7 @@ export const EVENT_ROUTES: readonly Route[] = [
     summary: 'Reads events, or follows the log with Accept: text/event-stream',
     parameters: [
       ...SELECTION,
-      ...OF_LISTS,
+      ...LIST_PARAMETERS,
       header('Last-Event-ID', TEXT, 'For subscriptions: overrides after.'),
     ],
     answers: {
@@ -171,7 +171,7 @@ export const EVENT_ROUTES: readonly Route[] = [
       inPath('entity', nameOf(1024), 'Its name.'),
       query('from', COUNT, 'The first version to read.'),
       AS_OF,
-      ...OF_LISTS,
+      ...LIST_PARAMETERS,
     ],
     answers: {
       200: {

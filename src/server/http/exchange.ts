@@ -1,4 +1,4 @@
-// A request and its response, the same over HTTP/1 and HTTP/2.
+// One HTTP request and its response, with the same interface for HTTP/1 and HTTP/2.
 
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
@@ -22,21 +22,21 @@ import type { Shared } from './route.js'
 
 type Headers = Readonly<Record<string, string | number>>
 
-/** No browser takes what users wrote for a page, and no cache keeps it. */
-const OF_DATA: Headers = {
+/** Default headers, which keep browsers from running stored data as a page, and caches from keeping it. */
+const DEFAULT_HEADERS: Headers = {
   'cache-control': 'no-store',
   'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
 }
 
-/** Bytes that are written at once. A reader has to take so many within `stallMs`. */
+/** The size of one write. A client must read this much within `stallMs`. */
 export const SLICE_BYTES = 64 * 1024
 
-/** So many chunks of a body are joined. Each costs more memory than a few bytes do. */
+/** The chunks of a body are joined in groups of this size, because a tiny chunk has far more overhead than content. */
 const JOINED_CHUNKS = 1024
 
 const ROOM_CHECK_MS = 100
 
-/** The status in metrics of a request whose caller left before its answer. */
+/** The status that metrics show for a request whose client disconnected before the response. */
 const ABANDONED = 499
 
 export class Exchange {
@@ -45,11 +45,11 @@ export class Exchange {
   readonly headers: IncomingHttpHeaders
   readonly isHttp2: boolean
   status = ABANDONED
-  /** Whether nobody takes the answer any more. */
+  /** Whether the client has disconnected, or the response was aborted. */
   isAbandoned = false
-  /** Is set on a node, for callers with a permission. */
+  /** Set on a cluster node, for authenticated callers. */
   session: SessionRequest | undefined
-  // Node.js implements the methods of these in its HTTP/2 classes, as far as they are used here.
+  // The HTTP/2 classes of Node.js have all the methods of these types that are used here.
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
   readonly #stream: ServerHttp2Stream | undefined
@@ -80,13 +80,13 @@ export class Exchange {
     this.#awaitsContinue = request.headers.expect?.toLowerCase() === '100-continue'
   }
 
-  /** Counts the memory and the reads of the call for its token. It has to be set before either. */
+  /** Charges the call's memory and reads to its token. It must be set before the call uses either. */
   set share(share: Share) {
     this.#share = share
     this.#reservation.holder = share
   }
 
-  /** Aborts when nobody takes the answer any more. */
+  /** Aborts when the response is abandoned. */
   get signal(): AbortSignal {
     if (this.#abandoned === undefined) {
       this.#abandoned = new AbortController()
@@ -107,18 +107,18 @@ export class Exchange {
   abandon(): void {
     this.isAbandoned = true
     clearTimeout(this.#lastWait)
-    // A reason of its own saves making an error for every request.
+    // Passing a reason avoids creating an AbortError for every request.
     this.#abandoned?.abort(null)
   }
 
-  /** Ends the answer so that its reader sees that it is not complete. */
+  /** Aborts the response, so that the client can tell that it is incomplete. */
   cut(): void {
     this.abandon()
     if (this.#stream === undefined) this.#request.socket.destroy()
     else this.#stream.destroy(new Error('The answer was cut.'))
   }
 
-  /** Reads the whole body. It counts against the limit of all bodies until `releaseBody()`. */
+  /** Reads the whole body. It counts against the server's memory budget until `releaseBody()`. */
   async body(limit = this.#shared.limits.bodyBytes): Promise<Buffer> {
     const { limits, memory, metrics } = this.#shared
     const { signal } = this
@@ -166,7 +166,7 @@ export class Exchange {
         reject(reason)
       }
       const end = (): void => {
-        // Over HTTP/2, a body that was broken off ends too. Half of a list of lines would look complete.
+        // Over HTTP/2, an aborted body also emits 'end', and half of an NDJSON body would look complete.
         if (this.#stream?.closed || this.#stream?.aborted) return void this.abandon()
         stop()
         resolve(Buffer.concat(chunks.splice(0)))
@@ -180,12 +180,12 @@ export class Exchange {
     this.#reservation.release()
   }
 
-  /** Whether the server has the memory to write so many bytes at once. */
+  /** Whether the memory budget has room for a write of this size. */
   hasRoomFor(bytes: number): boolean {
     return this.#reservation.fits(bytes)
   }
 
-  /** Resolves when it has, or when the answer is abandoned. The caller should hold nothing large meanwhile. */
+  /** Waits until the memory budget has room, or the response is abandoned. The caller should hold nothing large meanwhile. */
   async untilRoomFor(bytes: number): Promise<void> {
     const { limits, metrics, memory } = this.#shared
     for (const end = now() + limits.stallMs; !this.hasRoomFor(bytes) && !this.isAbandoned; ) {
@@ -193,7 +193,7 @@ export class Exchange {
         metrics.refused('bodies')
         throw tooMany(`${memory.limit} bytes in bodies`, memory.limit)
       }
-      // At random, so that those who wait do not all read at the same moment.
+      // Jitter keeps the waiting responses from all reading at the same moment.
       await wait(ROOM_CHECK_MS * (0.5 + Math.random()))
     }
   }
@@ -203,13 +203,13 @@ export class Exchange {
     this.send(status, `${stringifyJson(value)}\n`, { ...type, ...headers })
   }
 
-  /** Answers with an error. An answer that has begun is cut. */
+  /** Sends an error response, or aborts the response if it has already begun. */
   refuse({ status, body, headers }: HttpError): void {
     if (this.hasBegun) this.cut()
     else this.send(status, body, headers)
   }
 
-  /** Answers at once. */
+  /** Sends a complete response. */
   send(status: number, body: string | Buffer, headers: Headers): void {
     if (this.isAbandoned) return
     const request = this.#request
@@ -226,7 +226,7 @@ export class Exchange {
       this.end(body)
       return
     }
-    // What still comes is dropped for a while, so that the sender gets to read the answer.
+    // Discard the rest of the request for a while, so that the client gets to read the response.
     request.resume()
     if (stream !== undefined) {
       this.begin(status, { ...headers, ...length })
@@ -241,7 +241,7 @@ export class Exchange {
     this.#lastWait = setTimeout(() => this.cut(), LINGER_MS)
   }
 
-  /** Begins an answer that is written in parts. */
+  /** Sends the headers of a response that is written in parts. */
   begin(status: number, headers: Headers): void {
     this.status = status
     // A body that nobody reads would fill the window of its stream.
@@ -249,7 +249,7 @@ export class Exchange {
     const isLast = this.#shared.stopping.aborted && !this.isHttp2
     this.#response.writeHead(status, {
       'x-content-type-options': 'nosniff',
-      ...OF_DATA,
+      ...DEFAULT_HEADERS,
       ...this.session?.headers(),
       ...headers,
       ...corsHeaders(this.#shared.origins, this.headers),
@@ -258,8 +258,8 @@ export class Exchange {
   }
 
   /**
-   * Writes a part. Resolves when the connection has taken it, or the answer is abandoned, as that of a stalled reader is. Until
-   * then a large part counts against the server's memory.
+   * Writes part of the response. Resolves when the connection has accepted it or the response is abandoned, which happens if
+   * the client stalls. Until then a large part counts against the server's memory budget.
    */
   write(part: string | Buffer): Promise<void> {
     const bytes = typeof part === 'string' ? Buffer.from(part) : part

@@ -1,4 +1,4 @@
-// The parameters that select events.
+// Converts query parameters and JSON bodies into the store's filters.
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -67,8 +67,8 @@ export function timeOf(
 }
 
 /**
- * Returns filters or conditions of a body with all digits of the numbers in their `payload` and `metadata`. `value` is what
- * JSON.parse() has made of `json`.
+ * Restores the full precision of the numbers in the `payload` and `metadata` of filters or conditions. `value` is the result of
+ * parsing `json`.
  */
 export function withExactNumbers(value: unknown, json: string): unknown {
   const merged = (one: unknown, exact: unknown): unknown => {
@@ -97,7 +97,7 @@ export function matchOf(match: unknown): unknown {
       ...(until !== undefined && { to: dateOf(until, 'until') }),
     }
     if ('clock' in rest)
-      throw invalidArgument('clock', 'does not go with since and until: leave it out')
+      throw invalidArgument('clock', 'cannot be combined with since and until: leave it out')
     return { ...rest, clock }
   }
   return Array.isArray(match) ? match.map(withClock) : withClock(match)
@@ -121,7 +121,7 @@ export const withHexClocks = (value: unknown): string =>
   )
 
 export function dateOf(text: unknown, name: string): Date {
-  // The plus of a zone becomes a space unless it is escaped.
+  // In a query string, the plus sign of a time zone becomes a space unless it is escaped.
   const time =
     typeof text !== 'string'
       ? ''

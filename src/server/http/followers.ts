@@ -1,4 +1,4 @@
-// The streams of events that a server has open.
+// Tracks a server's open streams of server-sent events, and shares encoded events between them.
 import { writeLine } from '../../features/transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'
 
@@ -7,7 +7,9 @@ const KEPT_LENGTH = 4096
 
 export class Followers {
   readonly #ends = new Set<AbortController>()
-  /** By position. Most followers want the same few events, and writing one costs more than reading and sending it. */
+  /**
+   * Encoded events by position. Most subscribers want the same few, and encoding one costs more than reading and sending it.
+   */
   readonly #messages = new Map<number, string>()
 
   add(end: AbortController): void {

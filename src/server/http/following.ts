@@ -25,11 +25,12 @@ interface Messages {
 export async function followEvents(call: Call): Promise<void> {
   const { exchange, parameters, followers } = call
   for (const name of ['before', 'asOf', 'backwards']) {
-    if (parameters.has(name)) throw invalidArgument(name, 'does not go with a stream: leave it out')
+    if (parameters.has(name))
+      throw invalidArgument(name, 'cannot be used with a stream: leave it out')
   }
   const filter = filterOf(parameters)
   const format = formatOf(parameters)
-  // A browser that comes back asks for the same address, so the header has to win.
+  // A browser reconnects with the same URL, so Last-Event-ID must take precedence over `after`.
   const resumed = resumePointOf(
     String(exchange.headers['last-event-id'] ?? '') || null,
     'Last-Event-ID',
@@ -40,7 +41,7 @@ export async function followEvents(call: Call): Promise<void> {
       format === undefined
         ? followers.messageOf(event, call.isLimited)
         : `id: ${event.checkpoint}\ndata: ${writeCloudEvent(event)}\n\n`,
-    // An id without data moves the position of a browser, and is no event for it. An empty id would remove that position.
+    // An id without data advances a browser's Last-Event-ID without firing an event. An empty id would clear it.
     afterBatch: (subscription, isEmpty) =>
       isEmpty ? `id: ${subscription.checkpoint || -1}\n\n` : '',
   }
@@ -94,7 +95,7 @@ async function follow(
   const end = new AbortController()
   const { signal } = end
   exchange.signal.addEventListener('abort', () => end.abort(null))
-  // A reader that stalls loses its subscription, and gets a new one from here.
+  // When a client stalls, its subscription is dropped. A new one later resumes from `start`.
   let start = given
   let left = limit
   let subscription: Subscription

@@ -54,7 +54,7 @@ export class Metrics {
     this.#connections = connections
   }
 
-  /** `route` is one of the table, never what a caller wrote. Streams have no time. */
+  /** Records a finished request. `route` comes from the route table, never from the client. `ms` is undefined for streams. */
   answered(route: string, status: number, ms: number | undefined): void {
     const labels = `{route="${route}",status="${status}"}`
     this.#answers.set(labels, (this.#answers.get(labels) ?? 0) + 1)

@@ -1,7 +1,7 @@
 // The OpenAPI document, generated from the route table.
 import { version } from '../../native/binding.js'
 import { PROBLEM_TYPE } from '../core/problem.js'
-import type { Answer, Parameter, Route, Schema } from './route.js'
+import type { Parameter, ResponseSpec, Route, Schema } from './route.js'
 import { ref, SCHEMAS, TEXT } from './schemas.js'
 
 const SESSION: Parameter = {
@@ -75,7 +75,7 @@ function problemsOf({ right, method, body, problems }: Route): Record<number, st
   }
 }
 
-function responseOf({ description, content, headers = {} }: Answer): object {
+function responseOf({ description, content, headers = {} }: ResponseSpec): object {
   const described = Object.entries(headers).map(([name, description]) => [
     name,
     { description, schema: TEXT },

@@ -12,7 +12,7 @@ export function readParameters(
   search: string,
 ): URLSearchParams {
   if (id === undefined) return new URLSearchParams()
-  // URLSearchParams would put other characters instead of wrong ones.
+  // Check the encoding first, because URLSearchParams silently replaces invalid bytes.
   decoded(search, 'The query')
   const given = new URLSearchParams(search)
   const known = parameters.filter((parameter) => parameter.in === 'query')
@@ -53,16 +53,19 @@ function decoded(text: string, argument: string): string {
   try {
     return decodeURIComponent(text)
   } catch {
-    throw invalidArgument(argument, 'has a % that begins no character of UTF-8: write % as %25')
+    throw invalidArgument(
+      argument,
+      'has a % that does not encode a UTF-8 character: write % as %25',
+    )
   }
 }
 
-/** Returns the number that a text is; other texts stay as they are. */
+/** Converts an integer to a number, and returns any other text unchanged. */
 export function numberOrText(text: string): number | string {
   return /^-?\d+$/.test(text) ? Number(text) : text
 }
 
-/** Returns a parameter that is a number from 0 on. */
+/** Returns a parameter that must be a non-negative integer. */
 export function countOf(parameters: URLSearchParams, name: string): number | undefined {
   const text = parameters.get(name)
   if (text === null) return undefined

@@ -1,4 +1,4 @@
-// One JSON value of a body, parsed at a cost that depends on its size and not on its shape.
+// Parses one JSON value of a request body, at a cost that depends only on its size, however it is nested.
 import { isRecord } from '../../base/describe.js'
 import { answering } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
@@ -10,21 +10,21 @@ import { SLICE_BYTES } from './exchange.js'
 
 /** Members that are needed as text. */
 const TEXT_MEMBERS = ['payload', 'metadata', 'events', 'data']
-/** The values of `{"base64":"…"}`, the only object in a payload whose member is needed. */
+/** The number of JSON values in `{"base64":"…"}`, the only payload object whose content the server needs to parse. */
 const BYTES_VALUES = 2
 const MAX_MEMBERS = 64
 const MAX_NAME_BYTES = 1024
-/** Values in the other members. That is room for an expected version for each of 65,536 events, and as much again. */
+/** The most values in all other members. That allows an expected version for each of 65,536 events, and as many again. */
 const MAX_VALUES = 131_072
 
-export interface Parsed {
+export interface ParsedJson {
   readonly value: unknown
   readonly texts: ReadonlyMap<string, string>
   /** Returns any member as it was written. */
   jsonOf(name: string): string | undefined
 }
 
-export function parseSmall(piece: Piece): Parsed {
+export function parseSmall(piece: Piece): ParsedJson {
   const json = piece.bytes.toString()
   let value: unknown
   try {
@@ -46,7 +46,7 @@ export async function scanInTurns(scanner: JsonScanner): Promise<boolean> {
 }
 
 /** Takes several turns of the event loop. In `value`, the lists and objects of `TEXT_MEMBERS` are left empty. */
-export async function parseLarge(piece: Piece): Promise<Parsed> {
+export async function parseLarge(piece: Piece): Promise<ParsedJson> {
   const { bytes } = piece
   const members: Member[] = []
   const scanner = new JsonScanner(bytes, (member) => {

@@ -10,7 +10,7 @@ async function sendText({ exchange }: Call, make: () => Promise<string>): Promis
   await exchange.session?.beforeRead()
   const body = await make()
   if (exchange.isAbandoned) return
-  // In parts, so that the proof of a large event may take long while its reader goes on.
+  // Written in parts, so that a large proof does not time out while the client keeps reading.
   exchange.begin(200, { 'content-type': TEXT_TYPE, 'content-length': Buffer.byteLength(body) })
   if (exchange.method !== 'HEAD') await exchange.write(body)
   exchange.end()

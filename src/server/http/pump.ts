@@ -1,18 +1,18 @@
-// Writes the items of a read as the text of a response.
+// Streams the items of a read into an HTTP response, at the client's pace and within the server's memory budget.
 
 import { answering } from '../../base/loop/turn-budget.js'
 import { stringifyJson } from '../../base/platform.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
 
-/** The time for which a read waits for its reader. */
+/** How long a read from the store is kept open for a client that is not reading. */
 const STALLED_MS = 50
 
 export interface Source<T> {
-  /** Begins a read after the last item that `textOf` was given. */
+  /** Begins a read after the last item that was passed to `textOf`. */
   read(): AsyncIterable<readonly T[]>
   textOf(item: T): string
-  /** About the bytes of its text, for items that may be large. */
+  /** Estimates the size of an item's text. Only needed for items that may be large. */
   bytesOf?(item: T): number
   /** Returns the text for a batch without items. */
   textOfNone?(): string
@@ -21,8 +21,8 @@ export interface Source<T> {
 }
 
 /**
- * Writes all items. `begin` is called before the first bytes, and not before the first batch is read, so that the errors
- * of a request still get their status. The answer is not ended.
+ * Writes all items, but does not end the response. `begin` sends the headers. It is called only after the first batch was read,
+ * so that an invalid request still gets its error status.
  */
 export async function pump<T>(
   exchange: Exchange,
@@ -43,7 +43,10 @@ export async function pump<T>(
   if (!exchange.hasBegun && !exchange.isAbandoned) begin()
 }
 
-/** Returns the bytes of the next item if it has stopped because the server lacks the memory for them. */
+/**
+ * Writes until the items end or the client stalls. If it stops for lack of memory instead, it returns the size of the next
+ * item.
+ */
 async function pumpUntilStall<T>(
   exchange: Exchange,
   source: Source<T>,
@@ -74,7 +77,7 @@ async function pumpUntilStall<T>(
   return undefined
 }
 
-/** Answers with a JSON list of items that cannot be read again from the middle. */
+/** Responds with a JSON list, for items whose read cannot be resumed in the middle. */
 export async function sendList<T>(
   exchange: Exchange,
   items: AsyncIterable<T> | Iterable<T>,

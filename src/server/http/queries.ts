@@ -1,5 +1,5 @@
-// Reads over HTTP that are described in a body, which has room for every filter of the API. Their answers end with a line of
-// their own, because a proxy may pass on an answer that was cut as if it were complete.
+// Reads whose filters are sent in the request body, which can express every filter of the API. Each response finishes with an
+// end line, because a proxy may forward a truncated response as if it were complete.
 import { invalidArgument } from '../../base/errors.js'
 import { entityNames } from '../../base/validate/entity-name.js'
 import type { Fields } from '../../base/validate/options.js'
@@ -40,7 +40,7 @@ export async function sendLines(
   end: () => object | Promise<object>,
   headers?: object,
 ): Promise<void> {
-  // The event itself would keep its batch in memory while the reader stalls.
+  // Keep only these fields, because the event itself would keep its whole batch in memory while the client stalls.
   let last: LastSent | undefined
   const textOf = (event: RecordedEvent): string => {
     const { position, version, entity } = event
@@ -56,7 +56,7 @@ export async function sendLines(
 
 export function refuseEntityWithMatch({ entity, match }: Fields<'entity' | 'match'>): void {
   if (entity !== undefined && match !== undefined)
-    throw invalidArgument('entity', 'does not go with match: leave one of them out')
+    throw invalidArgument('entity', 'cannot be combined with match: leave one of them out')
 }
 
 /** Waits until a read may begin, and returns the position at which it ends. `seen` is a position that the caller knows. */
@@ -90,7 +90,8 @@ async function selectionOf(
   refuseEntityWithMatch({ entity, match })
   const filter = matchOf(match) as Filter | undefined
   const given = queryWindow(rest)
-  // In a stream, a number is a version. Backwards, it is a bound, which callers set beyond the log to mean its end.
+  // For a single stream, a numeric `after` is a version. In a backwards read it is an upper bound, which may lie beyond the
+  // log.
   const isPosition = typeof given.after === 'string' || (entity === undefined && !given.backwards)
   const head = await endOfRead(call, asOf, isPosition ? seenAt(given.after) : -1)
   const windowAfter = (last: LastSent | undefined): Window => {

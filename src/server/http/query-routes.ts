@@ -5,7 +5,7 @@ import { AHEAD, HEAD, NEW_EVENTS, RECEIPTS } from './event-routes.js'
 import { followPosted } from './following.js'
 import { countQuery, explainQuery, sendLatest, sendQuery } from './queries.js'
 import { EVENT_STREAM, NDJSON } from './reading.js'
-import type { Answer, Route, Schema } from './route.js'
+import type { ResponseSpec, Route, Schema } from './route.js'
 import {
   about,
   COUNT,
@@ -54,7 +54,7 @@ const QUERY = {
   'orderBy?': optional('Default: position.', { ...TEXT, enum: ['position', 'clock'] }),
 }
 
-const linesEndingWith = (end: Schema): Answer => ({
+const linesEndingWith = (end: Schema): ResponseSpec => ({
   description:
     'An event on each line, and then a line with the member end. An answer without that line is incomplete.',
   content: { [NDJSON]: listOf({ anyOf: [ref('Event'), objectOf({ end })] }) },

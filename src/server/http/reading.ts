@@ -1,4 +1,4 @@
-// Reads over HTTP that are described by their address: events, and lists of names.
+// Reads whose parameters are all in the URL: events, and lists of names.
 
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -30,7 +30,7 @@ export function wantsStream({ headers }: Exchange): boolean {
   return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
 }
 
-/** Returns the weight that `Accept` has for a type by its name: -1 if it is not named. */
+/** Returns the quality value that `Accept` gives to a media type, or -1 if it does not name that type. */
 function weightOf(accept: string, type: string): number {
   const entry = accept.split(',').find((one) => one.split(';')[0]?.trim() === type)
   return entry === undefined ? -1 : Number(/;\s*q=([\d.]+)/.exec(entry)?.[1] ?? 1)
@@ -116,7 +116,7 @@ async function sendEvents(
   const headers = { 'tetralog-head': asOf, ...(etag && { etag }) }
   if (isNotModified(exchange.headers, etag))
     return exchange.send(304, '', { ...headers, vary: 'accept' })
-  // The event itself would keep its batch in memory while the reader stalls.
+  // Keep only these fields, because the event itself would keep its whole batch in memory while the client stalls.
   let last: Parameters<typeof read>[0]
   const source: Source<RecordedEvent> = {
     read: () => read(last, { asOf, limit, backwards, signal: exchange.signal }).batches(),
@@ -187,7 +187,7 @@ export async function readLineage(call: Call): Promise<void> {
   const { signal } = exchange
   const positionOf = ({ position }: RecordedEvent): number => position
   const { kept, edges } = await traceLineage(session, await eventOf(call), positionOf, { signal })
-  // Each event is read again when its turn comes, so a slow reader holds no more than of any other list.
+  // Each event is read again just before it is sent, so a slow client holds no more memory than for any other list.
   const sent = new Set<number>()
   let next = 0
   const source: Source<RecordedEvent> = {
@@ -230,7 +230,7 @@ async function sendEvent(
       ...headers,
       ...(hasContent && { 'content-length': body.length }),
     })
-    // In parts, so that a large event may take long while its reader goes on.
+    // Written in parts, so that a large event does not time out while the client keeps reading.
     return { written: exchange.method === 'HEAD' ? undefined : exchange.write(body) }
   }
   while (!exchange.isAbandoned) {

@@ -1,4 +1,5 @@
-// What a route is, and what its handler receives.
+// The HTTP API is declared as a table of routes (routes.ts), so that routing, permissions and the OpenAPI document cannot
+// disagree. This file defines a route, and the call that its handler receives.
 
 import type { MessagePort } from 'node:worker_threads'
 import type { MemoryBudget } from '../../base/loop/memory-budget.js'
@@ -18,14 +19,14 @@ export interface Parameter {
   readonly name: string
   readonly in: 'query' | 'path' | 'header'
   readonly description: string
-  /** One of the type `array` may be repeated. */
+  /** A parameter of the type `array` may be repeated. */
   readonly schema: Schema
-  /** Set for one of the query that must be given. Those of the path always must. */
+  /** Set for a required query parameter. Path parameters are always required. */
   readonly required?: true
 }
 
-/** An answer that is no error. `content` has its schemas by media type. */
-export interface Answer {
+/** Describes a successful response. `content` has its schemas by media type. */
+export interface ResponseSpec {
   readonly description: string
   readonly content?: Readonly<Record<string, Schema>>
   readonly headers?: Readonly<Record<string, string>>
@@ -33,21 +34,21 @@ export interface Answer {
 
 export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** `{name}` denotes one part of a path, and a star at the end all the rest. */
+  /** `{name}` matches one path segment, and a star at the end matches the rest of the path. */
   readonly path: string
   /** The permission that it needs; `null` if everybody may call it. */
   readonly right: Permission | null
-  /** Whether a limited token may call it. Such a route must take all that it shows from `Call.store`. */
+  /** Whether a limited token may call it. Such a route must read only through `Call.store`, never through `Call.whole`. */
   readonly allowsLimited?: true
   readonly summary: string
-  /** Its name in OpenAPI. A route without one is no part of the API, and takes any parameters. */
+  /** Its operation id in OpenAPI. A route without one is left out of that document, and its parameters are not checked. */
   readonly id?: string
   readonly parameters?: readonly Parameter[]
   readonly body?: { readonly required: boolean; readonly content: Readonly<Record<string, Schema>> }
-  readonly answers?: Readonly<Record<number, Answer>>
+  readonly answers?: Readonly<Record<number, ResponseSpec>>
   /** What its own errors mean, by status. */
   readonly problems?: Readonly<Record<number, string>>
-  /** Whether it is answered beyond the limits, and while the server stops. */
+  /** Set for health checks and metrics, which are served even when the server is at its limits or is stopping. */
   readonly isProbe?: true
   isStream?(exchange: Exchange): boolean
   answer(call: Call): Promise<void> | void
@@ -78,6 +79,6 @@ export interface Call extends Shared {
   /** The name or subject of the caller's token. */
   readonly tokenName?: string | undefined
   readonly path: string
-  /** Those of the path and of the query. */
+  /** The path parameters and the query parameters. */
   readonly parameters: URLSearchParams
 }

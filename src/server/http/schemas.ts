@@ -1,4 +1,4 @@
-// The JSON Schemas of what goes over HTTP.
+// The JSON Schemas of request and response bodies, for the OpenAPI document.
 
 import { PERMISSIONS } from '../../base/permissions.js'
 import { BUCKET_PROBLEMS, NODE_PROBLEMS } from '../core/readiness.js'

@@ -1,4 +1,4 @@
-// The cookie, for browsers: an EventSource cannot send a token.
+// Exchanges a token for a session cookie. Browsers need one, because an EventSource cannot send an Authorization header.
 import { invalidArgument } from '../../base/errors.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'

@@ -31,7 +31,7 @@ export async function createConsumer(call: Call): Promise<void> {
   sendInfo(exchange, 200, await consumerOf(call))
 }
 
-/** Turns the refusal of an unknown name into 404. Asking first would cost every call a round trip. */
+/** Turns the error for an unknown consumer into a 404. Checking the name first would cost every call a round trip. */
 async function refuse(call: Call, error: unknown): Promise<never> {
   if (hasCode(error, 'ERR_INVALID_ARGUMENT')) await consumerOf(call)
   throw error
@@ -46,7 +46,8 @@ export async function receiveEvents(call: Call): Promise<void> {
   const send = async (leases: Lease[]): Promise<void> => {
     exchange.session?.saw(Math.max(-1, ...leases.map(({ event }) => event.position)))
     if (!exchange.isAbandoned) await sendList(exchange, leases, textOf)
-    // Nobody has seen these events. Once a part is sent, the leases have to expire.
+    // The client received none of these events, so release them. Once part of the response is sent, the leases must expire
+    // instead.
     if (!exchange.hasBegun && leases.length > 0)
       await store.consumers.settle(name, { release: leases.map(({ lease }) => lease) })
   }

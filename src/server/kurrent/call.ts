@@ -1,4 +1,4 @@
-// What a call works with, and what a limited token may do.
+// The context of a call in KurrentDB's protocol, including which streams a limited token may use.
 import { Locks } from '../../base/loop/locks.js'
 import { warn } from '../../base/warnings.js'
 import type { Store } from '../../store.js'
@@ -12,7 +12,7 @@ export type StoreOf = (restriction: Restriction | undefined) => Store
 
 /** What the calls of one server share. */
 export class Server {
-  /** By stream, for writes that read its state first. */
+  /** One lock for each stream, held by writes that read its state first. */
   readonly locks = new Locks()
   readonly storeOf: StoreOf
   #shouldWarnOfAcl: boolean
@@ -27,7 +27,7 @@ export class Server {
     this.#shouldWarnOfAcl = false
     warn(
       'TETRALOG_ACL_IGNORED',
-      "A KurrentDB client has set a stream's $acl, which is stored but not enforced: use limited tokens.",
+      "A KurrentDB client set a stream's $acl, which is stored but not enforced: use limited tokens.",
     )
   }
 }
@@ -37,7 +37,10 @@ export class Call {
   readonly exchange: Exchange
   /** The store as the caller sees it. Every event that is sent or written goes through it. */
   readonly store: Store
-  /** Only for finding out what is hidden, because a token that is limited to a scope sees no metastreams. */
+  /**
+   * The unrestricted store. It is used only to find out which events are hidden, because a token that is limited to a scope
+   * sees no metastreams.
+   */
   readonly whole: Store
 
   constructor(server: Server, exchange: Exchange) {
@@ -47,12 +50,15 @@ export class Call {
     this.whole = server.storeOf(undefined)
   }
 
-  /** Whether the caller has all events of a stream. */
+  /** Whether the caller's token covers all events of a stream. */
   owns(name: string): boolean {
     return this.exchange.restriction?.owns(baseOf(name)) ?? true
   }
 
-  /** Returns the state of a stream, or of the one that a metastream is about. That of another tenant was never written. */
+  /**
+   * Returns the state of a stream, or of the stream that a metastream describes. Another tenant's stream appears never to have
+   * been written.
+   */
   async stateOf(name: string): Promise<StreamState> {
     const stream = baseOf(name)
     const isKnown = this.owns(name) || (await this.store.exists(stream))

@@ -1,4 +1,4 @@
-// What clients ask before their first call: the nodes, and the methods that are served.
+// The calls that clients make when they connect: gossip, which lists the nodes, and the list of supported methods.
 import { dateNow } from '../../base/platform.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { contextOf } from '../../store.js'
@@ -49,9 +49,9 @@ export function supportedMethods(call: Call, tables: readonly MethodTable[]): Pr
 }
 
 /**
- * Any node takes writes, so the one that answers calls itself the leader. A leader that all agree on would be named for long
- * after its death. Its address is the one at which the client has reached it. The other nodes are named only to a caller who
- * may read the whole store.
+ * Every node accepts writes, so the node that responds reports itself as the leader, at the address that the client used. A
+ * leader that all nodes agreed on would still be reported long after it failed. The other nodes are listed only for a caller
+ * who may read the whole store.
  */
 export async function gossip(call: Call): Promise<void> {
   const {

@@ -1,4 +1,5 @@
-// Errors as KurrentDB's clients recognise them: the Node.js clients by trailers, the Python client by the words of the message.
+// Errors in the form that KurrentDB's clients recognise. The Node.js clients look at the trailers, and the Python client at the
+// wording of the message, so take care when you reword one.
 import { TetralogError } from '../../base/errors.js'
 import { NotUtf8 } from '../grpc/protobuf.js'
 import { escaped, GrpcError, grpcErrorOf } from '../grpc/status.js'
@@ -59,7 +60,7 @@ export function inKurrentTerms(
 }
 
 export function kurrentErrorOf(error: unknown): GrpcError {
-  // Clients take INTERNAL for a broken node, and try again.
+  // Clients treat INTERNAL as a node failure, and would retry.
   if (error instanceof NotUtf8) return invalid(error.message)
   const usual = grpcErrorOf(error)
   if (!(error instanceof TetralogError)) return usual

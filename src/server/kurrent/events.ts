@@ -14,7 +14,7 @@ import type { ProposedEvent } from './messages/proposed-event.js'
 import { commitOf, END, type EventRecord, propertyOf, textOf, uuidOf } from './messages/shared.js'
 import { baseOf, isMetastream, LINK_TYPE, TOMBSTONE_TYPE } from './names.js'
 
-/** For bytes that a client calls JSON although they are not, which is the default of the Python client. */
+/** The content type for data that a client labels as JSON although it is not. The Python client uses that label by default. */
 const DECLARED_JSON = `${BYTES_TYPE}; declared=json`
 
 export const NS_PER_TICK = 100n
@@ -34,7 +34,7 @@ export function newEventOf(entity: string, proposed: ProposedEvent): NewEvent {
   const fact = propertyOf(proposed, 'type')
   const contentType = propertyOf(proposed, 'content-type')
   if (fact === undefined || contentType === undefined) {
-    throw new GrpcError('INVALID_ARGUMENT', "An event lacks 'type' or 'content-type': give both.", {
+    throw new GrpcError('INVALID_ARGUMENT', "An event lacks 'type' or 'content-type': set both.", {
       exception: 'missing-required-metadata-property',
       'required-metadata-properties': 'type,content-type',
     })
@@ -97,7 +97,7 @@ export function recordOf(event: RecordedEvent, hasStructuredIds: boolean): Event
   }
 }
 
-/** What a computed stream has in place of an event. */
+/** The record that a computed stream shows in place of an event, such as a link. */
 export interface Entry {
   readonly type: string
   readonly data: Uint8Array
@@ -108,7 +108,7 @@ export const linkTo = (revision: number, stream: string): Entry => ({
   data: Buffer.from(`${revision}@${stream}`),
 })
 
-/** Makes the record that a computed stream has at a revision, for the event that has caused it. */
+/** Builds the record that a computed stream shows at a revision. `cause` is the stored event that it is derived from. */
 export function computedRecordOf(
   cause: RecordedEvent,
   { type, data }: Entry,
@@ -119,7 +119,7 @@ export function computedRecordOf(
   const { id, position } = cause
   const commit = commitOf(position)
   return {
-    // Events of two streams may share an id, and acks name the link's.
+    // Acks name the link's id, so it must be unique even if events of two streams share an id.
     id: uuidOf(uuidFrom(`${id}@${position}`), hasStructuredIds),
     stream,
     revision,

@@ -1,4 +1,7 @@
-// KurrentDB's protocol. docs/moving.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
+// Serves KurrentDB's gRPC protocol, so that programs written for its clients can use a Tetralog store. KurrentDB has concepts
+// that the store lacks, such as stream metadata, soft deletes and link events. This folder builds them on the store's API.
+//
+// docs/moving.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
 import type { Method, MethodTable, Requests } from '../grpc/methods.js'
 import { Empty, message, string } from '../grpc/schema.js'
 import { GrpcError } from '../grpc/status.js'
@@ -18,13 +21,13 @@ import { MAX_APPEND_BYTES } from './write/collected.js'
 import { softDelete, tombstone } from './write/delete.js'
 import { appendRecords, appendSession } from './write/multi-append.js'
 
-/** For messages without events. */
+/** The size limit for requests that carry no events. */
 const REQUEST_BYTES = 256 * 1024
 const ACK_BYTES = 4 * 1024 * 1024
 
 const PROJECTIONS = 'event_store.client.projections.Projections'
 const INSTEAD_OF_PROJECTIONS =
-  "Tetralog runs no projections in the server. $ce-, $et- and $streams are always there; for others, use a subscription, or Tetralog's consumers and read models"
+  "Tetralog runs no projections in the server. $ce-, $et- and $streams are always there; for others, use a subscription, or Tetralog's consumers and projections"
 
 /** What to use instead of the services that are not served. */
 const INSTEAD = {
@@ -107,7 +110,10 @@ export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTab
   ]
 }
 
-/** Groups belong to the whole store. On a node, they may have been made through another one just now. */
+/**
+ * Guards a call on groups. They belong to the whole store, so limited tokens are refused. A node catches up first, because the
+ * group may just have been created through another node.
+ */
 function withGroups<R>(run: Run<R>): Run<R> {
   return async (call, request) => {
     if (call.exchange.restriction !== undefined)
@@ -133,7 +139,7 @@ async function readOrSubscribe(call: Call, bytes: Buffer): Promise<void> {
 const EnableRequest = message({ options: [1, message({ name: [1, string] })] })
 const ALWAYS_ON = ['$by_category', '$by_event_type', '$streams', '$stream_by_category']
 
-/** Programs enable the system projections at their start. */
+/** Many programs enable the system projections when they start. Their streams are always available here, so that succeeds. */
 function enableProjection(call: Call, request: Buffer): Promise<void> {
   if (ALWAYS_ON.includes(EnableRequest.decode(request).options?.name ?? ''))
     return call.answer(Empty, {})

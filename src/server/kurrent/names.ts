@@ -1,4 +1,4 @@
-// Names of streams and event types that have a meaning.
+// The stream names and event types that have a special meaning in KurrentDB, and the rules for stream names.
 import { stringifyJson } from '../../base/platform.js'
 import { invalid } from './errors.js'
 
@@ -9,7 +9,7 @@ export const LINK_TYPE = '$>'
 export const STREAM_REFERENCE_TYPE = '$@'
 export const METASTREAM_PREFIX = '$$'
 
-/** The name of its metastream has to fit into an entity. */
+/** Leaves room for the `$$` of the metastream within the 1,024 bytes of an entity name. */
 const MAX_NAME_BYTES = 1022
 
 export const metastreamOf = (stream: string): string => METASTREAM_PREFIX + stream
@@ -19,7 +19,7 @@ export const isMetastream = (name: string): boolean => name.startsWith(METASTREA
 export const baseOf = (name: string): string =>
   isMetastream(name) ? name.slice(METASTREAM_PREFIX.length) : name
 
-/** For messages, which have to identify also a long name. */
+/** Quotes a name for an error message, keeping enough of a long one to identify it. */
 export const quoted = (name: string): string =>
   stringifyJson(name.length > 200 ? `${name.slice(0, 200)}…` : name)
 

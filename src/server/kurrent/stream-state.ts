@@ -1,5 +1,5 @@
-// The state of a stream, which is the newest event of its metastream. It hides events from reads at once, and a scavenge deletes
-// them later. Nothing is cached, so all servers and nodes agree.
+// The state of a stream is the newest event of its metastream: metadata, a soft delete or a tombstone. It hides events from
+// reads at once, and a scavenge deletes them later. Nothing is cached, so all servers and nodes agree.
 import { dateNow } from '../../base/platform.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { storedBytes } from '../../log/read/event.js'

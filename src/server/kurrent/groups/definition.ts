@@ -6,11 +6,11 @@ import type { Store } from '../../../store.js'
 import type { ConsumerInfo } from '../../../types/index.js'
 import { escaped, GrpcError, type Status } from '../../grpc/status.js'
 import { invalid } from '../errors.js'
-import type { GivenSettings } from '../messages/groups.js'
+import type { RequestedSettings } from '../messages/groups.js'
 import type { FilterOptions } from '../messages/shared.js'
 import { ALL, streamName } from '../names.js'
 
-/** The first three have these numbers. */
+/** Requests may name the first three strategies by their index in this list. */
 const STRATEGIES = ['DispatchToSingle', 'RoundRobin', 'Pinned', 'PinnedByCorrelation'] as const
 const TICKS_PER_MS = 10_000
 /** The Python client collects acks for a fifth of a second. */
@@ -25,9 +25,9 @@ export interface GroupName {
   readonly group: string
 }
 
-/** Those of checkpoints and buffers are only kept and shown. */
+/** A group's settings. Those for checkpoints and buffers are stored and reported, but have no effect. */
 export interface Settings
-  extends Omit<GivenSettings, 'revision' | 'strategyNumber' | `${string}Ticks`> {
+  extends Omit<RequestedSettings, 'revision' | 'strategyNumber' | `${string}Ticks`> {
   readonly strategy: (typeof STRATEGIES)[number]
 }
 
@@ -36,13 +36,13 @@ export interface Definition extends GroupName {
   readonly id: string
   readonly settings: Settings
   readonly filter?: FilterOptions | undefined
-  /** The revision or commit position that was given last, or `END`. It is only shown. */
+  /** The start revision or commit position of the latest Create or Update, or `END`. It is only reported. */
   readonly start: number
-  /** Events below this revision are skipped, because a stream may not have reached it at the Create. */
+  /** Events below this revision are skipped, because the stream may not have reached it when the group was created. */
   readonly first: number
 }
 
-export interface Found {
+export interface StoredGroup {
   readonly definition: Definition
   readonly consumer: ConsumerInfo
 }
@@ -63,21 +63,21 @@ export function groupNameOf({
 export const consumerOf = ({ stream, group }: GroupName): string =>
   `${GROUP_PREFIX}${stream}::${group}`
 
-export function groupIn(consumer: ConsumerInfo | undefined): Found | undefined {
+export function groupIn(consumer: ConsumerInfo | undefined): StoredGroup | undefined {
   const definition = consumer?.pull?.metadata as Definition | null | undefined
   return definition?.settings && consumerOf(definition) === consumer?.name
     ? { definition, consumer }
     : undefined
 }
 
-export async function findGroup(store: Store, name: GroupName): Promise<Found> {
+export async function findGroup(store: Store, name: GroupName): Promise<StoredGroup> {
   const found = groupIn(await store.consumers.get(consumerOf(name)))
   // Either name may have '::' in it.
   if (found?.definition.stream !== name.stream) throw noSuchGroup(name)
   return found
 }
 
-export function settingsOf(name: GroupName, given: GivenSettings): Settings {
+export function settingsOf(name: GroupName, given: RequestedSettings): Settings {
   const {
     revision: _,
     strategyNumber = 0,

@@ -1,4 +1,5 @@
-// A group that has readers on this server. It receives as many events as they have room for, and deals them out.
+// Delivers the events of one group to its readers on this server. It leases as many events from the group's pull consumer as
+// the readers have room for, and distributes them by the group's strategy.
 import { crc32 } from 'node:zlib'
 import {
   clearInterval,
@@ -26,7 +27,7 @@ import { InFlight } from './in-flight.js'
 import { MAX_UNSENT_BYTES, type Reader } from './reader.js'
 import { LINGER_MS, Settlements, type Verdict } from './settlements.js'
 
-/** Until the size of the events is known. */
+/** How many events to lease at a time until their size is known. */
 const FIRST_RECEIVED = 10
 const MAX_RECEIVED = 1000
 const WAIT_MS = 60_000
@@ -39,7 +40,7 @@ export class GroupDispatcher {
   readonly #store: Store
   readonly #name: string
   readonly #view: View
-  /** The head when the first reader came. */
+  /** The head of the log when the first reader joined. */
   readonly #joinedAt: number
   readonly #inFlight: InFlight
   readonly #settlements: Settlements
@@ -47,11 +48,11 @@ export class GroupDispatcher {
   readonly #timers: readonly NodeJS.Timeout[]
   /** The reader that round robin tries first. */
   #next = 0
-  /** Whether a reader has got room since the last receive began. */
-  #hasNews = false
+  /** Whether a reader may have gained room since the last receive began. */
+  #wasWoken = false
   /** The positions that were settled since then, in order. */
   readonly #answered: number[] = []
-  #onNews: (() => void) | undefined
+  #onWake: (() => void) | undefined
 
   constructor(store: Store, definition: Definition, view: View, joinedAt: number) {
     this.#joinedAt = joinedAt
@@ -76,8 +77,8 @@ export class GroupDispatcher {
   }
 
   readonly wake = (): void => {
-    this.#hasNews = true
-    this.#onNews?.()
+    this.#wasWoken = true
+    this.#onWake?.()
   }
 
   join(reader: Reader): void {
@@ -85,7 +86,10 @@ export class GroupDispatcher {
     this.wake()
   }
 
-  /** Releases the reader's events. That is no attempt, because they may only have waited in its buffer. */
+  /**
+   * Removes a reader and releases its events. That does not count as an attempt, because they may only have waited in its
+   * buffer.
+   */
   leave(reader: Reader): Promise<void> {
     const index = this.readers.indexOf(reader)
     if (index >= 0) this.readers.splice(index, 1)
@@ -94,7 +98,10 @@ export class GroupDispatcher {
     return this.#settlements.flush()
   }
 
-  /** An answer counts only for the reader's own events, because the same id may mean another event elsewhere. */
+  /**
+   * Applies an ack or nack. It affects only this reader's events, because another reader may have a different event with the
+   * same id.
+   */
   answer(reader: Reader, id: string, verdict: Verdict, reason?: string): void {
     const sent = this.#inFlight.withId(id).find((one) => one.reader === reader)
     const late = reader.takeTimedOut(id)
@@ -105,7 +112,7 @@ export class GroupDispatcher {
     }
   }
 
-  /** Resolves when the consumer has all answers so far. */
+  /** Resolves when all acks and nacks so far have reached the consumer. */
   flush(): Promise<void> {
     return this.#settlements.flush()
   }
@@ -120,7 +127,7 @@ export class GroupDispatcher {
     this.wake()
   }
 
-  /** The cause may be that the group was deleted. */
+  /** Closes the dispatcher after an error. If the group was updated or deleted, the readers get that as the reason instead. */
   readonly #fail = (error: unknown): void => {
     if (this.isClosed) return
     this.#refuseIfChanged().then(
@@ -156,10 +163,10 @@ export class GroupDispatcher {
     let most = FIRST_RECEIVED
     while (!this.isClosed) {
       await this.#linger()
-      this.#hasNews = false
+      this.#wasWoken = false
       const room = this.#room
       const answered = this.#answered.splice(0)
-      // The consumer must know just the answers that have made this room, so that retries come before new events.
+      // Settle exactly the acks and nacks that freed this room first, so that retries are delivered before new events.
       if (room > 0) await this.#settlements.flush()
       let isStuck = room === 0
       if (room > 0) {
@@ -169,35 +176,35 @@ export class GroupDispatcher {
           waitMs: WAIT_MS,
           signal,
         })
-        const { skipped, blocked } = await this.#deal(inOrderOf(answered, leases))
-        if (leases.length > 0) most = affordable(leases)
+        const { skipped, blocked } = await this.#distribute(inOrderOf(answered, leases))
+        if (leases.length > 0) most = eventsPerRound(leases)
         extra = 2 * (skipped + blocked)
         isStuck = blocked > 0 && blocked === leases.length && (blocked < limit || limit >= most)
       }
-      if (isStuck && !this.#hasNews && !this.isClosed) {
+      if (isStuck && !this.#wasWoken && !this.isClosed) {
         await new Promise<void>((resolve) => {
-          this.#onNews = resolve
+          this.#onWake = resolve
         })
       }
     }
   }
 
-  /** Waits a moment for a reader's buffer to be half empty, because a round costs as much as many events. */
+  /** Waits briefly for a reader's buffer to be half empty, because each round has the overhead of many events. */
   async #linger(): Promise<void> {
     const isDue = (): boolean => this.readers.some(({ room, inFlight }) => room >= inFlight)
     if (this.#room === 0 || isDue()) return
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, LINGER_MS)
-      this.#onNews = () => {
+      this.#onWake = () => {
         if (!isDue()) return
         clearTimeout(timer)
         resolve()
       }
     })
-    this.#onNews = undefined
+    this.#onWake = undefined
   }
 
-  async #deal(leases: readonly Lease[]): Promise<{ skipped: number; blocked: number }> {
+  async #distribute(leases: readonly Lease[]): Promise<{ skipped: number; blocked: number }> {
     const {
       first,
       settings: { resolveLinks = false },
@@ -209,7 +216,7 @@ export class GroupDispatcher {
     try {
       const candidates = events.filter((event) => revisionIn(this.#view, event) >= first)
       const wanted = new Set(await this.#view.select(candidates, this.#stop, this.#joinedAt))
-      // A new group of the same name may want the others.
+      // Before skipping events, check that the group was not recreated with another filter that wants them.
       if (wanted.size < events.length) await this.#refuseIfChanged()
       const full = new Set<Reader>()
       let blocked = 0
@@ -243,7 +250,7 @@ export class GroupDispatcher {
     }
   }
 
-  /** Only a pinned event may get a reader without room. */
+  /** Chooses the reader for an event. Only the pinned strategies may return a reader that has no room. */
   #readerFor(event: RecordedEvent): Reader | undefined {
     const {
       readers,
@@ -267,8 +274,8 @@ export class GroupDispatcher {
   }
 }
 
-/** The number of events like these that a connection takes at once. More would be read only to be released. */
-function affordable(leases: readonly Lease[]): number {
+/** Estimates how many events of this size a connection can accept at once. Any more would be leased only to be released. */
+function eventsPerRound(leases: readonly Lease[]): number {
   const bytes = leases.reduce((sum, { event }) => sum + storedBytes(event).payload.length, 1)
   return Math.min(Math.ceil((MAX_UNSENT_BYTES * leases.length) / bytes), MAX_RECEIVED)
 }

@@ -1,4 +1,6 @@
-// The calls that change groups, and the one that reads them.
+// A group, which KurrentDB calls a persistent subscription, shares the events of a stream among several readers, and redelivers
+// those that they do not acknowledge. Each group is stored as a pull consumer. This file has the calls that create, update,
+// delete and read groups.
 import { randomUUID } from 'node:crypto'
 import { Locks } from '../../../base/loop/locks.js'
 import type { Store } from '../../../store.js'
@@ -31,7 +33,7 @@ import type { Verdict } from './settlements.js'
 
 const DEFAULT_BUFFER_SIZE = 10
 const MAX_BUFFER_SIZE = 10_000
-/** By the action of a nack: unknown, park, retry, skip and stop. */
+/** Indexed by the action of a nack: unknown, park, retry, skip and stop. */
 const VERDICTS: readonly Verdict[] = ['retry', 'park', 'retry', 'done', 'done']
 
 export class Groups {

@@ -1,10 +1,10 @@
-// The events of a group that readers have and have not answered.
+// Tracks the events that were sent to a group's readers and not yet acknowledged, and times them out.
 import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
 import type { Reader } from './reader.js'
 
-export interface Sent {
+export interface InFlightEvent {
   readonly position: number
-  /** What an answer names. Events of different streams may share it. */
+  /** The id that an ack or nack names. Events of different streams may share it. */
   readonly id: string
   readonly reader: Reader
   readonly at: number
@@ -12,13 +12,13 @@ export interface Sent {
 
 export class InFlight {
   readonly #timeoutMs: number
-  readonly #onTimeout: (sent: Sent) => void
+  readonly #onTimeout: (sent: InFlightEvent) => void
   /** The oldest comes first. */
-  readonly #byPosition = new Map<number, Sent>()
-  readonly #byId = new Map<string, Sent[]>()
+  readonly #byPosition = new Map<number, InFlightEvent>()
+  readonly #byId = new Map<string, InFlightEvent[]>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(timeoutMs: number, onTimeout: (sent: Sent) => void) {
+  constructor(timeoutMs: number, onTimeout: (sent: InFlightEvent) => void) {
     this.#timeoutMs = timeoutMs
     this.#onTimeout = onTimeout
   }
@@ -41,7 +41,7 @@ export class InFlight {
     sent.reader.inFlight--
   }
 
-  withId(id: string): readonly Sent[] {
+  withId(id: string): readonly InFlightEvent[] {
     return this.#byId.get(id) ?? []
   }
 
@@ -49,7 +49,7 @@ export class InFlight {
     return this.#byPosition.keys()
   }
 
-  of(reader: Reader): Sent[] {
+  of(reader: Reader): InFlightEvent[] {
     return [...this.#byPosition.values()].filter((sent) => sent.reader === reader)
   }
 

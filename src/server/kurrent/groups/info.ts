@@ -5,7 +5,7 @@ import { type GroupInfo, InfoRequest, InfoResponse, ListRequest } from '../messa
 import { END } from '../messages/shared.js'
 import { ALL, streamName } from '../names.js'
 import { revisionIn, viewOf } from '../read/views.js'
-import { type Found, findGroup, groupIn, groupNameOf, noSuchGroup } from './definition.js'
+import { findGroup, groupIn, groupNameOf, noSuchGroup, type StoredGroup } from './definition.js'
 import type { Groups } from './groups.js'
 
 export async function getInfo(call: Call, request: Buffer, groups: Groups): Promise<void> {
@@ -31,7 +31,7 @@ export async function list(call: Call, request: Buffer, groups: Groups): Promise
 async function infoOf(
   store: Store,
   groups: Groups,
-  { definition, consumer }: Found,
+  { definition, consumer }: StoredGroup,
 ): Promise<GroupInfo> {
   const { stream, group, settings, start } = definition
   const view = await viewOf(store, stream)

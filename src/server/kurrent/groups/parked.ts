@@ -1,4 +1,5 @@
-// The parked events of a group: their stream, and their replay. Revisions count the present list from 0, in the order of the log.
+// Reads and replays the parked (dead-lettered) events of a group. In their stream, revisions number the events that are parked
+// now from 0, in log order.
 import type { Store } from '../../../store.js'
 import type { Parked } from '../../../types/index.js'
 import { Empty } from '../../grpc/schema.js'
@@ -10,7 +11,7 @@ import { Responses } from '../read/responses.js'
 import { presentLink } from '../read/views.js'
 import { consumerOf, findGroup, type GroupName, groupNameOf } from './definition.js'
 
-/** Returns the group whose parked events a stream has. */
+/** Returns the group if `name` is the stream of its parked events. */
 export function parkedOf(name: string): GroupName | undefined {
   const [, stream, group] = /^\$persistentsubscription-(.+)::(.+)-parked$/s.exec(name) ?? []
   return stream === undefined || group === undefined ? undefined : { stream, group }

@@ -5,7 +5,7 @@ import { Outbox } from '../../grpc/outbox.js'
 import type { Call } from '../call.js'
 import { GroupResponse, type ReaderInfo } from '../messages/groups.js'
 
-/** A reader gets no more events while its connection has this much to take. */
+/** A reader gets no more events while its connection has this many unsent bytes. */
 export const MAX_UNSENT_BYTES = 1024 * 1024
 const KEPT_TIMED_OUT = 1000
 const KEPT_TIMES = 1000
@@ -13,12 +13,12 @@ const KEPT_TIMES = 1000
 export class Reader {
   readonly call: Call
   readonly hasStructuredIds: boolean
-  /** The number of events that it has not answered. */
+  /** The number of events that it has not acknowledged yet. */
   inFlight = 0
   readonly #capacity: number
   readonly #outbox: Outbox<GroupResponse>
   readonly #joinedAt = now()
-  /** A ring of the times that its newest answers took. */
+  /** A ring buffer of the times that its latest acks and nacks took. */
   readonly #times: number[] = []
   /** The positions of its newest events that have timed out, by id. */
   readonly #timedOut = new Map<string, number>()

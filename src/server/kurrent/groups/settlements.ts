@@ -1,11 +1,11 @@
-// Passes the answers of a group's readers to its consumer, many in one call.
+// Passes the acks and nacks of a group's readers to its pull consumer, in batches.
 import { Mutex } from '../../../base/loop/mutex.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
 import type { Consumers } from '../../../types/index.js'
 
 export type Verdict = 'done' | 'retry' | 'park' | 'release' | 'renew'
 
-/** The Node.js clients send each ack in a message of its own, so answers are collected for this long. */
+/** The Node.js clients send each ack in its own message, so acks are collected for this long. */
 export const LINGER_MS = 5
 const MAX_POSITIONS = 4096
 const MAX_REASON_LENGTH = 1000
@@ -15,7 +15,7 @@ export class Settlements {
   readonly #name: string
   readonly #onError: (error: unknown) => void
   readonly #order = new Mutex()
-  /** The call that has not been made yet. It has one reason for all its failures. */
+  /** The batch that is being collected. All failures in a batch share one reason. */
   #next: Batch | undefined
   #timer: NodeJS.Timeout | undefined
   #last: Promise<void> = Promise.resolve()

@@ -23,7 +23,7 @@ const MAX_IDS = 65_536
 
 const withOptions = <T>(options: Type<T>) => message({ options: [1, options] })
 
-const GivenSettings = message({
+const RequestedSettings = message({
   resolveLinks: [1, bool],
   revision: [2, uint],
   extraStatistics: [3, bool],
@@ -41,14 +41,14 @@ const GivenSettings = message({
   checkpointAfterMs: [15, int],
   strategy: [16, string],
 })
-export type GivenSettings = ValueOf<typeof GivenSettings>
+export type RequestedSettings = ValueOf<typeof RequestedSettings>
 
 /** Also that of Update. The Node.js clients send `oldStream`, with the start in the settings. */
 export const CreateRequest = withOptions(
   message({
     oldStream: [1, StreamName],
     group: [2, string],
-    settings: [3, GivenSettings],
+    settings: [3, RequestedSettings],
     stream: [4, InStream],
     all: [5, InAll],
   }),

@@ -19,7 +19,7 @@ export const ProposedFields = message({
 })
 export type ProposedEvent = ValueOf<typeof ProposedFields>
 
-/** Reads the same fields without the loops over tables, because appends consist of these messages. */
+/** A hand-written decoder for the same fields. It is faster than the table, and appends consist mostly of these messages. */
 export const ProposedEvent: Type<ProposedEvent> = {
   read: (reader, left) => readEvent(reader.message(), left),
   write: ProposedFields.write,

@@ -58,7 +58,7 @@ const NewRecord = message({
 })
 export type NewRecord = ValueOf<typeof NewRecord>
 
-/** A check; with `actual`, one that has failed. */
+/** A consistency check. In an error, `actual` is set too. */
 export const StreamCheck = message({ stream: [1, string], expected: [2, sint], actual: [3, sint] })
 
 export const SessionRequest = message({

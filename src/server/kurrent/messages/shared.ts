@@ -88,7 +88,7 @@ export type Status = ValueOf<typeof Status>
 export const Property = entryOf(string)
 export const MAX_PROPERTIES = 64
 
-/** Of several with the name, the last counts. */
+/** Returns the value of a property. If the name occurs more than once, the last value wins. */
 export function propertyOf(
   { properties = [] }: Pick<EventRecord, 'properties'>,
   name: string,
@@ -122,7 +122,7 @@ const ResolvedFields = message({
 })
 export type ResolvedEvent = ValueOf<typeof ResolvedFields>
 
-/** Writes the same fields without the loops over tables, because reads consist of these messages. */
+/** A hand-written encoder for the same fields. It is faster than the table, and reads consist mostly of these messages. */
 export const ResolvedEvent: Type<ResolvedEvent> = {
   read: ResolvedFields.read,
   write(writer, field, { event, link, commit, retryCount }) {

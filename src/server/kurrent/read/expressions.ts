@@ -1,10 +1,11 @@
-// Clients' regular expressions. RegExp can take exponential time, so they run in RE2, which is loaded for the first one.
+// Runs the regular expressions in clients' filters. RegExp can take exponential time, so they run in RE2, which is loaded on
+// first use.
 import type { RE2JS } from 're2js'
 import { invalid } from '../errors.js'
 import { quoted } from '../names.js'
 
 const MAX_LENGTH = 8192
-/** In instructions. The time for a name is at most its length times this. */
+/** The largest compiled expression, in instructions. Matching a name takes at most its length times this many steps. */
 const MAX_SIZE = 5000
 /** Unicode classes and ranges, each of which may take milliseconds to compile. */
 const MAX_WIDE_CLASSES = 16
@@ -19,21 +20,21 @@ const TOKEN =
 
 export type NameTest = (name: string) => boolean
 
-/** By source. The one that was used last is at the end. */
+/** Keyed by the source of the expression, with the most recently used one last. */
 const cache = new Map<string, NameTest>()
 let engine: typeof RE2JS | undefined
 
-/** Returns whether an expression is found in a name. Keep it only for a moment. */
+/** Returns a function that tests names against an expression. Do not keep it, or the cache could not free its automaton. */
 export async function testOf(source: string): Promise<NameTest> {
   engine ??= (await import('re2js')).RE2JS
-  const test = cache.get(source) ?? remembering(compile(engine, source))
+  const test = cache.get(source) ?? memoized(compile(engine, source))
   cache.delete(source)
   cache.set(source, test)
   if (cache.size > MAX_CACHED) cache.delete(cache.keys().next().value as string)
   return test
 }
 
-function remembering(test: NameTest): NameTest {
+function memoized(test: NameTest): NameTest {
   const verdicts = new Map<string, boolean>()
   return (name) => {
     let verdict = verdicts.get(name)

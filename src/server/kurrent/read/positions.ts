@@ -4,7 +4,10 @@ import { invalid } from '../errors.js'
 import { commitOf } from '../messages/shared.js'
 import type { View } from './views.js'
 
-/** Such a position is a checkpoint of another store. Waiting for it would lose events in silence. */
+/**
+ * Refuses a position beyond the log. It is probably a checkpoint from another store, and waiting for it would silently skip
+ * events.
+ */
 export function refuseAhead(commit: number, head: number): void {
   // Programs may add 1 to the last position that they have seen.
   if (commit <= commitOf(head) + 1) return
@@ -13,7 +16,10 @@ export function refuseAhead(commit: number, head: number): void {
   )
 }
 
-/** Returns a position before which a view has nothing from a revision on. `head` was read before. */
+/**
+ * Returns a position from which a read sees every event of a view from `revision` on. `head` must have been read before this
+ * call.
+ */
 export async function positionFrom(
   store: Store,
   view: View,

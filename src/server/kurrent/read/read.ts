@@ -1,4 +1,5 @@
-// Reads with an end. They begin at the given revision or position; only $all backwards begins below it.
+// Serves finite reads. A read includes the requested revision or position, except that a backwards read of $all begins just
+// below it.
 import type { Reading, RecordedEvent } from '../../../types/index.js'
 import type { Call } from '../call.js'
 import { END } from '../messages/shared.js'
@@ -16,7 +17,7 @@ interface Range {
 /** The number of events that KurrentDB reads at a time. */
 const KURRENT_PAGE = 32
 
-const placeIn = ({ kind }: View, event: RecordedEvent): number =>
+const offsetIn = ({ kind }: View, event: RecordedEvent): number =>
   kind === 'stream' ? event.version : event.position
 
 export async function read(call: Call, request: Request): Promise<void> {
@@ -29,9 +30,9 @@ export async function read(call: Call, request: Request): Promise<void> {
   const firstRevision = firstRevisionOf(request)
   if (firstRevision !== undefined) responses.put({ firstRevision })
   const range = rangeOf(request)
-  const pass = (place: number): void => {
-    if (backwards) range.last = place - 1
-    else range.first = place + 1
+  const pass = (offset: number): void => {
+    if (backwards) range.last = offset - 1
+    else range.first = offset + 1
   }
   const reading = (limit: number): Reading<RecordedEvent> => {
     const window = { from: backwards ? range.last : range.first, backwards, limit }
@@ -42,37 +43,37 @@ export async function read(call: Call, request: Request): Promise<void> {
   let left = count
   const isDone = (): boolean => left === 0 || range.first > range.last || exchange.isOver
 
-  /** Returns whether the limit has ended it. */
+  /** Returns true if the read stopped at `limit`, so that there may be more events. */
   const sendUpTo = async (limit: number): Promise<boolean> => {
     let seen = 0
     for await (const events of reading(limit).batches()) {
       const selected = await view.select(events, exchange)
       responses.reserve(selected.length)
       for (const event of selected) {
-        const place = placeIn(view, event)
-        if (left === 0 || place < range.first || place > range.last) return false
+        const offset = offsetIn(view, event)
+        if (left === 0 || offset < range.first || offset > range.last) return false
         const shown = present(call, view, event, request)
         responses.putEvent(shown instanceof Promise ? await shown : shown)
-        pass(place)
+        pass(offset)
         left--
         if (responses.isFull && !(await responses.flush())) return false
       }
-      pass(placeIn(view, events.at(-1) as RecordedEvent))
+      pass(offsetIn(view, events.at(-1) as RecordedEvent))
       seen += events.length
       if (isDone() || !(await responses.flush())) return false
     }
     return seen === limit
   }
   await responses.run(async () => {
-    // The limit keeps a small page cheap. Only if the view has left events out does the read go on.
+    // The limit keeps a small page cheap. The read continues only if the view filtered some events out.
     if (!isDone() && (await sendUpTo(Math.min(left, range.last - range.first + 1))))
       await sendUpTo(END)
   })
   const isMissing = left === count && !(await exists(call, request))
   if (isMissing) responses.put({ notFound: { stream: view.name } })
   if (control?.compatibility && view.kind !== 'all' && !exchange.isOver) {
-    // Java's client takes its next expected revision from this message, and .NET's waits for any message. That of a deleted
-    // stream tells an import where the stream goes on.
+    // The Java client takes its next expected revision from this message, and the .NET client waits for any message. For a
+    // deleted stream, it also shows an import where the revisions continue.
     const lastRevision = request.lastRevision ?? (isMissing ? -1 : await lastShown(call, request))
     if (lastRevision >= 0) responses.put({ lastRevision })
   }

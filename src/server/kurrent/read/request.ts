@@ -1,4 +1,4 @@
-// What a read or subscription asks for.
+// Resolves the options of a read or subscription into a view, a starting point and the range of visible revisions.
 import { stopping } from '../../grpc/status.js'
 import type { Call } from '../call.js'
 import { invalid, streamDeleted } from '../errors.js'
@@ -45,7 +45,7 @@ export async function requestOf(call: Call, options: ReadOptions): Promise<Reque
   const { metaVersion } = state
   const isMeta = isMetastream(view.name)
   exchange.session?.refuseIfStale((isMeta ? metaVersion : state.last) < seen)
-  // The state of this moment holds for the whole call, so a subscriber gets every later event.
+  // The stream's current state applies to the whole call, so later metadata hides nothing from a connected subscriber.
   const select = (events: Events): Events =>
     events.filter((event) => (isMeta ? event.version >= metaVersion : state.shows(event)))
   const ofMeta =

@@ -44,7 +44,7 @@ export class Responses {
     this.#writer.endMessage(start)
   }
 
-  /** Makes room for a number of events, so that the buffer need not grow step by step. */
+  /** Reserves buffer space for a number of events, so that the buffer need not grow step by step. */
   reserve(events: number): void {
     this.#writer.reserve(Math.min(events * EVENT_BYTES, PIECE_BYTES))
   }
@@ -53,7 +53,7 @@ export class Responses {
     return this.#writer.length >= PIECE_BYTES * 0.75
   }
 
-  /** Resolves with whether to go on. */
+  /** Sends the buffered responses. Resolves with false if the caller has stalled or the call is over. */
   async flush(): Promise<boolean> {
     const exchange = this.#exchange
     const { length } = this.#writer

@@ -1,4 +1,4 @@
-// Catch-up subscriptions. They begin behind the given revision or position, and never end with OK.
+// Catch-up subscriptions. They begin after the requested revision or position, and never end with the status OK.
 import { randomUUID } from 'node:crypto'
 import { closed } from '../../../base/errors.js'
 import { dateNow } from '../../../base/platform.js'
@@ -38,7 +38,7 @@ class Feed {
   readonly #responses: Responses
   /** The number of positions between two checkpoints. Only filters have them. */
   readonly #interval: number | undefined
-  /** The last position that was sent or passed, and that of the last checkpoint. */
+  /** The last position that was sent or skipped, and the position of the last checkpoint. */
   #position: number
   #checkpointed: number
   /** The last revision that the subscriber has. */
@@ -91,7 +91,7 @@ class Feed {
     throw closed()
   }
 
-  /** Resolves with whether to go on. */
+  /** Resolves with false if the subscriber has stalled or the call is over. */
   async #send(events: Events): Promise<boolean> {
     const { view } = this.#request
     const selected = await view.select(events, this.#call.exchange, this.#request.head)

@@ -1,5 +1,6 @@
-// What a name denotes: a stream, $all with its filter, or links that are computed from a query. Reads, subscriptions and
-// groups all go through a view.
+// A name in KurrentDB's protocol can mean a stored stream, $all with an optional filter, or a stream of links such as
+// `$ce-order`, which Tetralog computes from a query. A view gives all three one interface: a filter for the engine, and a
+// further selection in JavaScript. Reads, subscriptions and groups all go through a view.
 import { answering } from '../../../base/loop/turn-budget.js'
 import { now, pause } from '../../../base/platform.js'
 import { storedBytes } from '../../../log/read/event.js'
@@ -30,7 +31,7 @@ import { type NameTest, testOf } from './expressions.js'
 
 export type Events = readonly RecordedEvent[]
 
-/** Its signal is made on demand, so it is passed whole. */
+/** The owner of an abort signal. The owner is passed instead of the signal, because it creates that lazily. */
 interface Cancellable {
   readonly signal: AbortSignal
 }
@@ -41,9 +42,12 @@ export interface View {
   readonly kind: 'stream' | 'links' | 'all'
   /** Matches at least the view's events. */
   readonly filter: Filter
-  /** Keeps those that it has. Metadata hides none after `joinedAt`, so a connected subscriber gets every new event. */
+  /**
+   * Keeps the events that belong to the view. Metadata hides none after `joinedAt`, so a connected subscriber gets every new
+   * event.
+   */
   select(events: Events, reader: Cancellable, joinedAt?: number): Events | Promise<Events>
-  /** What a computed stream has for an event, unless that is a link to the event itself. */
+  /** Returns the record that a computed stream shows for an event. Undefined means a link to the event itself. */
   entryOf?(event: RecordedEvent): Entry | undefined
 }
 
@@ -53,7 +57,10 @@ export interface Format {
   readonly hasStructuredIds: boolean
 }
 
-/** After a name that took this long, a filter rests, so that it leaves most of the thread to other calls. */
+/**
+ * If matching one name takes this long, the filter pauses for `REST_FACTOR` times as long, to leave most of the thread to other
+ * calls.
+ */
 const SLOW_NAME_MS = 20
 const REST_FACTOR = 4
 const MAX_LINK_BYTES = 1100
@@ -124,10 +131,10 @@ async function filtered(whole: Store, options: FilterOptions | undefined): Promi
   if (index !== undefined) {
     const query = queryOf(whole, streamName(index.replace('idx-', '')))
     if (query !== undefined && prefixes.length === 1) return query
-    throw invalid('The indexes are $idx-ce-CATEGORY and $idx-et-TYPE: give one as the only prefix.')
+    throw invalid('The indexes are $idx-ce-CATEGORY and $idx-et-TYPE: pass one as the only prefix.')
   }
   const test: NameTest = (name) => prefixes.some((prefix) => name.startsWith(prefix))
-  // The metastreams have the tombstones.
+  // Include the metastreams, because the tombstones are stored there.
   const entity = [...prefixes, ...prefixes.map(metastreamOf)].map((prefix) => ({ prefix }))
   return {
     filter: isByStream ? { entity } : {},
@@ -207,7 +214,7 @@ function targetIn({ data = NO_BYTES }: Pick<EventRecord, 'data'>): Target | unde
 export const linkIn = (event: RecordedEvent): Target | undefined =>
   event.fact === LINK_TYPE ? targetIn({ data: storedBytes(event).payload }) : undefined
 
-/** A target that the caller may not read is like one that is gone. */
+/** Reads the target of a link. A target that the caller may not read is treated as deleted. */
 async function readTarget(
   { store, whole }: Call,
   { stream, revision: from }: Target,

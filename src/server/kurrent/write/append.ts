@@ -6,7 +6,7 @@ import { newEventOf } from '../events.js'
 import { positionOf } from '../messages/shared.js'
 import { AppendRequest, AppendResponse } from '../messages/streams.js'
 import { checkOf, currentOf, isAboutDeletion } from './checks.js'
-import { Collected } from './collected.js'
+import { EventCollector } from './collected.js'
 import { commit } from './commit.js'
 
 const OUT_OF_ORDER = 'An append is one message with options, and then one for each event.'
@@ -16,14 +16,14 @@ export async function append(call: Call, requests: Requests): Promise<void> {
   const options = first.done ? undefined : AppendRequest.decode(first.value).options
   if (options === undefined) throw invalid(OUT_OF_ORDER)
   const check = checkOf(options, 'append')
-  const collected = new Collected()
+  const collector = new EventCollector()
   for await (const request of requests) {
     const { event } = AppendRequest.decode(request)
     if (event === undefined) throw invalid(OUT_OF_ORDER)
-    collected.add([newEventOf(check.stream, event)], request.length)
-    call.exchange.hold(collected.heldBytes)
+    collector.add([newEventOf(check.stream, event)], request.length)
+    call.exchange.hold(collector.heldBytes)
   }
-  const outcome = await commit(call, { events: collected.events, checks: [check] })
+  const outcome = await commit(call, { events: collector.events, checks: [check] })
   if ('violations' in outcome) {
     const [violation] = outcome.violations
     if (isAboutDeletion(violation)) throw streamDeleted(check.stream)

@@ -1,5 +1,6 @@
-// The call BatchAppend, which carries all appends of a client. Clients have no timer, so each append is answered exactly once,
-// or the call ends with an error. What concerns one append goes into its answer, because a status fails all of them.
+// The BatchAppend call, which carries all appends of one client. Clients have no timeout of their own, so each append gets
+// exactly one response, or the whole call ends with an error. An error that concerns one append goes into its response, because
+// a gRPC status would fail all of them.
 import { dateNow } from '../../../base/platform.js'
 import { isUuid } from '../../../log/codec/uuid.js'
 import { PIECE_BYTES } from '../../grpc/limits.js'
@@ -21,8 +22,14 @@ import {
   type WriteOptions,
   WrongExpectedVersion,
 } from '../messages/streams.js'
-import { checkOf, conflictMessage, currentOf, isAboutDeletion, type Observed } from './checks.js'
-import { Collected } from './collected.js'
+import {
+  checkOf,
+  conflictMessage,
+  currentOf,
+  isAboutDeletion,
+  type ObservedCheck,
+} from './checks.js'
+import { EventCollector } from './collected.js'
 import { commit } from './commit.js'
 
 /** Beyond these, no further request is read until appends are answered. */
@@ -36,15 +43,15 @@ const MAX_ECHOED_NAME = 1024
 interface Append {
   readonly options: WriteOptions
   readonly deadline: number | undefined
-  /** After an error, further parts are dropped. It is sent when the last one has come. */
-  content: Collected | GrpcError
+  /** After an error, further parts are dropped, and the error is sent once the last part has arrived. */
+  content: EventCollector | GrpcError
   heldBytes: number
 }
 
 /** One message of an append, with the reason if its options or events cannot be read. */
 type Part = BatchRequest & { readonly error?: unknown }
 
-/** Throws only if there is no append to answer. */
+/** Decodes a request. Throws only if not even its correlation id can be read, so that no response could name the append. */
 function partOf(request: Buffer): Part {
   try {
     return BatchRequest.decode(request)
@@ -85,7 +92,7 @@ class Batches {
       while (!this.#isIdle) await this.#progress()
     }
     if (this.#arriving.size > 0)
-      throw invalid('The call has ended before the last part of an append: set is_final.')
+      throw invalid('The call ended before the last part of an append: set is_final.')
     await exchange.answer(NO_BYTES)
   }
 
@@ -116,14 +123,14 @@ class Batches {
     const append = this.#arriving.get(id) ?? {
       options,
       deadline: options.timeout === undefined ? options.deadline : dateNow() + options.timeout,
-      content: new Collected(),
+      content: new EventCollector(),
       heldBytes: 0,
     }
     const {
       content,
       options: { stream = '' },
     } = append
-    if (content instanceof Collected) {
+    if (content instanceof EventCollector) {
       try {
         if (error !== undefined) throw error
         content.add(
@@ -163,7 +170,7 @@ class Batches {
   }
 
   async #commit({ options, content, deadline }: Append): Promise<BatchResponse> {
-    if (!(content instanceof Collected)) throw content
+    if (!(content instanceof EventCollector)) throw content
     const check = checkOf(options, 'append')
     const outcome = await commit(this.#call, { events: content.events, checks: [check], deadline })
     if ('violations' in outcome) return { error: conflictOf(outcome.violations[0], options) }
@@ -181,7 +188,7 @@ function statusOf(status: StatusName, message: string, detail: string, value = N
   return { code: STATUS[status], message, detail: { typeUrl, value } }
 }
 
-function conflictOf(violation: Observed, options: WriteOptions): Status {
+function conflictOf(violation: ObservedCheck, options: WriteOptions): Status {
   const { stream, actual } = violation
   if (isAboutDeletion(violation)) {
     const { message } = streamDeleted(stream)

@@ -1,4 +1,4 @@
-// What a write expects of a stream, and whether that holds.
+// The expected revision or state that a write specifies for a stream, and KurrentDB's rules for whether it is met.
 import { invalid } from '../errors.js'
 import { END } from '../messages/shared.js'
 import type { WriteOptions } from '../messages/streams.js'
@@ -17,8 +17,8 @@ export interface Check {
   readonly purpose: 'append' | 'delete' | 'tombstone' | 'check'
 }
 
-/** A check, with what was found. */
-export interface Observed extends Check {
+/** A check together with the state in which its stream was found. */
+export interface ObservedCheck extends Check {
   readonly index: number
   readonly state: StreamState
   /** The last revision, or -1. */
@@ -33,7 +33,7 @@ export function checkOf(
   const expected = revision ?? (none && 'none') ?? (exists && 'exists') ?? (any && 'any')
   if (expected === undefined)
     throw invalid(
-      'The expected revision is missing: give a number, any, no_stream or stream_exists.',
+      'The expected revision is missing: pass a number, any, no_stream or stream_exists.',
     )
   return { stream: streamName(stream), expected, purpose }
 }
@@ -48,7 +48,7 @@ export function expectedOf(code: number): Expected {
   return found[0] as Expected
 }
 
-export function observe(check: Check, index: number, state: StreamState): Observed {
+export function observe(check: Check, index: number, state: StreamState): ObservedCheck {
   const isMeta = isMetastream(check.stream)
   return {
     ...check,
@@ -59,7 +59,7 @@ export function observe(check: Check, index: number, state: StreamState): Observ
   }
 }
 
-export function isMet({ expected, purpose, state, actual, isSoftDeleted }: Observed): boolean {
+export function isMet({ expected, purpose, state, actual, isSoftDeleted }: ObservedCheck): boolean {
   if (state.isTombstoned)
     return (
       purpose === 'check' &&
@@ -82,11 +82,11 @@ export function isMet({ expected, purpose, state, actual, isSoftDeleted }: Obser
 }
 
 /** Whether clients see a failed check as a deleted stream, not as a wrong version. */
-export const isAboutDeletion = ({ state, expected, isSoftDeleted }: Observed): boolean =>
+export const isAboutDeletion = ({ state, expected, isSoftDeleted }: ObservedCheck): boolean =>
   state.isTombstoned || (isSoftDeleted && expected === 'exists')
 
-/** The Python client parses it. */
-export const conflictMessage = ({ stream, expected, actual }: Observed): string =>
+/** The Python client parses this message, so its wording must not change. */
+export const conflictMessage = ({ stream, expected, actual }: ObservedCheck): string =>
   `The write has failed with WrongExpectedVersion. Stream: ${stream}, Expected version: ${codeOf(expected)}, Actual version: ${actual}`
 
 /** The fields with which responses report the revision of a stream. */

@@ -8,7 +8,7 @@ export const MAX_APPEND_BYTES = 64 * 1024 * 1024
 /** The memory of a decoded event, beside its bytes. */
 const EVENT_OVERHEAD = 256
 
-export class Collected {
+export class EventCollector {
   readonly events: NewEvent[] = []
   #bytes = 0
 

@@ -1,4 +1,6 @@
-// The one way in which all calls write: checks KurrentDB's expectations against the state of the streams, and appends.
+// Every write in KurrentDB's protocol goes through `commit()`. KurrentDB's expectations depend on soft deletes and tombstones,
+// which the store knows nothing about. So `commit()` checks them against the state of each stream, and appends on condition
+// that this state has not changed. A stream without metadata takes a fast path that needs no read.
 import { randomUUID } from 'node:crypto'
 import { hasCode } from '../../../base/errors.js'
 import { dateNow } from '../../../base/platform.js'
@@ -14,13 +16,13 @@ import { END } from '../messages/shared.js'
 import { MAX_METADATA_BYTES, objectIn, withTruncation } from '../metadata.js'
 import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf, quoted } from '../names.js'
 import { StreamState } from '../stream-state.js'
-import { type Check, isMet, type Observed, observe } from './checks.js'
+import { type Check, isMet, type ObservedCheck, observe } from './checks.js'
 
-/** Attempts while other servers keep changing the streams. */
+/** How often a write is attempted while other servers keep changing its streams. */
 const MAX_ATTEMPTS = 100
 
 export interface Write {
-  /** They have ids, and their payloads are bytes. */
+  /** Every event has an id, and bytes as its payload. */
   readonly events: readonly NewEvent[]
   /** One for each stream, written or not. */
   readonly checks: readonly Check[]
@@ -28,21 +30,23 @@ export interface Write {
   readonly deadline?: number | undefined
 }
 
-export interface Committed {
+export interface CommitResult {
   /** The store's position of the last event. */
   readonly position: number
   /** The last revision of each stream that was appended to. */
   readonly revisions: ReadonlyMap<string, number>
 }
 
-export type Outcome = Committed | { readonly violations: readonly [Observed, ...Observed[]] }
+export type Outcome =
+  | CommitResult
+  | { readonly violations: readonly [ObservedCheck, ...ObservedCheck[]] }
 
 type Expectations = (readonly [entity: string, ExpectedVersion])[]
 
 export async function commit(call: Call, write: Write): Promise<Outcome> {
   const { events, checks } = write
   refuseForbidden(call, write)
-  // Streams without metadata need no read. The others try this too, so that their appends reach the lock in order.
+  // The fast path, for streams without metadata. Appends to other streams try it too, so that they reach the lock in order.
   if (events.length > 0 && checks.every(isPlain)) {
     const expectations = checks.flatMap(
       ({ stream, expected }): Expectations => [
@@ -96,14 +100,14 @@ function refuseForbidden(call: Call, { events, checks }: Write): void {
   }
 }
 
-/** Returns undefined if a stream has changed in between. */
+/** Reads the streams' states, checks the expectations, and appends. Returns undefined if a stream changed in between. */
 async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefined> {
   const { store, whole, exchange } = call
   const { events, checks } = write
   await exchange.session?.beforeRead()
   exchange.session?.refuseIfStale(true)
   const states = new Map<string, StreamState>()
-  const observed: Observed[] = []
+  const observed: ObservedCheck[] = []
   for (const [index, check] of checks.entries()) {
     const stream = baseOf(check.stream)
     const state = states.get(stream) ?? (await StreamState.of(whole, stream))
@@ -121,7 +125,8 @@ async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefi
   if (refusal && (appended.length === 0 || appended.some(({ state }) => state.isTombstoned)))
     return refusal
 
-  // A refused append may be a retry. The store checks ids first, so an expectation that nothing meets finds that out.
+  // A refused append may be a retry. The store checks ids before versions, so an impossible expectation detects that without
+  // writing.
   const extra = refusal ? [] : revivals(events, appended)
   let result = refusal ? undefined : await tryAppend(call, write, unchanged(observed), extra)
   if (result === 'moved') return undefined
@@ -137,11 +142,11 @@ async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefi
   throw invalid('An event has the id of an earlier one in its stream: give each event its own.')
 }
 
-const refusalOf = ([first, ...rest]: readonly Observed[]): Outcome | undefined =>
+const refusalOf = ([first, ...rest]: readonly ObservedCheck[]): Outcome | undefined =>
   first && { violations: [first, ...rest] }
 
-/** Expects all that the verdict depends on. */
-function unchanged(observed: readonly Observed[]): Expectations {
+/** Returns the expected versions that make the append fail if anything that the checks depended on has changed. */
+function unchanged(observed: readonly ObservedCheck[]): Expectations {
   return observed.flatMap(({ stream, expected, state }): Expectations => {
     const base = baseOf(stream)
     const meta = [metastreamOf(base), state.metaVersion] as const
@@ -152,7 +157,7 @@ function unchanged(observed: readonly Observed[]): Expectations {
 }
 
 /** Returns the metadata that ends the soft deletion of streams, and keeps their old events hidden. */
-function revivals(events: readonly NewEvent[], appended: readonly Observed[]): NewEvent[] {
+function revivals(events: readonly NewEvent[], appended: readonly ObservedCheck[]): NewEvent[] {
   const deleted = new Map(
     appended
       .filter(({ state }) => state.hasDeletionMark)
@@ -196,12 +201,12 @@ function countsOf(events: readonly NewEvent[]): Map<string, number> {
   return counts
 }
 
-/** Leaves out the `extra` events at the end of the append. */
+/** Converts a receipt, leaving out the `extra` events at the end of the append. */
 function committed(
   events: readonly NewEvent[],
   { position, version, versions }: Receipt,
   extra: readonly NewEvent[] = [],
-): Committed {
+): CommitResult {
   const extras = countsOf(extra)
   const revisions = new Map<string, number>()
   for (const [stream, count] of countsOf(events)) {
@@ -219,7 +224,7 @@ async function isRetry(
   { store }: Call,
   events: readonly NewEvent[],
   duplicate: Receipt,
-  appended: readonly Observed[],
+  appended: readonly ObservedCheck[],
 ): Promise<boolean> {
   const { revisions } = committed(events, duplicate)
   const counts = countsOf(events)

@@ -25,11 +25,11 @@ import {
   codeOf,
   conflictMessage,
   expectedOf,
-  type Observed,
+  type ObservedCheck,
   STATE_CODES,
 } from './checks.js'
-import { Collected } from './collected.js'
-import { type Committed, commit } from './commit.js'
+import { EventCollector } from './collected.js'
+import { type CommitResult, commit } from './commit.js'
 
 /** By their numbers, from 1. */
 const FORMATS = ['Json', 'Protobuf', 'Avro', 'Bytes']
@@ -39,17 +39,17 @@ const VIOLATION_OVERHEAD = 16
 
 export async function appendSession(call: Call, requests: Requests): Promise<void> {
   const checks = new Map<string, Check>()
-  const collected = new Collected()
-  const { events } = collected
+  const collector = new EventCollector()
+  const { events } = collector
   try {
     for await (const request of requests) {
       const { stream = '', records, expected = STATE_CODES.any } = SessionRequest.decode(request)
       addCheck(checks, stream, expected, 'append')
-      collected.add(
+      collector.add(
         atLeastOne(records).map((record) => newEventOf(stream, record)),
         request.length,
       )
-      call.exchange.hold(collected.heldBytes)
+      call.exchange.hold(collector.heldBytes)
     }
     const outcome = await commit(call, { events: atLeastOne(events), checks: [...checks.values()] })
     if ('violations' in outcome) throw conflict(outcome.violations[0])
@@ -76,7 +76,7 @@ export async function appendRecords(call: Call, request: Buffer): Promise<void> 
 }
 
 function atLeastOne<T>(records: T[] = []): T[] {
-  if (records.length === 0) throw invalid('records is empty: give at least one.')
+  if (records.length === 0) throw invalid('records is empty: send at least one.')
   return records
 }
 
@@ -113,7 +113,7 @@ function newEventOf(
   }
 }
 
-function answer(call: Call, { position, revisions }: Committed): Promise<void> {
+function answer(call: Call, { position, revisions }: CommitResult): Promise<void> {
   const streams = [...revisions].map(([stream, revision]) => ({ stream, revision }))
   return call.answer(RecordsResponse, { streams, position: commitOf(position) })
 }
@@ -126,7 +126,7 @@ function detailed(status: StatusName, text: string, name: string, value: Buffer)
   return new GrpcError(status, message, { 'grpc-status-details-bin': bytes.toString('base64') })
 }
 
-function conflict(violation: Observed): GrpcError {
+function conflict(violation: ObservedCheck): GrpcError {
   const { stream, expected, actual, state } = violation
   if (state.isTombstoned) {
     const { status, message } = streamDeleted(stream)
@@ -141,7 +141,7 @@ function conflict(violation: Observed): GrpcError {
   )
 }
 
-function violated(all: readonly Observed[]): GrpcError {
+function violated(all: readonly ObservedCheck[]): GrpcError {
   const violations = []
   let bytes = 0
   for (const { index, stream, expected, actual, state, isSoftDeleted } of all) {
