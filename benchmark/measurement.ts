@@ -90,15 +90,6 @@ export async function take(measurement: Measurement, usual: number): Promise<Res
   return results.map((result) => ({ ...result, ...ratios(result, results) }))
 }
 
-/** A function that runs the timed part of a round. `count` is its number of items. */
-export type Watch = (count: number, timed: () => Promise<number>) => Promise<number>
-let watch: Watch = (_count, timed) => timed()
-
-/** Sets the function that runs the timed parts, so that a profiler sees nothing else. */
-export function watchRates(next: Watch): void {
-  watch = next
-}
-
 function summary(taken: readonly Taken[]): Pick<Result, 'median' | 'rounds' | 'parts'> {
   const rounds = taken.map((one) => (typeof one === 'number' ? one : one.value))
   const explained = taken.filter((one) => typeof one !== 'number')
@@ -112,8 +103,8 @@ function summary(taken: readonly Taken[]): Pick<Result, 'median' | 'rounds' | 'p
 }
 
 /** Gives the number of items a second that the work handles. */
-export function rate(count: number, work: () => Promise<void> | void): Promise<number> {
-  return watch(count, async () => (count / (await milliseconds(work))) * 1000)
+export async function rate(count: number, work: () => Promise<void> | void): Promise<number> {
+  return (count / (await milliseconds(work))) * 1000
 }
 
 export async function milliseconds(work: () => Promise<unknown> | unknown): Promise<number> {

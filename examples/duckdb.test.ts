@@ -1,4 +1,4 @@
-// The SQL of docs/analytics.md, run by DuckDB on a real export.
+// The SQL of docs/guides/analytics.md, run by DuckDB on a real export.
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ interface Connection {
   closeSync(): void
 }
 
-const page = readFileSync(new URL('../docs/analytics.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../docs/guides/analytics.md', import.meta.url), 'utf8')
 const blocks = [...page.matchAll(/^```sql\n([^`]*)^```/gm)].map(([, sql = '']) => sql)
 const [view = '', byCoupon = '', attachments = ''] = blocks
 const FILE = 'events.ndjson.zst'

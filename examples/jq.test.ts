@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { Store } from 'tetralog'
 import { expect, test } from 'vitest'
 
-const page = ['guide-old-events', 'moving']
+const page = ['guides/changing-events', 'guides/from-a-table']
   .map((name) => readFileSync(new URL(`../docs/${name}.md`, import.meta.url), 'utf8'))
   .join('')
 const filters = [...page.matchAll(/jq -c '([^']+)'/g)].map(([, filter = '']) => filter)
@@ -55,8 +55,8 @@ test.skipIf(!hasJq)('the line that renames a member leaves all others as they ar
 
 test('every recipe that pipes into an import fails when a step does', () => {
   const docs = new URL('../docs/', import.meta.url)
-  const recipes = readdirSync(docs)
-    .filter((name) => name.endsWith('.md'))
+  const recipes = readdirSync(docs, { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
     .flatMap(
       (name) => readFileSync(new URL(name, docs), 'utf8').match(/^```(?:ba)?sh\n[^`]*/gm) ?? [],
     )

@@ -107,7 +107,9 @@ test.each([false, true])(
     }
     const scenario = given(placed).when(placed).twice()
     await scenario.with({ start: start(true) }).appends(invoiced, { fact: 'mailed' })
-    await expect(scenario.with({ start: start(false) }).appends()).rejects.toThrow(/event again/)
+    await expect(scenario.with({ start: start(false) }).appends()).rejects.toThrow(
+      /event was redelivered/,
+    )
   },
 )
 

@@ -67,7 +67,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
       await without.compact()
       await without.close()
     })
-    expect(warnings).toContainEqual(expect.stringContaining('compaction does not reach'))
+    expect(warnings).toContainEqual(expect.stringContaining('compaction does not purge'))
     await (await bucket.open({}, folder)).close()
     expect(bucket.objectsWith(SECRET)).toEqual([])
     const keys = bucket.keys('manifests/')

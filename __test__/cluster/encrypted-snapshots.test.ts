@@ -37,7 +37,7 @@ async function expectKept(store: Store): Promise<void> {
 
 /** Holds a node's rule after it has looked for snapshots. Resolves then, with the function that lets it go on. */
 function holdRule(store: Store): Promise<() => void> {
-  const { encryptedSnapshots } = embeddedContextOf(store).models
+  const { encryptedSnapshots } = embeddedContextOf(store).projections
   const spareAndHide = encryptedSnapshots.spareAndHide.bind(encryptedSnapshots)
   const { promise, resolve } = gate()
   return new Promise((reached) => {

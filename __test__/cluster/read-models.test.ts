@@ -64,7 +64,7 @@ test('it does not set back the saved position, which retention rules rely on', a
   release()
   await late.upTo()
   await a.store.sync()
-  const [record] = (await embeddedContextOf(a.store).models.records.all()).values()
+  const [record] = (await embeddedContextOf(a.store).projections.records.all()).values()
   expect(record?.model?.position).toBe(5)
 })
 

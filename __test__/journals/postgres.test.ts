@@ -238,7 +238,7 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
       "DROP TABLE IF EXISTS tetralog_journal; CREATE ROLE plain LOGIN PASSWORD 'p'; REVOKE CREATE ON SCHEMA public FROM public",
     )
     const journal = as('plain', newName(), { password: () => 'p' })
-    await expect(journal.last()).rejects.toThrow(/could not be made: permission denied/)
+    await expect(journal.last()).rejects.toThrow(/could not be created: permission denied/)
     await open(newName()).last()
     await postgres.query('GRANT SELECT, INSERT, UPDATE, DELETE ON tetralog_journal TO plain')
     await (await fill(journal, 2)).prune(2)

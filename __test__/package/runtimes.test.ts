@@ -1,4 +1,4 @@
-// Bun and Deno run the installed package file, with the commands of docs/installing.md, and beside Node.js.
+// Bun and Deno run the installed package file, with the commands of docs/reference/platforms.md, and beside Node.js.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { example, pack, printed, project, removeProjects, root, run } from './pr
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
-const page = readFileSync(`${root}docs/installing.md`, 'utf8')
+const page = readFileSync(`${root}docs/reference/platforms.md`, 'utf8')
 const versions = JSON.parse(readFileSync(`${root}__test__/tools/package.json`, 'utf8')).dependencies
 
 /** `flags` are those for every feature, and `leastFlags` those for an embedded store. */

@@ -1,4 +1,4 @@
-// The recipe for imports in docs/guide.md. An import that was killed continues in portions of another size.
+// The recipe for imports in docs/guides/import-export.md. An import that was killed continues in portions of another size.
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { type NewEvent, type Store, TetralogError } from '../../index.js'

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { generateKey, Store } from '../../index.js'
 import { keyRing } from '../../src/base/secrets.js'
 import { addressOf, identityOf, readDiscoveryFile } from '../../src/open/shared/discovery-file.js'
-import { answerChallenge, newChallenge, takeAnswer } from '../../src/rpc/authentication.js'
+import { acceptChallenge, answerChallenge, newChallenge } from '../../src/rpc/authentication.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../src/rpc/channel.js'
 import { handshake, localHandshake } from '../../src/rpc/handshake.js'
 import { encode, KIND } from '../../src/rpc/messages.js'
@@ -24,7 +24,7 @@ const sharedWith = (own?: string) => ({
 function bothSides() {
   const offered = newChallenge(ring)
   const { challenge, records: writer } = answerChallenge(ring, offered)
-  return { caller: takeAnswer(ring, offered, challenge), writer, offered }
+  return { caller: acceptChallenge(ring, offered, challenge), writer, offered }
 }
 
 test('a record is accepted once, in order, in its direction and on its connection', () => {

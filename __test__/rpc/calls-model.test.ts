@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, Store } from '../../index.js'
 import { NOTE_HANDOVER } from '../../src/features/consumers/calls.js'
 import { ACCEPT_VAULT, BIND_VAULT, READ_BINDING } from '../../src/features/encryption/calls.js'
-import { TOUCH_MODEL } from '../../src/features/folds/calls.js'
+import { TOUCH_PROJECTION } from '../../src/features/folds/calls.js'
 import { natsJournal } from '../../src/journals/nats.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../src/log/calls.js'
@@ -117,8 +117,9 @@ async function useFolds(client: Store): Promise<number> {
   await client.execute(counter, 'counter', () => ({ fact: 'counted' }))
   const model = client.project({ ...counter, name: 'model' }, { fact: 'counted' })
   await model.upTo()
-  const { writer, ownModels } = contextOf(client, 'test')
-  for (const { key } of ownModels) if (key !== undefined) await writer.call(TOUCH_MODEL, key)
+  const { writer, ownProjections } = contextOf(client, 'test')
+  for (const { key } of ownProjections)
+    if (key !== undefined) await writer.call(TOUCH_PROJECTION, key)
   await model.close()
   await writer.call(NOTE_HANDOVER, {
     name: 'lane0/failing',

@@ -6,7 +6,7 @@ import type { Session } from '../../src/log/read/session.js'
 import type { AddonRead, NativeBatch } from '../../src/native/binding.js'
 import { RpcClient } from '../../src/rpc/client.js'
 import { answerGroup } from '../../src/rpc/grouped-reads.js'
-import type { Reads } from '../../src/rpc/open-reads.js'
+import type { OpenReads } from '../../src/rpc/open-reads.js'
 import { ReadAhead } from '../../src/rpc/read-ahead.js'
 import type { Passage } from '../helpers/relay.js'
 import { eventsOf, positions } from '../helpers/stores.js'
@@ -210,7 +210,10 @@ describe('streams that begin in one tick', () => {
       return steps.push('read')
     }
     const sizes = [1, 2, 3].map((id): [number, number] => [id, 0])
-    const answer = await answerGroup({ firstInto } as unknown as Reads, [sizes, new Uint8Array()])
+    const answer = await answerGroup({ firstInto } as unknown as OpenReads, [
+      sizes,
+      new Uint8Array(),
+    ])
     answer.batch.release()
     expect(steps.slice(0, steps.lastIndexOf('read'))).toContain('turn')
   })

@@ -1,4 +1,4 @@
-// The programs of docs/access.md and docs/client.md, with a real browser on another origin.
+// The programs of docs/guides/multi-tenancy.md and docs/client.md, with a real browser on another origin.
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -14,9 +14,9 @@ test.runIf(hasChromium)(
   'a page follows its own events, across a change of token',
   { timeout: 120_000 },
   async () => {
-    const signing = blocks('access.md', 'js')
-      .split(/^export(?: |s\.)/m)
-      .find((source) => source.includes('tokenFor('))
+    const signing = /^function tokenFor\(.*?^\}/ms
+      .exec(blocks('guides/multi-tenancy.md', 'ts'))?.[0]
+      .replaceAll(': string', '')
     const tokenFor = new Function('SignJWT', `return ${signing}`)(SignJWT)
     const issued: string[] = []
     const app = createServer(async ({ url: path }, response) => {
@@ -28,7 +28,7 @@ test.runIf(hasChromium)(
         return void response
           .setHeader('content-type', 'text/javascript')
           .end(readFileSync('dist/src/client/index.js'))
-      const program = blocks('client.md', 'js')
+      const program = blocks('guides/browser-client.md', 'js')
         .replace('tetralog/client', '/client.js')
         .replace('https://events.example.org', url)
       response

@@ -1,4 +1,4 @@
-// What docs/http.md, docs/server.md and docs/guide.md show, with the real programs. A test is skipped where its program is not installed.
+// What docs/reference/http.md, docs/operating/server.md and docs/guides/other-languages.md show, with the real programs. A test is skipped where its program is not installed.
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -27,15 +27,15 @@ import {
 
 const env = { ...process.env, no_proxy: '*', NO_PROXY: '*' }
 
-test('the page has every route with its right, and the other one every metric', async () => {
-  const rows = page('http.md').split('\n')
+test('the manual has every route with its permission, and every metric', async () => {
+  const rows = page('reference/routes.md').split('\n')
   for (const { method, path, right } of ROUTES.filter(({ id }) => id !== undefined)) {
     const row = rows.find((row) => row.startsWith('|') && row.includes(`\`${method} ${path}\``))
-    expect(row?.split('|')[2]?.trim(), path).toBe(right === null ? '' : `\`${right}\``)
+    expect(row?.split('|')[2]?.trim(), path).toBe(right === null ? 'none' : `\`${right}\``)
   }
   const { text } = await (await served()).call('/metrics')
   for (const [, name] of text.matchAll(/^# TYPE tetralog_(\w+)/gm)) {
-    expect(page('server.md')).toContain(`\`${name}\``)
+    expect(page('operating/server.md')).toContain(`\`${name}\``)
   }
 })
 
@@ -43,11 +43,11 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
   'the commands work with curl %s',
   async (option) => {
     const { port, store } = await served()
-    const commands = blocks('http.md', 'bash')
+    const commands = blocks('reference/http.md', 'bash')
       .replaceAll('localhost:2113', `localhost:${port}`)
       .replaceAll(/^curl/gm, `curl -fsS ${option}`)
     const { stdout } = await promisify(execFile)('sh', ['-ec', commands], { env })
-    expect(stdout).toContain(blocks('http.md', 'json').split('\n')[0])
+    expect(stdout).toContain(blocks('reference/http.md', 'json').split('\n')[0])
     expect(positionsIn(stdout)).toEqual([
       0,
       0,
@@ -75,7 +75,7 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
 test.skipIf(!isInstalled('python3'))(
   'the Python program appends, follows over a break, and ends at another log',
   async () => {
-    const program = blocks('guide.md', 'python')
+    const program = blocks('guides/other-languages.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)
     const tokens = tokensFile()
     const { url, store, close, port } = await served({ tokens })

@@ -47,7 +47,9 @@ test('a client in Python appends, follows, copies a log and is told what is wron
   const env = { ...process.env, no_grpc_proxy: '127.0.0.1' }
   const run = async (...words: string[]) =>
     (await promisify(execFile)(python, words, { cwd, env })).stdout.trim().split(/\r?\n/)
-  const page = readFileSync(join(docs, 'eventfold.md'), 'utf8')
+  const page = ['reference/eventfold.md', 'guides/from-eventfolddb.md']
+    .map((name) => readFileSync(join(docs, name), 'utf8'))
+    .join('')
   for (const [, program = '', name = ''] of page.matchAll(/```python\n(# (\S+)\n.*?)```/gs)) {
     writeFileSync(join(cwd, name), program)
   }

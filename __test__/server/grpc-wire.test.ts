@@ -138,7 +138,7 @@ describe('bytes of strangers', () => {
         async (name, body) => {
           const { status, headers } = await send(name, body).outcome()
           expect(status).toBeDefined()
-          expect(headers['grpc-message'] ?? '').not.toContain('The server has failed')
+          expect(headers['grpc-message'] ?? '').not.toContain('The server failed')
         },
       ),
       cases(400),

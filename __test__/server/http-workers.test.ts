@@ -86,7 +86,7 @@ test.skipIf(!isInstalled('python3'))(
   'two Python workers of the manual share the events',
   { timeout: 120_000 },
   async () => {
-    const program = blocks('http.md', 'python')
+    const program = blocks('reference/http.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(30)
     const { url, store } = await served({ tokens: tokensFile() })
     const env = { ...process.env, no_proxy: '*', TETRALOG_URL: url, TETRALOG_TOKEN: TOKENS.append }
@@ -129,7 +129,7 @@ test('a worker settles by lease, postpones with retryAt, and gets timers', async
   expect([event.position, Date.now() >= Date.parse(soon as string)]).toEqual([1, true])
   expect(await post('jobs/settle', { done: ['1.2.3'] })).toMatchObject({
     status: 400,
-    detail: expect.stringContaining('no lease'),
+    detail: expect.stringContaining('not a lease'),
   })
   expect(await post('jobs/settle', { release: [lease], retryAt: late })).toEqual({ ignored: [] })
   expect(await post('jobs/settle', { park: [lease] })).toEqual({ ignored: [lease] })

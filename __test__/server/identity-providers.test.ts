@@ -1,4 +1,4 @@
-// The recipes of docs/access.md, with tokens of each provider's shape from a local signer.
+// The recipes of docs/guides/authentication.md, with tokens of each provider's shape from a local signer.
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { startCommand } from '../helpers/command.js'
@@ -8,7 +8,7 @@ import { fileWith, providerKey, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 90_000 })
 
-const GUIDE = readFileSync(new URL('../../docs/access.md', import.meta.url), 'utf8')
+const GUIDE = readFileSync(new URL('../../docs/guides/authentication.md', import.meta.url), 'utf8')
 const CLAIM = { right: 'append', entity: { prefix: 'acme/' } }
 const TEXT = JSON.stringify(CLAIM)
 const LIMITED = { right: 'append', isLimited: true }

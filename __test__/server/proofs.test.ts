@@ -134,7 +134,7 @@ test('commands take keys from variables, and prove them to a service', async () 
   expect(verifyHead(await printed('head', data), verifier).size).toBe(1)
   vi.stubEnv('TETRALOG_KEYS', keys.slice(1))
   expect(await tetralog(['info', data])).toMatchObject(
-    failed(1, '--keys or TETRALOG_KEYS is no key'),
+    failed(1, '--keys or TETRALOG_KEYS is not a key'),
   )
 })
 

@@ -95,7 +95,7 @@ describe('the only snapshot of a fold with facts', () => {
     await store.retention.set({ name: 'n', match: { fact: 'n' }, maxCount: 1 })
     await store.delete({ fact: 'n' })
     const { session, state } = contextOf(store, 'test')
-    await new ExpiredSpace(session, state).giveBack()
+    await new ExpiredSpace(session, state).reclaim()
     // Rules leave the newest file alone, so the engine is told to write it again.
     await watched(
       { signal: undefined, onProgress: undefined },

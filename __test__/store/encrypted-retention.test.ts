@@ -202,13 +202,13 @@ testOfWriter('a rule waits for a snapshot that is being written', async () => {
 testOfWriter('a rule goes on if events are purged while they wait', async () => {
   const { store } = await withSnapshot()
   await store.append(credits(20, undefined, 'purged'))
-  const { addon, models } = embeddedContextOf(store)
+  const { addon, projections } = embeddedContextOf(store)
   const rule = { name: 'few', maxCount: 5, byClock: false }
   const expiry = await addon.expire(querySpec(EVERYTHING, {}, undefined), rule)
   expect(await expiry.search()).toBe(30)
   await store.delete({ entity: 'purged' })
   await store.compact()
-  expect(await models.hide('few', expiry)).toBe(0)
+  expect(await projections.hide('few', expiry)).toBe(0)
   expect(await store.all().count()).toBe(20)
 })
 
@@ -245,7 +245,7 @@ async function withSoleHolders() {
   const earlier = await Store.open(path, { encryption })
   await earlier.append([...SHARED, ...credits(20, 'courier', 'courier')])
   for (const entity of ['account', 'courier']) await snapshot(earlier, count, entity)
-  const { encryptedSnapshots } = embeddedContextOf(earlier).models
+  const { encryptedSnapshots } = embeddedContextOf(earlier).projections
   vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementation((_, __, hide) => hide())
   expect(await expire(earlier)).toBe(10)
   await earlier.close()

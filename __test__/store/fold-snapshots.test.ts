@@ -291,7 +291,7 @@ describe('a saved state that may be another one is made anew:', () => {
     const warnings = await warningsOf(changed, async () => {
       expect((await store.load(next, 'a')).state).toEqual({ events: 60 })
     })
-    expect(warnings).toEqual([expect.stringContaining('give it an upgrade')])
+    expect(warnings).toEqual([expect.stringContaining('add an upgrade function')])
   })
 })
 

@@ -46,7 +46,7 @@ test('a consumer that stood still tells how many, and warns once', async () => {
     expect(await missedBy(store, 'c')).toBe(left)
     await after.close()
   })
-  expect(warnings).toEqual([expect.stringMatching(/^The consumer 'c' misses events/)])
+  expect(warnings).toEqual([expect.stringMatching(/^The consumer 'c' missed events/)])
   expect(handled).toEqual([0, 37, 39])
   // The number stays, and the place has passed those that were missed.
   expect(await missedBy(store, 'c')).toBe(left)

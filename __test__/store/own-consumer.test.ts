@@ -18,7 +18,7 @@ test('a warning tells of a handler that awaits upTo() of its own consumer', asyn
     await setImmediate()
   }
   expect(warnings[0]).toMatch(
-    /'c' has waited .* position 0\. If this handler awaits upTo\(\) itself/,
+    /'c' has waited .* position 0\. If that handler is itself awaiting upTo\(\)/,
   )
   await consumer.close({ timeoutMs: 0 })
   await store.close()

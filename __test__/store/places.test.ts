@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Consumer, type Fold, type Projection, Store, type Subscription } from '../../index.js'
-import { answering } from '../../src/base/loop/turn-budget.js'
+import { resultBudget } from '../../src/base/loop/turn-budget.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { eventsOf, memoryStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -11,8 +11,8 @@ const turn = () => new Promise(setImmediate)
 
 /** Lets reads pause between the parts of a batch whenever the function says so. */
 function pauseIf(wants: () => boolean): void {
-  const isSpent = answering.isSpent.bind(answering)
-  vi.spyOn(answering, 'isSpent').mockImplementation(() => isSpent() || wants())
+  const isSpent = resultBudget.isSpent.bind(resultBudget)
+  vi.spyOn(resultBudget, 'isSpent').mockImplementation(() => isSpent() || wants())
 }
 
 afterEach(() => {

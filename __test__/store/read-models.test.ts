@@ -132,7 +132,7 @@ describe('a rule waits, and a warning says why,', () => {
     const running = store.project(sums)
     await running.upTo()
     expect(await waits(set)).toEqual([
-      expect.stringMatching(/rule 'last' waits .* read model 'money' .* instance of Money/),
+      expect.stringMatching(/rule 'last' waits .* projection 'money' .* instance of Money/),
     ])
     expect(await seen()).toBe(4)
     expect(running.state.last).toBeInstanceOf(Money)

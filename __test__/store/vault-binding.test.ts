@@ -385,7 +385,7 @@ describe('after rewrap()', () => {
     await late.append(secretOf('a', 1))
     await late.rewrap()
     await (await open(path, vault, { shared: true }, `${newer} ${older}`)).rewrap()
-    await expect(late.rewrap()).rejects.toThrow(/has replaced the first key/)
+    await expect(late.rewrap()).rejects.toThrow(/rewrap\(\) replaced the first key/)
     expect((await (await open(path, vault, { shared: true }, newer)).event(0))?.payload).toBe(1)
   })
 })

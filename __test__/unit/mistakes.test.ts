@@ -42,8 +42,8 @@ const appends: [string, (store: Loose) => unknown, RegExp][] = [
     /not a Set \(\[\.\.\.set\] makes an array/,
   ],
   ['a hole in the list', (s) => s.append(new Array(1)), /^events\[0\] must be an event object/],
-  ['a version instead of options', (s) => s.append(event, 5), /give \{ expect: 5 \}/],
-  ['a word instead of options', (s) => s.append(event, 'none'), /give \{ expect: 'none' \}/],
+  ['a version instead of options', (s) => s.append(event, 5), /pass \{ expect: 5 \}/],
+  ['a word instead of options', (s) => s.append(event, 'none'), /pass \{ expect: 'none' \}/],
   [
     'a list in the list',
     (s) => s.append([[event]]),
@@ -115,12 +115,12 @@ const appends: [string, (store: Loose) => unknown, RegExp][] = [
   [
     'unless: a query',
     (s) => s.append(event, { unless: s.query() }),
-    /give \(await query\.boundary\(\)\)\.unless/,
+    /pass \(await query\.boundary\(\)\)\.unless/,
   ],
   [
     'unless: a boundary',
     async (s) => s.append(event, { unless: await s.query().boundary() }),
-    /give its member `unless`/,
+    /pass its member `unless`/,
   ],
   [
     'unless: a promised boundary',
@@ -130,12 +130,12 @@ const appends: [string, (store: Loose) => unknown, RegExp][] = [
   [
     'unless: a filter',
     (s) => s.append(event, { unless: { fact: 'x' } }),
-    /give \{ match: \{ fact: … \} \}/,
+    /pass \{ match: \{ fact: … \} \}/,
   ],
   [
     'unless: a list of filters',
     (s) => s.append(event, { unless: [{ tags: { any: ['x'] } }] }),
-    /unless\[0\] is a filter: give \{ match: \{ tags/,
+    /unless\[0\] is a filter: pass \{ match: \{ tags/,
   ],
   ['unless with a query', (s) => s.append(event, { unless: { query: {} } }), /'match'\?$/],
 ]
@@ -148,8 +148,8 @@ const reads: [string, (store: Loose) => unknown, RegExp][] = [
   ['a limit as text', (s) => s.all({ limit: '10' }), /must be a number, not '10': use 10/],
   ['a place as text', (s) => s.subscribe({}, { after: '3' }), /not '3': use 3/],
   ['a position as a bigint', (s) => s.event(10n), /use 10/],
-  ['a limit of null', (s) => s.all({ limit: null }), /null: leave it out, or give undefined/],
-  ['an AbortController', (s) => s.all({ signal: new AbortController() }), /give its signal/],
+  ['a limit of null', (s) => s.all({ limit: null }), /null: leave it out, or pass undefined/],
+  ['an AbortController', (s) => s.all({ signal: new AbortController() }), /pass its signal/],
   [
     'tags as a list',
     (s) => s.query({ tags: ['vip'] }),

@@ -5,7 +5,6 @@ import { askEntities, fillEntities } from './entities.js'
 import { flatOut } from './flat-out.js'
 import { longestHoldOf } from './hold.js'
 import { pacedSyncs } from './paced-syncs.js'
-import { profile } from './profile.js'
 import { randomReads } from './random-reads.js'
 import {
   fill,
@@ -28,5 +27,5 @@ const ofStores = {
   scanAll,
   timeOpenings,
 }
-export const tasks = { ...ofStores, flatOut, makeEvents, pacedSyncs, profile, randomReads }
+export const tasks = { ...ofStores, flatOut, makeEvents, pacedSyncs, randomReads }
 export type Tasks = typeof tasks

@@ -30,7 +30,7 @@ export function unreachable(url: string, reason: string): ErrorData {
 }
 
 /** The process that writes a shared directory does not respond. */
-export function writerSilent(path: string, pid: number | undefined): ErrorData {
+export function writerUnresponsive(path: string, pid: number | undefined): ErrorData {
   const writer = pid === undefined ? 'another process' : `process ${pid}`
   const message = `The store at ${path} is written by ${writer}, which does not answer: resume or stop that process, and try again.`
   return { code: 'ERR_LOCKED', message, retryable: true, path, pid }

@@ -246,7 +246,11 @@ export function historyLost(entity: string, version: number, position: number): 
 }
 
 /** A projection needs hidden events, and has no usable saved state that covers them. */
-export function modelHistoryHidden(name: string, entity: string, version: number): TetralogError {
+export function projectionHistoryHidden(
+  name: string,
+  entity: string,
+  version: number,
+): TetralogError {
   const which = entity === '' ? 'events' : `events, such as version ${version} of '${entity}',`
   return coded(
     'ERR_HISTORY_HIDDEN',

@@ -10,7 +10,7 @@ import { parseSigner, type Signer } from './signer.js'
 import { type Fields, readFields } from './validate/options.js'
 
 /** The option before its secrets are read. */
-export interface GivenIntegrity {
+export interface CheckedIntegrity {
   /** The name of the enclosing argument, for error messages. */
   readonly argument: string
   readonly keys: Secret
@@ -28,7 +28,7 @@ export interface Integrity {
 
 const NAMES = ['keys', 'legacy', 'signer', 'since'] as const
 
-export function checkIntegrity(value: unknown): GivenIntegrity | undefined {
+export function checkIntegrity(value: unknown): CheckedIntegrity | undefined {
   const argument = 'options.integrity'
   if (value === undefined) return undefined
   // The value may be the keys themselves, so the message must not quote it.
@@ -39,7 +39,7 @@ export function checkIntegrity(value: unknown): GivenIntegrity | undefined {
 export function integrityIn(
   { keys, legacy = false, signer, since }: Fields<(typeof NAMES)[number]>,
   argument: string,
-): GivenIntegrity {
+): CheckedIntegrity {
   if (typeof legacy !== 'boolean')
     throw invalidArgument(`${argument}.legacy`, 'must be true or false')
   return {
@@ -63,7 +63,7 @@ export function trustedHead(value: unknown, argument: string): HeadText | undefi
 
 /** Reads the secrets. Secret files must be outside `directory`, which is the store's directory if it has one. */
 export async function readIntegrity(
-  { argument, keys, legacy, signer }: GivenIntegrity,
+  { argument, keys, legacy, signer }: CheckedIntegrity,
   directory: string | undefined,
 ): Promise<Integrity> {
   const read = async <T>(secret: Secret, name: string, parse: (text: string, as: string) => T) =>

@@ -4,7 +4,7 @@ import type { Bucket } from './backends/bucket.js'
 import { encodeIncrement, encodeManifest, objectsOf } from './format.js'
 import { FOLDERS, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import { releasedLease } from './lease.js'
-import type { Plan, Reached } from './plan.js'
+import type { Plan, RestoredPoint } from './plan.js'
 import { inParallel } from './work.js'
 
 const OBJECTS_AT_ONCE = 4
@@ -13,7 +13,7 @@ const OBJECTS_AT_ONCE = 4
  * The manifest is written last, so the target has no backup until the copy is complete. Calling it again resumes the
  * copy.
  */
-export async function copyTo(target: Bucket, plan: Plan): Promise<Reached> {
+export async function copyTo(target: Bucket, plan: Plan): Promise<RestoredPoint> {
   const { signal } = plan.history
   const { key, point, next, files } = plan.manifest
   const lease = leaseKey(leaseOf(key))

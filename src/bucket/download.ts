@@ -15,7 +15,7 @@ import {
   type StoredFile,
   type StoredRange,
 } from './format.js'
-import type { Plan, Reached } from './plan.js'
+import type { Plan, RestoredPoint } from './plan.js'
 import { inParallel } from './work.js'
 
 /** How many files are downloaded in parallel. Each is held in memory while it is written. */
@@ -64,7 +64,7 @@ export class Download {
   }
 
   /** Restores a complete store in the folder. After a failure, it may be called again with another plan. */
-  async restore(plan: Plan): Promise<Reached> {
+  async restore(plan: Plan): Promise<RestoredPoint> {
     const reached = await this.fetch(plan)
     const { log, state } = reached.point
     const endOf = ({ events, manifest }: LogEnd) => ({
@@ -81,7 +81,7 @@ export class Download {
   /**
    * Writes the segments without making the folder a store. After a failure, it may be called again with another plan.
    */
-  async fetch(plan: Plan): Promise<Reached> {
+  async fetch(plan: Plan): Promise<RestoredPoint> {
     const { files } = plan.manifest
     const identities = new Set(files.map(identityOf))
     await this.#remove(

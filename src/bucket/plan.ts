@@ -16,12 +16,12 @@ import { SMALL_AT_ONCE, sha256 } from './work.js'
 export type AsOf = { readonly time: number } | { readonly position: number } | undefined
 
 /** A restore point, and the manifest and increments that lead to it. */
-export interface Reached {
+export interface RestoredPoint {
   readonly point: Point
   readonly span: Span
 }
 
-export interface Transferred {
+export interface TransferProgress {
   readonly bytes: number
   readonly share: number
 }
@@ -60,7 +60,7 @@ export async function availablePoints(history: History): Promise<readonly [Point
 export async function transfer<T>(
   history: History,
   asOf: AsOf,
-  onProgress: (progress: Transferred) => void,
+  onProgress: (progress: TransferProgress) => void,
   run: (plan: Plan) => Promise<T>,
 ): Promise<T> {
   for (;;) {
@@ -82,7 +82,7 @@ export class Plan {
   readonly manifest: KeyedManifest
   readonly #end: number
   readonly #asOf: AsOf
-  readonly #onProgress: (progress: Transferred) => void
+  readonly #onProgress: (progress: TransferProgress) => void
   readonly #weight: number
   #done = 0
   #bytes = 0
@@ -92,7 +92,7 @@ export class Plan {
     manifest: KeyedManifest,
     end: number,
     asOf: AsOf,
-    onProgress: (progress: Transferred) => void,
+    onProgress: (progress: TransferProgress) => void,
   ) {
     this.history = history
     this.manifest = manifest
@@ -107,7 +107,7 @@ export class Plan {
     history: History,
     newest: KeyedManifest,
     asOf: AsOf,
-    onProgress: (progress: Transferred) => void,
+    onProgress: (progress: TransferProgress) => void,
   ): Promise<Plan> {
     let oldest = newest
     for await (const manifest of history.ancestry(newest)) {
@@ -139,7 +139,9 @@ export class Plan {
   }
 
   /** Calls `apply` for each increment up to the restore point, in order, and returns that point. */
-  async replay(apply: (increment: Increment, key: string) => Promise<void>): Promise<Reached> {
+  async replay(
+    apply: (increment: Increment, key: string) => Promise<void>,
+  ): Promise<RestoredPoint> {
     const { history, manifest } = this
     const keyOf = (number: number): string => incrementKey(leaseOf(manifest.key), number)
     let reached = { point: manifest.point, span: { manifest: manifest.key, end: manifest.next } }

@@ -47,7 +47,7 @@ export interface NodeContext extends KeyedJournal {
 
 type FirstEntry = ReturnType<typeof bootstrapEntryOf>
 
-export const describe = async (native: NativeNode): Promise<LogDescription> =>
+export const describeLog = async (native: NativeNode): Promise<LogDescription> =>
   parseJson(await native.describe()) as LogDescription
 
 /** Retries `step` for up to `timeoutMs` while the journal is unavailable. Other errors are thrown at once. */
@@ -132,7 +132,7 @@ export async function originOf(context: KeyedJournal): Promise<NativeOrigin> {
  */
 export async function findAppliedIndex(context: NodeContext): Promise<AppliedIndex> {
   const { journal, native, store, id } = context
-  const log = await describe(native)
+  const log = await describeLog(native)
   const first = await readFirstEntry(context)
   const { beginning, author, appliedIndex } = first ?? (await begin(context, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
@@ -169,12 +169,12 @@ export async function findAppliedIndex(context: NodeContext): Promise<AppliedInd
  * Starts an empty journal from the store's current state, as 'tetralog journal restore' does. `before` is the store's
  * applied index in its previous journal.
  */
-export async function beginAnew(
+export async function startNewJournal(
   context: NodeContext,
   before: AppliedIndex | undefined,
 ): Promise<AppliedIndex> {
   const { journal, native } = context
-  const log = await describe(native)
+  const log = await describeLog(native)
   const first = (await journal.last()) === 0 ? await begin(context, log, before?.chain) : undefined
   if (first?.author !== context.id) {
     throw invalidArgument(
@@ -226,7 +226,7 @@ export async function restoredAppliedIndex(
       journal,
       `belongs to the store ${beginning.store}, and this node has the store ${store}`,
     )
-  const { events, forgettings } = await describe(native)
+  const { events, forgettings } = await describeLog(native)
   if (
     beginning.from !== current.chain ||
     beginning.events !== events ||

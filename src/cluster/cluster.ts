@@ -24,7 +24,7 @@ import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
 import { removeReplaced } from './removal.js'
-import { type ChangedValues, Replica, type Saved } from './replica.js'
+import { type ChangedValues, Replica, type SavedIndex } from './replica.js'
 import { NodeRequests, REQUESTS } from './requests.js'
 import { TICKETS, Tickets } from './tickets.js'
 import type { TimeoutJournal } from './timeout-journal.js'
@@ -64,7 +64,7 @@ export class Cluster {
   constructor(
     context: DeletionContext,
     nodeContext: NodeContext & { readonly journal: TimeoutJournal },
-    saved: Saved,
+    saved: SavedIndex,
     members: Members,
     { link, timeoutMs }: NodeSettings,
   ) {
@@ -74,7 +74,7 @@ export class Cluster {
     this.#changes = new ClusterChanges(context.path as string)
     this.members = members
     this.replica = new Replica(nodeContext, saved, {
-      beforeExpiry: () => this.#unlessClosed(() => context.models.reachEnd()),
+      beforeExpiry: () => this.#unlessClosed(() => context.projections.catchUpAll()),
       applied: (changes, values) => this.#unlessClosed(() => this.#onApplied(changes, values)),
       part: () => members.resetSilence(),
     })

@@ -6,7 +6,11 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { within } from '../base/loop/time.js'
 import type { ConsumerContext } from '../features/consumers/context.js'
 import type { OwnerReply } from '../features/consumers/ownership/owners.js'
-import { type PullRequest, type Received, releasesOf } from '../features/consumers/pull/calls.js'
+import {
+  type PullRequest,
+  type ReceiveReply,
+  releasesOf,
+} from '../features/consumers/pull/calls.js'
 import type { OtherNodes } from '../features/consumers/pull/pull-consumers.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { CallDeclaration } from '../log/writer.js'
@@ -104,7 +108,7 @@ export class PullForwarder implements OtherNodes {
       timeout,
     )
     const release = async (reply: OwnerReply): Promise<void> => {
-      const entries = releasesOf((reply?.value as Received | undefined)?.grants ?? [])
+      const entries = releasesOf((reply?.value as ReceiveReply | undefined)?.grants ?? [])
       if (entries.length > 0) await this.#throughJournal({ to: 'settle', name, entries })
     }
     try {

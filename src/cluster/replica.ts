@@ -32,7 +32,7 @@ export interface ReplicaListener {
 }
 
 /** The applied index as it is saved in the state log. */
-export interface Saved extends AppliedIndex {
+export interface SavedIndex extends AppliedIndex {
   /** Identifies the latest compaction, by any node, that this node has carried out too. */
   readonly compacted?: string | undefined
 }
@@ -66,7 +66,7 @@ export class Replica {
 
   constructor(
     context: NodeContext,
-    { compacted, ...appliedIndex }: Saved,
+    { compacted, ...appliedIndex }: SavedIndex,
     listener: ReplicaListener,
   ) {
     this.#context = context
@@ -230,6 +230,6 @@ export class Replica {
   }
 
   #encodeIndex({ settled }: Chain): string {
-    return stringifyJson({ ...settled, compacted: this.compacted } satisfies Saved)
+    return stringifyJson({ ...settled, compacted: this.compacted } satisfies SavedIndex)
   }
 }

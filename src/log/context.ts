@@ -30,7 +30,7 @@ import type { BucketBackup } from './upload.js'
 import type { Writer } from './writer.js'
 
 /** A projection that was started through this open store. */
-export interface OwnModel {
+export interface OwnProjection {
   readonly key: StateKey | undefined
   /** Identifies the fold's functions within this process. */
   readonly functions: string
@@ -56,7 +56,7 @@ export interface StoreContext {
   readonly state: StateLog
   /** The steps that have to finish before the log closes. */
   readonly shutdown: ShutdownSteps
-  readonly ownModels: Set<OwnModel>
+  readonly ownProjections: Set<OwnProjection>
   /** This open store's consumers by name, whether running or on standby. Workers are those with `distribute`. */
   readonly ownConsumers: Map<string, 'handler' | 'worker'>
   /** False if the store is read-only, or its token is limited or allows only reading. */

@@ -17,19 +17,19 @@ export interface Info {
 }
 
 /** The part of the info that only the writer knows. */
-export type OfWriter = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
+export type WriterInfo = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
 
 export class StoreInfo {
   readonly #session: Session
-  readonly #ofWriter: (() => OfWriter) | undefined
+  readonly #ofWriter: (() => WriterInfo) | undefined
   #text = ''
   #info!: Info
   #state = -1
   /** Caches the JSON of the local info merged with the writer's. */
-  #joined: { readonly own: Info; readonly ofWriter: OfWriter; readonly text: string } | undefined
+  #joined: { readonly own: Info; readonly ofWriter: WriterInfo; readonly text: string } | undefined
 
   /** Pass `ofWriter` if this engine is only a reader, and another one writes the store. */
-  constructor(session: Session, ofWriter?: () => OfWriter) {
+  constructor(session: Session, ofWriter?: () => WriterInfo) {
     this.#session = session
     this.#ofWriter = ofWriter
     this.refresh()

@@ -5,7 +5,7 @@ import { Outcomes } from './append/receipt.js'
 import type { WriterContext } from './context.js'
 
 /** Appends on behalf of a call handler. It bypasses the append queue, which may be waiting for that very call. */
-export async function appendHere(
+export async function appendAsWriter(
   { queue, submissions }: WriterContext,
   events: object,
 ): Promise<void> {

@@ -9,7 +9,7 @@ import { Compressor } from '../features/compression/compressor.js'
 import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
 import { PullConsumers } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
-import { ReadModels } from '../features/folds/read-models.js'
+import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import { Submissions } from '../log/append/submissions.js'
@@ -18,7 +18,7 @@ import { CATCH_UP } from '../log/calls.js'
 import { closeStore } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
 import { Contention } from '../log/contention.js'
-import type { OwnModel, StoreContext } from '../log/context.js'
+import type { OwnProjection, StoreContext } from '../log/context.js'
 import { DecisionLocks } from '../log/decision-locks.js'
 import { Deduplication } from '../log/deduplication.js'
 import { StoreInfo } from '../log/info.js'
@@ -125,7 +125,7 @@ export function newContext(session: Session, queue: AppendQueue) {
     recentStates: new RecentStates(),
     shutdown,
     order: new CallOrder(session, queue, shutdown),
-    ownModels: new Set<OwnModel>(),
+    ownProjections: new Set<OwnProjection>(),
     ownConsumers: new Map(),
   }
 }
@@ -144,8 +144,8 @@ export async function openOwn(
   queue.attach(native, session.wakeUps)
   const info = new StoreInfo(session)
   const state = new StateLog(session, intoEngine(native), info.isNode)
-  const models = new ReadModels(session, state, info, time)
-  const retention = new RetentionRules(session, state, info, time, models)
+  const projections = new ProjectionRegistry(session, state, info, time)
+  const retention = new RetentionRules(session, state, info, time, projections)
   // A new in-memory store has no rules to load.
   if (path !== undefined) retention.begin()
   const fresh = newContext(session, queue)
@@ -161,7 +161,7 @@ export async function openOwn(
     integrity,
     addon: native,
     retention,
-    models,
+    projections,
     owners: new ConsumerOwners(state),
     pullConsumers: new PullConsumers(() => context),
     submissions: new Submissions(() => native.key()),

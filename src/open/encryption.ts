@@ -9,7 +9,7 @@ import { readFields } from '../base/validate/options.js'
 import { suggest } from '../base/validate/suggestion.js'
 import { VaultGate } from '../features/encryption/gate.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
-import { Search } from '../features/encryption/search.js'
+import { BlindIndexSearch } from '../features/encryption/search.js'
 import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { readBucketRecord } from '../log/bucket-record.js'
@@ -146,7 +146,7 @@ async function attachVault(
   const { session, queue, recentStates } = store
   const gate = new VaultGate(store, vault)
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
-  const search = new Search(store, keys)
+  const search = new BlindIndexSearch(store, keys)
   const personal = declared.size === 0 ? undefined : new PersonalData(declared, search)
   session.keys = keys
   session.personal = personal

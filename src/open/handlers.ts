@@ -20,13 +20,13 @@ import { bindVault, readBinding, replaceBinding } from '../features/encryption/b
 import * as bindingCalls from '../features/encryption/calls.js'
 import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
 import * as foldCalls from '../features/folds/calls.js'
-import { runModel } from '../features/folds/running-model.js'
-import { saveModel, saveState } from '../features/folds/saving.js'
+import { runProjection } from '../features/folds/running-projection.js'
+import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import * as logCalls from '../log/calls.js'
-import { appendHere } from '../log/own-append.js'
+import { appendAsWriter } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
 import { withTree } from '../log/proofs/tree.js'
 import { checkFilters } from '../log/read/filter.js'
@@ -84,7 +84,7 @@ async function catchUpIfPossible(cluster: Cluster | undefined): Promise<void> {
 async function sync(context: EmbeddedContext): Promise<void> {
   if (context.cluster !== undefined) {
     // An empty append settles after all earlier ones, once this node has applied what the journal holds.
-    await appendHere(context, []).catch((error: Error) => {
+    await appendAsWriter(context, []).catch((error: Error) => {
       throw Object.assign(error, { written: false })
     })
   }
@@ -179,14 +179,14 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     sharedLocks.join(key, call, cluster?.tickets),
   ),
   handle(foldCalls.SAVE_STATE, saveState),
-  handle(foldCalls.RUN_MODEL, runModel),
-  handle(foldCalls.BEGIN_MODEL, ({ models }, start) =>
-    models.begin({ ...start, filters: checkFilters(start.filters, 'over') }),
+  handle(foldCalls.RUN_PROJECTION, runProjection),
+  handle(foldCalls.BEGIN_PROJECTION, ({ projections }, start) =>
+    projections.begin({ ...start, filters: checkFilters(start.filters, 'over') }),
   ),
-  handle(foldCalls.SAVE_MODEL, saveModel),
-  handle(foldCalls.TOUCH_MODEL, ({ models }, key) => models.records.touch(key)),
-  handle(foldCalls.REFUSE_LOST_STATE, async ({ models }, { key, hasState }) => {
-    const loss = await models.lossOf(key, hasState)
+  handle(foldCalls.SAVE_PROJECTION, saveProjection),
+  handle(foldCalls.TOUCH_PROJECTION, ({ projections }, key) => projections.records.touch(key)),
+  handle(foldCalls.REFUSE_LOST_STATE, async ({ projections }, { key, hasState }) => {
+    const loss = await projections.lossOf(key, hasState)
     if (loss !== undefined) throw loss
   }),
 

@@ -9,12 +9,12 @@ import type { Integrity } from '../base/integrity.js'
 import { now, parseJson, wait } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import {
-  beginAnew,
-  describe,
+  describeLog,
   findAppliedIndex,
   type NodeContext,
   originOf,
   retryWhileUnavailable,
+  startNewJournal,
 } from '../cluster/bootstrap.js'
 import { Cluster } from '../cluster/cluster.js'
 import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
@@ -23,7 +23,7 @@ import { itemKeysOf } from '../cluster/item-macs.js'
 import { Members } from '../cluster/members.js'
 import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
 import { canRefill, prepareRefill } from '../cluster/refill.js'
-import type { Saved } from '../cluster/replica.js'
+import type { SavedIndex } from '../cluster/replica.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
@@ -96,8 +96,8 @@ export async function openNodeEngine(
   }
 }
 
-const savedOf = (bytes: Uint8Array | null): Saved | undefined =>
-  bytes === null ? undefined : (parseJson(Buffer.from(bytes).toString()) as Saved)
+const savedOf = (bytes: Uint8Array | null): SavedIndex | undefined =>
+  bytes === null ? undefined : (parseJson(Buffer.from(bytes).toString()) as SavedIndex)
 
 /** Makes an open store a node. Resolves when it has caught up, or when waiting longer is pointless. */
 export async function joinCluster(
@@ -249,15 +249,15 @@ export function restoreJournal(
     const directory = resolve(path)
     const [keys, id] = [itemKeysOf(integrity), await nodeIdOf(directory)]
     const own: NodeContext = { journal, keys, native, directory, store, id }
-    await beginAnew(own, savedOf(await native.resume()))
-    return (await describe(native)).events
+    await startNewJournal(own, savedOf(await native.resume()))
+    return (await describeLog(native)).events
   }).finally(() => journal.close())
 }
 
 /** Turns a node into an ordinary store. Returns false if it already was one. */
 export function leaveCluster(path: string, integrity?: Integrity): Promise<boolean> {
   return withNode(path, integrity, async (native) => {
-    const { isMarked } = await describe(native)
+    const { isMarked } = await describeLog(native)
     await native.leave()
     await rm(join(path, NODE_FILE), { force: true })
     return isMarked

@@ -1,7 +1,7 @@
 // Validates the options of Store.open(), Store.memory() and Store.repair().
 
 import { invalidArgument } from '../base/errors.js'
-import { checkIntegrity, type GivenIntegrity, integrityIn } from '../base/integrity.js'
+import { type CheckedIntegrity, checkIntegrity, integrityIn } from '../base/integrity.js'
 import {
   boolean,
   type Fields,
@@ -33,7 +33,7 @@ export interface EngineOptions extends NativeOptions {
   readonly encryption?: unknown
   readonly bucket?: BucketSettings | undefined
   /** The option before its secrets are read: `openWithKeys()` turns it into `integrity`. */
-  readonly givenIntegrity?: GivenIntegrity | undefined
+  readonly givenIntegrity?: CheckedIntegrity | undefined
 }
 
 const MEMORY_KEYS = [
@@ -148,7 +148,7 @@ export interface CheckedRepairOptions extends ProgressOptions {
   readonly dryRun: boolean
   readonly cut: boolean
   readonly bucket: BucketSettings | undefined
-  readonly givenIntegrity: GivenIntegrity | undefined
+  readonly givenIntegrity: CheckedIntegrity | undefined
 }
 
 export function repairOptions(options: RepairOptions | undefined): CheckedRepairOptions {

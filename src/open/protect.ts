@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import {
-  type GivenIntegrity,
+  type CheckedIntegrity,
   type Integrity,
   integrityIn,
   readIntegrity,
@@ -22,7 +22,7 @@ import { watched } from '../native/progress.js'
 import type { OpenProgress, Protected } from '../types/index.js'
 
 interface KeyOptions {
-  readonly givenIntegrity?: GivenIntegrity | undefined
+  readonly givenIntegrity?: CheckedIntegrity | undefined
   readonly integrity?: Integrity | undefined
   readonly node?: object | undefined
   readonly signal?: AbortSignal | undefined

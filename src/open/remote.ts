@@ -6,7 +6,7 @@ import { parseJson } from '../base/platform.js'
 import type { AppendQueue } from '../log/append/append-queue.js'
 import { CATCH_UP } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
-import type { Info, OfWriter } from '../log/info.js'
+import type { Info, WriterInfo } from '../log/info.js'
 import { StoreInfo } from '../log/info.js'
 import type { Session } from '../log/read/session.js'
 import { StateLog } from '../log/state/state-log.js'
@@ -93,9 +93,9 @@ export function remoteContext(
   }
 }
 
-function ofWriter(rpc: RpcClient): () => OfWriter {
+function ofWriter(rpc: RpcClient): () => WriterInfo {
   let text: string | undefined
-  let known: OfWriter
+  let known: WriterInfo
   return () => {
     if (text !== rpc.info) {
       const { readOnly, isNode, recovery } = parseJson(rpc.info) as Info

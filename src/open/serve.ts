@@ -139,7 +139,7 @@ function startServer(
     [shared === undefined ? port : node?.port, erasures].filter((one) => one !== undefined),
   )
   const terms = {
-    open: context,
+    context,
     calls: WRITER_CALLS,
     right: 'admin',
     maxBytes: LOCAL_MAX_BYTES,

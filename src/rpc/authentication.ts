@@ -48,7 +48,11 @@ export function answerChallenge(
 }
 
 /** The caller's step of the handshake. Throws ERR_KEY if the writer has no keys, or is too old to support them. */
-export function takeAnswer(keys: KeyRing, own: Challenge, answer: Challenge | undefined): Records {
+export function acceptChallenge(
+  keys: KeyRing,
+  own: Challenge,
+  answer: Challenge | undefined,
+): Records {
   if (answer === undefined) {
     throw keyError(
       'unprotected',

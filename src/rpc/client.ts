@@ -16,7 +16,7 @@ import { Submissions } from '../log/append/submissions.js'
 import { APPEND_CALL } from '../log/calls.js'
 import type { ConnectionState } from '../types/index.js'
 import type { Dialer } from './dialer.js'
-import { type Established, type Peer, type Status, seenOf, takeMark } from './handshake.js'
+import { type EstablishedChannel, type Peer, type Status, seenOf, takeMark } from './handshake.js'
 import { Heartbeat } from './heartbeat.js'
 import { encode, KIND, type Message } from './messages.js'
 import { PendingCall, type RemoteCall, type RemoteOptions } from './pending-call.js'
@@ -70,7 +70,7 @@ export class RpcClient {
   readonly #headers = new RetryHeaders()
   readonly #listeners: (() => void)[] = []
   #timeoutMs: number
-  #established: Established | undefined
+  #established: EstablishedChannel | undefined
   #heartbeat: Heartbeat | undefined
   /** Submits appends directly to the engine, bypassing the connection, if the writer is a thread of this process. */
   #direct: Submissions | undefined
@@ -91,7 +91,7 @@ export class RpcClient {
   #alive = 0
   #ticker: NodeJS.Timeout | undefined
 
-  constructor(dialer: Dialer, first: Established) {
+  constructor(dialer: Dialer, first: EstablishedChannel) {
     this.#dialer = dialer
     this.#timeoutMs = dialer.timeoutMs
     this.#use(first)
@@ -184,7 +184,7 @@ export class RpcClient {
   }
 
   /** Returns the unanswered appends, so that another RPC client can send them. From then on they count as sent. */
-  lendAppends(): Uint8Array[] {
+  handOverAppends(): Uint8Array[] {
     const appends = [...this.#pending.values()].filter(({ declared }) => declared === APPEND_CALL)
     for (const pending of appends) {
       pending.attempts++
@@ -199,7 +199,7 @@ export class RpcClient {
   }
 
   /** Starts using a new connection, and resends the pending calls. */
-  #use(established: Established): void {
+  #use(established: EstablishedChannel): void {
     const { channel, peer } = established
     if (peer.hasDiverged === true) {
       // Every pending call may depend on events that no longer exist.
@@ -274,7 +274,7 @@ export class RpcClient {
   }
 
   /** Handles a lost connection: queues its calls to be resent, and reconnects if necessary. */
-  #onDisconnect(established: Established): void {
+  #onDisconnect(established: EstablishedChannel): void {
     if (this.#established !== established) return
     this.#established = undefined
     this.#heartbeat = undefined
@@ -363,7 +363,7 @@ export class RpcClient {
     )
   }
 
-  #receive({ kind, id, value }: Omit<Message, 'bytes'>, established: Established): void {
+  #receive({ kind, id, value }: Omit<Message, 'bytes'>, established: EstablishedChannel): void {
     if (this.#established !== established) return
     if (kind === KIND.status) {
       const { problem } = this.status
@@ -420,7 +420,7 @@ export class RpcClient {
 
   /** Asks a poisoned writer to resign, since it cannot write any more. The next writer recovers the log. */
   #leavePoisoned(): void {
-    const established = this.#established as Established
+    const established = this.#established as EstablishedChannel
     this.sendOneWay('resign')
     established.channel.end()
     this.#onDisconnect(established)
@@ -430,7 +430,7 @@ export class RpcClient {
   async #runCallback(
     id: number,
     [of, request]: [number, never],
-    { channel }: Established,
+    { channel }: EstablishedChannel,
   ): Promise<void> {
     const pending = this.#pending.get(of)
     if (pending?.declared.lasts === 'long-lived') pending.hasNoTimeout = true

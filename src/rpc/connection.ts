@@ -26,7 +26,7 @@ import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
 import type { HandshakeRequest, HandshakeResponse } from './handshake.js'
 import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
-import { Reads } from './open-reads.js'
+import { OpenReads } from './open-reads.js'
 import { withEvents } from './read-backs.js'
 import { READING_CALLS, type ReadingRow } from './reading-calls.js'
 import { reachSeen } from './seen.js'
@@ -58,7 +58,7 @@ const CLOSING_MS = 2000
 
 /** The settings that a listener passes to each of its connections. */
 export interface ConnectionOptions {
-  readonly open: StoreContext
+  readonly context: StoreContext
   /** The writer's calls, by name. */
   readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
   /** Reading calls that features add to `READING_CALLS`. */
@@ -110,7 +110,7 @@ export class Connection implements Receiver {
   readonly done: Promise<void>
   readonly #channel: Channel
   readonly #options: ConnectionOptions
-  readonly #reads: Reads
+  readonly #reads: OpenReads
   readonly #calls = new Map<number, ServedCall>()
   readonly #callbacks = new Map<number, Callback>()
   #lastCallback = 0
@@ -134,9 +134,11 @@ export class Connection implements Receiver {
   constructor(channel: Channel, options: ConnectionOptions) {
     this.#channel = channel
     this.#options = options
-    this.#status = new StatusSender(options.open)
+    this.#status = new StatusSender(options.context)
     this.#share = options.share ?? new Share(false)
-    this.#reads = new Reads(options.open.session, this.#share.turns, (work) => this.#whenRoom(work))
+    this.#reads = new OpenReads(options.context.session, this.#share.turns, (work) =>
+      this.#whenRoom(work),
+    )
     this.#reservation = options.memory && new Reservation(options.memory, this.#share)
     this.done = new Promise((resolve) => {
       this.#onDone = resolve
@@ -196,7 +198,7 @@ export class Connection implements Receiver {
         return this.#channel.authenticate(records)
       }
       if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
-      const { session, isLimited, limits } = this.#options.open
+      const { session, isLimited, limits } = this.#options.context
       const { seen } = handshakeRequest
       const hasDiverged = seen !== undefined && !(await reachSeen(session, seen, isLimited))
       const version = Math.min(handshakeRequest.version, VERSION)
@@ -209,7 +211,7 @@ export class Connection implements Receiver {
         node: session.health.node,
         canResign: resign !== undefined,
         hasDiverged,
-        marks: this.#isLocal ? this.#options.open.contention.marks : [],
+        marks: this.#isLocal ? this.#options.context.contention.marks : [],
         ...proofs,
       }
       this.#send(KIND.result, id, peer)
@@ -232,7 +234,7 @@ export class Connection implements Receiver {
   }
 
   #watch(version: number): void {
-    const { session, contention } = this.#options.open
+    const { session, contention } = this.#options.context
     if (session.health.node !== undefined)
       this.#unwatch.push(session.health.watch(() => this.#sendStatus()))
     if (this.#isLocal && version >= 3)
@@ -242,11 +244,13 @@ export class Connection implements Receiver {
   #sendStatus(): void {
     // Over the network, a changed status is sent ahead of any message, so a pong is enough to trigger it.
     if (!this.#isLocal) this.#send(KIND.pong, 0, null)
-    else if (!this.#options.open.session.closed) this.#send(KIND.status, 0, this.#status.current())
+    else if (!this.#options.context.session.closed)
+      this.#send(KIND.status, 0, this.#status.current())
   }
 
   first(): Buffer | undefined {
-    if (this.#isLocal || !this.isEstablished || this.#options.open.session.closed) return undefined
+    if (this.#isLocal || !this.isEstablished || this.#options.context.session.closed)
+      return undefined
     const status = this.#status.news(this.#hasCalled)
     return status && encode(KIND.status, 0, status)
   }
@@ -270,7 +274,7 @@ export class Connection implements Receiver {
       this.#settle(call, () => {
         this.#admit(call)
         return 'run' in row
-          ? row.run(this.#reads, given as never, call, this.#options.open)
+          ? row.run(this.#reads, given as never, call, this.#options.context)
           : this.#write(row, given, call)
       })
     }
@@ -321,9 +325,9 @@ export class Connection implements Receiver {
 
   /** Builds the response to a submission: its outcomes, and the stored events if the client asked for them. */
   #appended({ action, readBack }: ServedCall, outcomes: Uint8Array): unknown {
-    const { open, onForbidden } = this.#options
+    const { context, onForbidden } = this.#options
     // The engine denies a limited token's appends individually, in their outcomes.
-    if (open.isLimited && hasError(outcomes, 'ERR_FORBIDDEN')) onForbidden?.(action)
+    if (context.isLimited && hasError(outcomes, 'ERR_FORBIDDEN')) onForbidden?.(action)
     const isWanted = Array.isArray(readBack) && this.#hasRoomForBytes()
     return isWanted ? withEvents(this.#reads, outcomes, readBack) : outcomes
   }
@@ -376,24 +380,25 @@ export class Connection implements Receiver {
     given: unknown,
     call: ServedCall,
   ): Promise<unknown> {
-    const { open, settings } = this.#options
+    const { context, settings } = this.#options
     if (declared.appendsOf !== undefined) {
       const appends = declared.appendsOf(given as never)
       if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')
       updateRetryHeaders(appends, call.isRepeated, settings)
     }
-    if (declared !== APPEND_CALL) return open.writer.call(declared, given as never, call as never)
+    if (declared !== APPEND_CALL)
+      return context.writer.call(declared, given as never, call as never)
     const { right } = this.#options
     if (right !== 'admin' && hasReserved(given as Uint8Array))
       demand(right, 'admin', APPENDING_RESERVED)
     // Appends cannot be cancelled, so they get no signal.
-    return open.writer.call(APPEND_CALL, given as Uint8Array)
+    return context.writer.call(APPEND_CALL, given as Uint8Array)
   }
 
   #refuse(call: ServedCall, error: unknown): void {
     if (this.#isClosing && call.signal.aborted) return
     // The store has closed. Close the connection instead of replying, so that later appends cannot overtake this one.
-    if (hasCode(error, 'ERR_CLOSED') && this.#options.open.session.closed) void this.close()
+    if (hasCode(error, 'ERR_CLOSED') && this.#options.context.session.closed) void this.close()
     else this.#send(KIND.error, call.id, toData(error))
   }
 

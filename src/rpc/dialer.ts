@@ -1,12 +1,12 @@
 import { type ErrorData, fromData } from '../base/error-data.js'
-import type { Established, Seen } from './handshake.js'
+import type { EstablishedChannel, SeenState } from './handshake.js'
 
 /** Finds the other side of an RPC client: a server, the writer of a shared directory, or another thread. */
 export interface Dialer {
   /** Connects, retrying until it succeeds or the signal is aborted. Rejects if the failure is permanent. */
-  dial(signal: AbortSignal, seen: Seen): Promise<Established>
+  dial(signal: AbortSignal, seen: SeenState): Promise<EstablishedChannel>
   /** Resolves when it finds a healthy node, which the next `dial()` then tries first. */
-  findHealthy?(signal: AbortSignal, seen: Seen): Promise<void>
+  findHealthy?(signal: AbortSignal, seen: SeenState): Promise<void>
   /** How long calls wait while no bytes arrive. */
   readonly timeoutMs: number
   /** Returns the error for calls that time out. */

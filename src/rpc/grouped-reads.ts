@@ -4,10 +4,10 @@
 // length of 0 means that the read failed, would block or did not fit, and must be sent separately.
 import { hasCode } from '../base/errors.js'
 import { TickGroups } from '../base/loop/tick-groups.js'
-import { AnswerBuffer, groupBudget } from './answer-buffer.js'
 import type { RpcClient } from './client.js'
 import type { EngineBytes } from './messages.js'
-import type { Reads } from './open-reads.js'
+import type { OpenReads } from './open-reads.js'
+import { groupBudget, ResponseBuffer } from './response-buffer.js'
 
 /** Groups are small so that several are in flight, which lets client and server work in parallel. */
 const MAX_READS = 16
@@ -70,9 +70,9 @@ export class GroupedReads {
 }
 
 /** The server's side. A failed read is left out, so that its error reaches only its own caller. */
-export async function answerGroup(reads: Reads, [sizes, specs]: Group): Promise<EngineBytes> {
+export async function answerGroup(reads: OpenReads, [sizes, specs]: Group): Promise<EngineBytes> {
   const group = sizes.slice(0, MAX_READS)
-  const buffer = new AnswerBuffer()
+  const buffer = new ResponseBuffer()
   const lengths = buffer.reserve(group.length * LENGTH_BYTES) as Buffer
   let specAt = 0
   for (const [nth, [id, specBytes]] of group.entries()) {

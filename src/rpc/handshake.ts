@@ -3,7 +3,7 @@
 import { type ErrorData, fromData } from '../base/error-data.js'
 import type { Permission } from '../base/permissions.js'
 import type { KeyRing } from '../base/secrets.js'
-import { type Challenge, newChallenge, takeAnswer } from './authentication.js'
+import { acceptChallenge, type Challenge, newChallenge } from './authentication.js'
 import type { Channel } from './channel.js'
 import { encode, KIND, VERSION } from './messages.js'
 
@@ -20,11 +20,11 @@ export interface HandshakeRequest {
   readonly challenge?: Challenge
   /** For network connections, a random id that is the same for all connections of a client. */
   readonly client?: string
-  readonly seen?: Seen | undefined
+  readonly seen?: SeenState | undefined
 }
 
 /** The newest state that a client saw on its previous connection. A version 1 client sends only `newest` and `hash`. */
-export interface Seen extends Pick<Status, 'newest' | 'hash'> {
+export interface SeenState extends Pick<Status, 'newest' | 'hash'> {
   /** The deletion epoch. */
   readonly forgettings?: number
   readonly expiries?: number
@@ -33,7 +33,7 @@ export interface Seen extends Pick<Status, 'newest' | 'hash'> {
   readonly hasValues?: boolean
 }
 
-export function seenOf(status: Status, { node }: Peer, hasValues: boolean): Seen {
+export function seenOf(status: Status, { node }: Peer, hasValues: boolean): SeenState {
   const { newest, hash, forgettings, expiries } = status
   return { newest, hash, forgettings, expiries, node, hasValues }
 }
@@ -96,7 +96,7 @@ export function takeMark({ marks }: Peer, value: unknown): void {
 }
 
 /** A channel that has completed its handshake. */
-export interface Established {
+export interface EstablishedChannel {
   readonly channel: Channel
   readonly peer: Peer
 }
@@ -107,14 +107,14 @@ export async function localHandshake(
   handshakeRequest: Pick<HandshakeRequest, 'secret' | 'directory'>,
   keys: KeyRing | undefined,
   signal: AbortSignal,
-): Promise<Established | undefined> {
+): Promise<EstablishedChannel | undefined> {
   if (keys !== undefined) {
     const challenge = newChallenge(keys)
     const answered = await handshake(channel, { ...handshakeRequest, challenge }, signal)
     if (answered === undefined) return undefined
     try {
       const answer = answered.peer as Pick<HandshakeRequest, 'challenge'>
-      channel.authenticate(takeAnswer(keys, challenge, answer.challenge))
+      channel.authenticate(acceptChallenge(keys, challenge, answer.challenge))
     } catch (error) {
       channel.destroy()
       throw error
@@ -131,9 +131,9 @@ export function handshake(
   channel: Channel,
   handshakeRequest: Omit<HandshakeRequest, 'version'>,
   signal: AbortSignal,
-): Promise<Established | undefined> {
+): Promise<EstablishedChannel | undefined> {
   const stop = (): void => channel.destroy()
-  return new Promise<Established | undefined>((resolve, reject) => {
+  return new Promise<EstablishedChannel | undefined>((resolve, reject) => {
     let peer: Peer | undefined
     channel.receiver = {
       receive({ kind, value }) {

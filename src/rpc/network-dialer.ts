@@ -15,7 +15,12 @@ import { certificateRefusal } from './certificate-refusal.js'
 import { Channel, NETWORK_MAX_BYTES } from './channel.js'
 import type { Dialer } from './dialer.js'
 import { type Endpoint, Endpoints, lookupOf } from './endpoints.js'
-import { type Established, type HandshakeRequest, handshake, type Seen } from './handshake.js'
+import {
+  type EstablishedChannel,
+  type HandshakeRequest,
+  handshake,
+  type SeenState,
+} from './handshake.js'
 import { FRAME_BYTES, loadWebSocket, overWebSocket, SUBPROTOCOL } from './web-socket.js'
 
 const TIMEOUT_MS = 30_000
@@ -46,7 +51,7 @@ const isTransient = (error: unknown): boolean =>
 const isExpiredToken = (error: unknown): boolean =>
   hasCode(error, 'ERR_FORBIDDEN') && /\btoken\b.* has expired/.test(messageOf(error))
 
-const isHealthy = ({ peer }: Established): boolean => peer.status.problem === undefined
+const isHealthy = ({ peer }: EstablishedChannel): boolean => peer.status.problem === undefined
 
 export class NetworkDialer implements Dialer {
   readonly timeoutMs: number
@@ -82,7 +87,7 @@ export class NetworkDialer implements Dialer {
     return this.#failure ?? unreachable(this.url.href, SILENT)
   }
 
-  async dial(signal: AbortSignal, seen: Seen): Promise<Established> {
+  async dial(signal: AbortSignal, seen: SeenState): Promise<EstablishedChannel> {
     this.#failure = unreachable(
       this.url.href,
       'the connection was lost, and has not been restored yet',
@@ -106,8 +111,10 @@ export class NetworkDialer implements Dialer {
   }
 
   /** Tries each server once. A node that is not following its journal is used only if no healthy one responds. */
-  async tryEach(signal: AbortSignal | undefined, seen?: Seen): Promise<Established> {
-    let degraded: { readonly established: Established; readonly endpoint: Endpoint } | undefined
+  async tryEach(signal: AbortSignal | undefined, seen?: SeenState): Promise<EstablishedChannel> {
+    let degraded:
+      | { readonly established: EstablishedChannel; readonly endpoint: Endpoint }
+      | undefined
     let failure: unknown
     const fail = (url: URL, error: unknown): void => {
       // Prefer a transient error, so that dialling continues. A token that one node rejects may work on another, for
@@ -162,7 +169,7 @@ export class NetworkDialer implements Dialer {
     this.#failure = { ...unreachable(url.href, ''), message }
   }
 
-  #take(established: Established, endpoint: Endpoint): Established {
+  #take(established: EstablishedChannel, endpoint: Endpoint): EstablishedChannel {
     this.url = endpoint.url
     this.#failure = undefined
     this.#reasons.clear()
@@ -171,7 +178,7 @@ export class NetworkDialer implements Dialer {
     return established
   }
 
-  async findHealthy(signal: AbortSignal, seen: Seen): Promise<void> {
+  async findHealthy(signal: AbortSignal, seen: SeenState): Promise<void> {
     for (const pauseMs of backoff(PAUSES_MS[1] / 4)) {
       signal.throwIfAborted()
       for await (const endpoint of this.#resolveEach(signal)) {
@@ -218,7 +225,7 @@ export class NetworkDialer implements Dialer {
     endpoint: Endpoint,
     signal: AbortSignal | undefined,
     request: Omit<HandshakeRequest, 'version'>,
-  ): Promise<Established> {
+  ): Promise<EstablishedChannel> {
     const { url } = endpoint
     return this.#withTimeout(signal, async (stop) => {
       const channel = await this.#open(endpoint, await this.#token(url, stop), stop)
@@ -289,7 +296,7 @@ export class NetworkDialer implements Dialer {
     })
   }
 
-  #checkSameStore(established: Established, url: URL): Established {
+  #checkSameStore(established: EstablishedChannel, url: URL): EstablishedChannel {
     const { id } = parseJson(established.peer.status.info) as Info
     this.#storeId ??= id
     if (id === this.#storeId) return established

@@ -14,7 +14,7 @@ const MAX_OPEN = 256
 /** A batch as it is sent, or null at the end of a read. */
 export type SentBatch = Uint8Array | EngineBytes | null
 
-export class Reads {
+export class OpenReads {
   readonly session: Session
   /** Runs work that builds a batch, once the client has received enough of the earlier ones. */
   readonly whenRoom: <T>(work: () => T | Promise<T>) => T | Promise<T>
@@ -25,7 +25,7 @@ export class Reads {
   readonly #resumable = new WeakSet<AddonRead>()
   readonly #ahead: ReadAhead
 
-  constructor(session: Session, turns: ReadTurns, whenRoom: Reads['whenRoom']) {
+  constructor(session: Session, turns: ReadTurns, whenRoom: OpenReads['whenRoom']) {
     this.turns = turns
     this.session = session
     this.whenRoom = whenRoom

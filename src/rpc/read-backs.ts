@@ -8,9 +8,9 @@ import type { BatchSource } from '../log/read/batch.js'
 import { decodeEvents } from '../log/read/event.js'
 import { allSpec, packedQuerySpec } from '../log/read/spec.js'
 import type { RecordedEvent } from '../types/index.js'
-import { AnswerBuffer } from './answer-buffer.js'
 import type { EngineBytes } from './messages.js'
-import type { Reads } from './open-reads.js'
+import type { OpenReads } from './open-reads.js'
+import { ResponseBuffer } from './response-buffer.js'
 
 /** For each append of a submission: false for no events, true for all, or packed filters that select some. */
 export type WantedEvents = readonly (boolean | Uint8Array)[]
@@ -40,11 +40,11 @@ interface Range {
 
 /** The server's side. It omits events that it cannot read at once, and the client then reads those itself. */
 export function withEvents(
-  reads: Reads,
+  reads: OpenReads,
   outcomes: Uint8Array,
   wanted: WantedEvents,
 ): OutcomesWithEvents<EngineBytes> {
-  const buffer = new AnswerBuffer()
+  const buffer = new ResponseBuffer()
   const lengths: number[] = []
   const until = now() + MAX_MS
   for (const { first, last, from, asOf, filters } of rangesOf(outcomes, wanted)) {

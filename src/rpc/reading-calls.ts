@@ -10,10 +10,10 @@ import type { Waiter } from '../log/read/wake-ups.js'
 import type { Call, CallDeclaration } from '../log/writer.js'
 import type { Engine, EngineCall } from '../native/engine.js'
 import { answerGroup, type Group } from './grouped-reads.js'
-import type { Reads, SentBatch } from './open-reads.js'
+import type { OpenReads, SentBatch } from './open-reads.js'
 
 export interface ReadingRow extends Pick<CallDeclaration, 'lasts'> {
-  run(reads: Reads, given: never, call: Call, context: StoreContext): unknown
+  run(reads: OpenReads, given: never, call: Call, context: StoreContext): unknown
 }
 
 /** The response to `next` if the server no longer has the read open. */
@@ -22,7 +22,7 @@ export const NOT_OPEN = 'not open'
 /** Declares a call that runs the engine's method of the same name. */
 function engineCall<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N) {
   return {
-    run: ({ session, whenRoom }: Reads, given: Parameters<Engine[N]>) =>
+    run: ({ session, whenRoom }: OpenReads, given: Parameters<Engine[N]>) =>
       whenRoom<ReturnType<Engine[N]>>(() =>
         (session.native[name] as (...given: unknown[]) => ReturnType<Engine[N]>)(...given),
       ),
@@ -32,7 +32,7 @@ function engineCall<N extends EngineCall | 'hasExpiredBy' | 'linkStart'>(name: N
 /** Declares a call that runs a read to its end. Stopping the call cancels the read. */
 function wholeRead(step: 'count' | 'explain') {
   return {
-    run: ({ session, turns, whenRoom }: Reads, spec: Uint8Array, { signal }: Call) =>
+    run: ({ session, turns, whenRoom }: OpenReads, spec: Uint8Array, { signal }: Call) =>
       whenRoom(async () => {
         signal?.throwIfAborted()
         const read = session.addon.read(spec)
@@ -57,7 +57,7 @@ export interface RemoteWaiter extends Pick<Waiter, 'position' | 'isUrgent'> {
 
 /** Waits until a follower has new events, or the log has reached its `tellAt`. Returns its next batch. */
 async function follow(
-  reads: Reads,
+  reads: OpenReads,
   { spec, position, tellAt, isUrgent }: RemoteWaiter,
   { signal }: Call,
 ): Promise<SentBatch> {

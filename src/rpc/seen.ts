@@ -1,7 +1,7 @@
 // Keeps reads monotonic across failover: a node accepts a client only once it has everything that the client has seen.
 import { CodedError } from '../base/errors.js'
 import type { Session } from '../log/read/session.js'
-import type { Seen } from './handshake.js'
+import type { SeenState } from './handshake.js'
 
 /**
  * Returns the start of an event's chain hash, or undefined if the event is damaged or compaction did not keep the hash.
@@ -18,7 +18,11 @@ export function hashAt({ addon }: Session, position: number): string | undefined
  * Catches up with what a client has seen, and rejects if this node cannot. Returns false if the log has permanently
  * lost the client's newest event, as after a restore.
  */
-export async function reachSeen(session: Session, seen: Seen, isLimited = false): Promise<boolean> {
+export async function reachSeen(
+  session: Session,
+  seen: SeenState,
+  isLimited = false,
+): Promise<boolean> {
   const { native, health, catchUp } = session
   // In a shared directory, this makes a reader catch up with the writer.
   await native.head()

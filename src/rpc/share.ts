@@ -1,11 +1,11 @@
-import type { Holder } from '../base/loop/memory-budget.js'
+import type { TokenUsage } from '../base/loop/memory-budget.js'
 import { ReadTurns } from '../log/read/read-turns.js'
 
 /**
  * The server resources that one token is using, across all protocols. Limits apply to each token separately, so its
  * expensive calls delay only its own.
  */
-export class Share implements Holder {
+export class Share implements TokenUsage {
   requests = 0
   streams = 0
   heldBytes = 0

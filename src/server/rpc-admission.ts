@@ -2,11 +2,11 @@
 // arrive packed as bytes, so they need their own code. The other protocols apply the same rules to event objects.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, hasCode, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
-import { packing } from '../base/loop/turn-budget.js'
+import { packingBudget } from '../base/loop/turn-budget.js'
 import { EventPacker } from '../log/append/event-packer.js'
-import { checkEnvelope } from '../log/append/given-envelopes.js'
 import { endsOf, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { checkEnvelope } from '../log/append/raw-envelopes.js'
 import { failedOutcomes, Outcomes } from '../log/append/receipt.js'
 import { BEFORE_TAGS } from '../log/append/reserved.js'
 import { APPEND_CALL } from '../log/calls.js'
@@ -167,7 +167,7 @@ async function validateEvents(
   const events: UncheckedEvent[] = []
   for (const bytes of packed) {
     events.push(unpack(bytes))
-    if (packing.isSpentSampled()) await packing.nextTurn()
+    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
   }
   const results = [...packed]
   for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
@@ -179,7 +179,7 @@ async function validateEvents(
     }
     if (output === payload) continue
     results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)
-    if (packing.isSpentSampled()) await packing.nextTurn()
+    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
   }
   return results
 }

@@ -4,7 +4,7 @@ import { invalidArgument } from '../base/errors.js'
 import { isThenable } from '../base/thenable.js'
 import { integer } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
-import { findStates, type WantedState } from '../features/folds/history.js'
+import { findStates, type SnapshotLookup } from '../features/folds/history.js'
 import {
   type Bounds,
   combinationsOf,
@@ -23,10 +23,10 @@ import {
 import { receiptFor } from '../log/append/idempotency.js'
 import type { StoreContext } from '../log/context.js'
 import { checkFacts, checkFilters } from '../log/read/filter.js'
-import { AnswerBuffer, groupBudget } from '../rpc/answer-buffer.js'
 import type { EngineBytes } from '../rpc/messages.js'
-import type { Reads } from '../rpc/open-reads.js'
+import type { OpenReads } from '../rpc/open-reads.js'
 import type { ReadingRow } from '../rpc/reading-calls.js'
+import { groupBudget, ResponseBuffer } from '../rpc/response-buffer.js'
 import type { EventType } from '../types/index.js'
 
 /** A fold has a state with decrypted payloads, and one without. */
@@ -42,12 +42,12 @@ export const FOLD_CALLS: Readonly<Record<string, ReadingRow>> = {
 }
 
 async function answerAll(
-  reads: Reads,
+  reads: OpenReads,
   context: StoreContext,
   requests: readonly HistoryRequest[],
 ): Promise<HistoryAnswers<EngineBytes>> {
   if (!Array.isArray(requests)) throw invalidArgument('requests', 'must be a list')
-  const buffer = new AnswerBuffer()
+  const buffer = new ResponseBuffer()
   const answers: HistoryAnswers[0][number][] = []
   for (const request of requests.slice(0, MAX_HISTORIES)) {
     if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn()
@@ -62,10 +62,10 @@ async function answerAll(
 
 /** Returns null if the client has to load by itself. */
 async function answer(
-  reads: Reads,
+  reads: OpenReads,
   context: StoreContext,
   request: HistoryRequest,
-  buffer: AnswerBuffer,
+  buffer: ResponseBuffer,
 ): Promise<PackedHistory | typeof CONTENDED | null> {
   const { fold, asOf, idempotencyKey, yields } = request
   const { native } = context.session
@@ -114,7 +114,7 @@ function inputOf(
     : new MatchInput(context, checkFilters(filters, 'filters'), needs, key)
 }
 
-function checkWanted(wanted: WantedState): WantedState {
+function checkWanted(wanted: SnapshotLookup): SnapshotLookup {
   if (wanted.recent === undefined) return wanted
   const { version, forgettings, facts, filters } = wanted.recent
   if (facts !== undefined) checkFacts(facts, 'facts')

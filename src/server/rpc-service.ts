@@ -23,7 +23,7 @@ import { FOLD_CALLS } from './rpc-histories.js'
 import { ServedSockets } from './rpc-sockets.js'
 
 export class RpcService {
-  readonly #options: Omit<ConnectionOptions, 'open' | 'right'>
+  readonly #options: Omit<ConnectionOptions, 'context' | 'right'>
   readonly #gate: AcceptGate
   readonly #schemas: PayloadSchemas | undefined
   readonly #whole: Session
@@ -76,7 +76,7 @@ export class RpcService {
       const clientContext = Object.create(context, { writer: { value: writer } })
       const connection = this.#connections.add(channel, {
         ...this.#options,
-        open: clientContext,
+        context: clientContext,
         right,
         share,
         onForbidden,

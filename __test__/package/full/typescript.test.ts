@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { pack, project, removeProjects, run } from '../projects.js'
 
-/** The settings in docs/installing.md, beside the module setting. */
+/** The settings in docs/reference/platforms.md, beside the module setting. */
 const settings: Record<string, object> = {
   ...{ commonjs: {}, preserve: {}, node16: {}, node18: {}, node20: {}, nodenext: {} },
   es2015: { moduleResolution: 'bundler' },

@@ -217,7 +217,7 @@ test('$all keeps what is deleted, and categories and links do not', async () => 
   expect(await withPrefix('order-2')).toEqual(['0@order-2', '9223372036854775807@order-2'])
   expect(await withPrefix('$idx-ce-order')).toEqual(['0@order-1', '1@order-1'])
   await expect(client.createProjection('p', 'fromAll()')).rejects.toThrow(
-    /UNIMPLEMENTED.*consumers and read models/,
+    /UNIMPLEMENTED.*consumers and projections/,
   )
 })
 

@@ -247,7 +247,7 @@ test('the server answers mutated requests without failing', async () => {
       stream.end(prefixed(bytes))
       const { status, text } = await ended
       if (messages.length === 0) expect(status).not.toMatch(/undefined|UNAVAILABLE/)
-      expect(text).not.toContain('The server has failed')
+      expect(text).not.toContain('The server failed')
     }),
     cases(200),
   )

@@ -7,7 +7,7 @@ const NAME = 'tetralog.callback'
  * Binds a function to the current async context. If one invocation changes its context, for example with `enterWith()`,
  * the change affects neither the next invocation nor the invoker.
  */
-export function inPresentContext<A extends readonly unknown[], R>(
+export function bindAsyncContext<A extends readonly unknown[], R>(
   run: (...args: A) => R,
 ): (...args: A) => R {
   const present = new AsyncResource(NAME)

@@ -19,7 +19,7 @@ const THRESHOLDS = [0.7, 0.9]
 const HYSTERESIS = 0.1
 
 /** The part of a budget that one token is using. */
-export interface Holder {
+export interface TokenUsage {
   heldBytes: number
 }
 
@@ -59,11 +59,11 @@ export class MemoryBudget {
 /** The memory that one call has reserved in a budget. */
 export class Reservation {
   /** The usage of the call's token. It may be set only while nothing is reserved. */
-  holder: Holder | undefined
+  holder: TokenUsage | undefined
   readonly #budget: MemoryBudget
   #bytes = 0
 
-  constructor(budget: MemoryBudget, holder?: Holder) {
+  constructor(budget: MemoryBudget, holder?: TokenUsage) {
     this.#budget = budget
     this.holder = holder
   }

@@ -79,7 +79,7 @@ export class TurnBudget {
 }
 
 /** The budget for reads that are answered without waiting, and for settling appends. */
-export const answering = new TurnBudget(RESULTS_MS)
+export const resultBudget = new TurnBudget(RESULTS_MS)
 
 /** The budget for packing arrays of events. */
-export const packing = new TurnBudget(PACKING_MS)
+export const packingBudget = new TurnBudget(PACKING_MS)

@@ -1,9 +1,9 @@
 // Validates the option `onProgress`.
-import { inPresentContext } from '../loop/context.js'
+import { bindAsyncContext } from '../loop/context.js'
 import { optionalFunction } from './options.js'
 
 /** Returns `options.onProgress`, if there is one. */
 export function progressListener<P>(value: unknown): ((progress: P) => void) | undefined {
   const given = optionalFunction<(progress: P) => void>(value, 'options.onProgress')
-  return given && inPresentContext(given)
+  return given && bindAsyncContext(given)
 }

@@ -1,7 +1,7 @@
 // Replication status of a node: from its files, and from the node itself if it is running.
 
 import { connect } from 'node:net'
-import { writerSilent } from '../../base/error-data.js'
+import { writerUnresponsive } from '../../base/error-data.js'
 import { clearInterval, setInterval } from '../../base/platform.js'
 import type { AppliedIndex } from '../../cluster/chain.js'
 import { Members } from '../../cluster/members.js'
@@ -65,7 +65,7 @@ export async function askWriter<T>(
         AbortSignal.timeout(TIMEOUT_MS),
       )
       if (established?.peer.proof !== discovery.proof) return undefined
-      const silence = () => writerSilent(directory, discovery.pid)
+      const silence = () => writerUnresponsive(directory, discovery.pid)
       const dialer = singleConnection({ timeoutMs: TIMEOUT_MS, isNetwork: false, silence })
       const writer = remoteWriter(new RpcClient(dialer, established))
       return await ask(writer).finally(() => writer.close())

@@ -12,12 +12,12 @@
 //
 // docs/internals/consumers.md follows one failed event through these files.
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import { pid } from '../../base/platform.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import type { StoreContext } from '../../log/context.js'
-import { refuseInvalid } from '../../log/read/query.js'
-import { presentStart } from '../../log/subscribe/follower.js'
+import { refuseInvalidFilters } from '../../log/read/query.js'
+import { resolveStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
 import { warnOfRules } from './due.js'
@@ -36,20 +36,20 @@ export async function consume(
 ): Promise<Consumer> {
   const name = consumerName(rawName)
   const filters = followedFilters(match, 'filter')
-  const handler = inPresentContext(
+  const handler = bindAsyncContext(
     tracedHandler(context.path, name, handlerOf<Handler>(rawHandler)),
   )
   const options = consumerOptions(rawOptions)
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
-  refuseInvalid(session, filters)
+  refuseInvalidFilters(session, filters)
   session.personal?.refuseSearch(filters, 'filter', 'a consumer')
   if (shutdown.isClosing) throw closed()
   if (info.readOnly) throw readOnly()
   options.signal?.throwIfAborted()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
   // With `from: 'now'`, the start is fixed here, so that events appended while the consumer starts are delivered.
-  const present = presentStart(session, options.start)
+  const present = resolveStart(session, options.start)
   // Reserve the name before the first `await`, so that a second call of `consume()` is refused.
   ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
   const onEnd = (): void => void ownConsumers.delete(name)

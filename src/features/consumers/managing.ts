@@ -7,7 +7,7 @@ import { unlessAborted } from '../../base/loop/abort.js'
 import { now, wait } from '../../base/platform.js'
 import { AGAIN } from '../../base/system-events.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
-import { appendHere } from '../../log/own-append.js'
+import { appendAsWriter } from '../../log/own-append.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Parked } from '../../types/index.js'
@@ -152,7 +152,7 @@ export function reset(
     await checkStart(context, start)
     const after = await checkpointOf(context, start)
     // The id makes a repeated call append no second event.
-    if (isAgain) await appendHere(context, { entity: resetsOf(name), fact: AGAIN, id: since })
+    if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
     // The new `since` invalidates all records of waiting keys at once.

@@ -2,7 +2,7 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import {
   boolean,
   type Fields,
@@ -158,5 +158,5 @@ export function delaysOf(value: unknown): readonly [number, number] {
 
 function listener(value: unknown, argument: string): Listener | undefined {
   const given = optionalFunction<Listener>(value, argument)
-  return given && inPresentContext(given)
+  return given && bindAsyncContext(given)
 }

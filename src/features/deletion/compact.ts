@@ -122,9 +122,9 @@ export function compactExpired(session: Session): Promise<Compacted> {
 
 /** Purges from this node's files the deletions that a compaction on any node has made final. */
 export async function compactFinal(context: DeletionContext): Promise<void> {
-  const { session, models, recentStates } = context
+  const { session, projections, recentStates } = context
   const { deletionEpoch } = session.native
-  await models.renew()
+  await projections.renew()
   await traced(channels.compaction, { path: session.path }, () =>
     withBucketPurge(context, () => compactFiles(session, 'final', deletionEpoch)),
   )

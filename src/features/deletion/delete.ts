@@ -42,7 +42,7 @@ import {
   UNDELETE,
 } from './calls.js'
 import type { DeletionContext } from './context.js'
-import { projectionsAtRisk, withLostProjections } from './lost-models.js'
+import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 

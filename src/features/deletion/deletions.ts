@@ -2,7 +2,7 @@
 
 import { readUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
-import { type Decoded, listHeader } from '../../log/read/batch.js'
+import { type DecodedBatch, listHeader } from '../../log/read/batch.js'
 import { PlainReading } from '../../log/read/reading.js'
 import { deletionsSpec } from '../../log/read/spec.js'
 import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
@@ -29,7 +29,7 @@ const ALL_TAGS = 2 ** 32 - 1
 
 type Extent = Pick<Deletion, 'firstPosition' | 'lastPosition' | 'members' | 'tags' | 'rule'>
 
-function decodeDeletions(bytes: Uint8Array): Decoded<Deletion> {
+function decodeDeletions(bytes: Uint8Array): DecodedBatch<Deletion> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const header = listHeader(view)
   const extents = new Extents(bytes, LIST.bytes + header.count * DELETION_ROW.bytes)

@@ -35,7 +35,7 @@ export class ExpiredSpace {
    * Purges expired events where that frees enough space. Does nothing during the cooldown, and joins a compaction that
    * is running.
    */
-  giveBack(): Promise<void> {
+  reclaim(): Promise<void> {
     if (this.#isCompact || now() < this.#cooldownUntil) return Promise.resolve()
     this.#running ??= this.#compact().finally(() => {
       this.#running = undefined

@@ -32,14 +32,14 @@ export async function purgeStates(
   context: DeletionContext,
   signal: AbortSignal | undefined,
 ): Promise<number> {
-  const { session, state, info, models } = context
+  const { session, state, info, projections } = context
   const { deletionEpoch, hasExpired } = session.native
   // The engine will refuse the compaction anyway.
   if (info.readOnly) return deletionEpoch
   if (deletionEpoch > 0 || hasExpired)
     await Promise.all([passDeletedEvents(context), finishSaves(context)])
-  await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), models.renew()])
-  await models.removeExcess()
+  await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
+  await projections.removeExcess()
   await removeOutdatedStates(context, false, signal)
   if (deletionEpoch > 0 || hasExpired) await eraseTerms(context, deletionEpoch, signal)
   return deletionEpoch
@@ -63,7 +63,7 @@ export async function removeOutdatedStates(
   const examine = async ({ name, value, head, entity }: ListedState): Promise<void> => {
     if (value === undefined || head === undefined) {
       const isUseless = () =>
-        entity === undefined ? context.models.isLeftOver(name) : isDeleted(context, entity)
+        entity === undefined ? context.projections.isLeftOver(name) : isDeleted(context, entity)
       if (!dryRun && (await isUseless())) await state.set('snapshot', name, undefined, -1)
       return
     }
@@ -109,9 +109,9 @@ async function eraseTerms(
   deletionEpoch: number,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const { session, state, models, recentStates } = context
+  const { session, state, projections, recentStates } = context
   const terms = new FilterTerms(session, state)
-  await models.eraseTerms(terms)
+  await projections.eraseTerms(terms)
   await eraseFilterTerms(context, terms)
   for (const { name, match } of await ruleRecords(session, state).readable())
     terms.keep(`the retention rule '${name}'`, await terms.erased(match))
@@ -122,7 +122,7 @@ async function eraseTerms(
 
 /** Removes the states that `load()` and `execute()` saved for queries with a term that no visible event has. */
 async function removeCachedQueries(
-  { session, state, models: { records } }: DeletionContext,
+  { session, state, projections: { records } }: DeletionContext,
   terms: FilterTerms,
   signal: AbortSignal | undefined,
 ): Promise<void> {

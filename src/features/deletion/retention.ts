@@ -12,7 +12,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { Listing } from '../../log/read/listing.js'
-import { refuseInvalid } from '../../log/read/query.js'
+import { refuseInvalidFilters } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import { type CheckedRule, type RuleRecords, ruleRecords } from '../../log/state/rule-records.js'
@@ -36,26 +36,26 @@ const RUNS_PER_MAX_AGE = 10
 const inUse = new WeakMap<Session, RetentionRules>()
 
 /** Protects the events that projections and snapshots still need from expiring. */
-export interface Readers {
+export interface ExpiryGuard {
   /** Expires the events that a rule has found, except those that are still needed. Returns how many expired. */
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
 
 export function retentionOf(context: StoreContext): Retention {
-  const { session, state, writer, order, ownModels } = context
+  const { session, state, writer, order, ownProjections } = context
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const checked = retentionRule(rule)
     // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
-    refuseInvalid(session, checked.match)
+    refuseInvalidFilters(session, checked.match)
     session.personal?.refuseSearch(checked.match, 'rule.match', 'a retention rule')
     if (boolean(dryRun, 'options.dryRun')) {
       await order.run(async () => {})
       return { events: await writer.call(RULE_DRY_RUN, checked) }
     }
     // The rule must take into account projections that are still starting.
-    const begun = Promise.allSettled([...ownModels].map(({ begun }) => begun))
+    const begun = Promise.allSettled([...ownProjections].map(({ begun }) => begun))
     const result = await order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
     // The rule is set by now, so a failure of this check, as when the store has closed, must not fail the call.
     await warnOfTimers(context, checked).catch(() => {})
@@ -79,7 +79,7 @@ export class RetentionRules {
   readonly #info: StoreInfo
   readonly #time: Time
   readonly #records: RuleRecords
-  readonly #guard: Readers
+  readonly #guard: ExpiryGuard
   #next: { readonly timer: Timer; readonly dueAt: number } | undefined
   #isClosed = false
   /**
@@ -96,7 +96,7 @@ export class RetentionRules {
   readonly #unapplied = new Set<string>()
   #hasWarnedOfLost = false
 
-  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, guard: Readers) {
+  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, guard: ExpiryGuard) {
     this.#session = session
     this.#info = info
     this.#time = time
@@ -107,8 +107,8 @@ export class RetentionRules {
   }
 
   set(checked: CheckedRule, effect: Effect): Promise<void> {
-    refuseInvalid(this.#session, checked.match)
-    return this.whileAtRest(async () => {
+    refuseInvalidFilters(this.#session, checked.match)
+    return this.whilePaused(async () => {
       const isChanged = await this.#records.set(checked, effect)
       if (isChanged || this.#unapplied.has(checked.name)) await this.#applyNew(checked)
     })
@@ -140,7 +140,7 @@ export class RetentionRules {
 
   /** Applies the named rule, if it exists. An earlier attempt to set it may have stored it without applying it. */
   apply(name: string): Promise<void> {
-    return this.whileAtRest(async () => {
+    return this.whilePaused(async () => {
       const rule = await this.#records.get(name)
       if (rule !== undefined) await this.#applyNew(rule)
     })
@@ -154,7 +154,7 @@ export class RetentionRules {
   }
 
   delete(name: string, effect: Effect): Promise<boolean> {
-    return this.whileAtRest(() => this.#records.delete(name, effect))
+    return this.whilePaused(() => this.#records.delete(name, effect))
   }
 
   /**
@@ -187,7 +187,7 @@ export class RetentionRules {
    * Runs a change to the rules, or to what they depend on, while no rule is running. A background run stops after its
    * current step, and restarts later.
    */
-  whileAtRest<T>(change: () => Promise<T>): Promise<T> {
+  whilePaused<T>(change: () => Promise<T>): Promise<T> {
     this.#changes++
     this.#pauseTimer?.ref()
     return this.#mutex.run(change)
@@ -242,7 +242,7 @@ export class RetentionRules {
 
   #reclaimSpace(): Promise<void> {
     const task = 'remove from the files what retention rules have hidden'
-    return this.#runOrWarn(task, () => this.#space.giveBack())
+    return this.#runOrWarn(task, () => this.#space.reclaim())
   }
 
   /** Applies one rule. A background run passes `isOutdated`, pauses between steps, and stops when the rules change. */

@@ -8,10 +8,10 @@ import { DELETE_SNAPSHOTS } from '../../log/state/calls.js'
 import { ruleRecords } from '../../log/state/rule-records.js'
 import {
   listSavedStates,
+  loadCopy,
   type SavedHead,
   STATES_OF_ENTITIES,
   type StateKey,
-  wholeCopy,
 } from '../../log/state/saved-states.js'
 import { hasErased, partsOfEncrypted } from '../folds/encrypted-states.js'
 import { fallbackOf, isEncryptedSnapshot, newestHeldAlone } from '../snapshots/encrypted.js'
@@ -95,7 +95,7 @@ async function* snapshotsWith(
   for await (const page of listSavedStates(state, STATES_OF_ENTITIES)) {
     for (const { name, value, head, entity } of page) {
       if (!value || !head || !entity || !isEncryptedSnapshot(name)) continue
-      const copy = await wholeCopy(state, name as StateKey, value)
+      const copy = await loadCopy(state, name as StateKey, value)
       const { subjects = [] } = (copy && partsOfEncrypted(copy.state)) ?? {}
       const others = subjects.filter((subject) => !erased.has(subject))
       if (others.length < subjects.length && !(await isOutdated(session, head, entity)))

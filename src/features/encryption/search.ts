@@ -38,7 +38,7 @@ interface Coverage {
   checking: Promise<void> | undefined
 }
 
-export class Search implements BlindIndex {
+export class BlindIndexSearch implements BlindIndex {
   readonly #store: StoreContext
   readonly #keys: KeyCache
   #key: KeyObject | undefined

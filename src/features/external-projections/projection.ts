@@ -26,7 +26,7 @@ import { strictMethods } from '../../base/validate/arity.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown } from '../../log/read/inspection.js'
-import { refuseInvalid } from '../../log/read/query.js'
+import { refuseInvalidFilters } from '../../log/read/query.js'
 import type { SqlProjection } from '../../types/index.js'
 import { awaitedPosition, CLOSING_MS } from '../consumers/options.js'
 import { type Definition, definitionOf } from './options.js'
@@ -44,7 +44,7 @@ export async function projectInto(
 ): Promise<SqlProjection> {
   const definition = definitionOf(options)
   const { session, info, shutdown } = context
-  refuseInvalid(session, definition.filters)
+  refuseInvalidFilters(session, definition.filters)
   session.personal?.refuseSearch(definition.filters, 'options.match', 'a projection into SQL')
   if (shutdown.isClosing) throw closed()
   // Check permissions now. The lease would be refused too, but only after `reset` had emptied the tables.

@@ -12,7 +12,7 @@ import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { subscribe } from '../../log/subscribe/subscription.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { checkStart } from '../consumers/run/start.js'
-import { CatchingUp } from '../folds/progress.js'
+import { CatchUpProgress } from '../folds/progress.js'
 import { diverged, eventsExpired } from './errors.js'
 import { Failures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
@@ -45,7 +45,7 @@ export class Runner implements LeaseHolder {
   readonly #tables: Tables
   readonly #failures: Failures
   #lease: ProjectionLease | undefined
-  #progress: CatchingUp | undefined
+  #progress: CatchUpProgress | undefined
   #noteBegun: (() => void) | undefined
   /** The checkpoint at which this standby has seen unapplied events, and since when. */
   #backlog: { readonly checkpoint: Checkpoint; readonly since: number } | undefined
@@ -99,7 +99,7 @@ export class Runner implements LeaseHolder {
     try {
       const { onProgress } = this.#definition
       this.#progress =
-        onProgress && new CatchingUp(await readHead(this.#context.session), onProgress)
+        onProgress && new CatchUpProgress(await readHead(this.#context.session), onProgress)
       while (!this.#tables.isClosing) await this.#round().catch((error) => this.#backOff(error))
     } catch (error) {
       this.#failures.newest = { error: messageOf(error), isOutage: false }
@@ -226,7 +226,7 @@ export class Runner implements LeaseHolder {
   #advance(position: number, applied: number): void {
     this.#passed = position
     this.#failures.clear()
-    this.#progress?.tell(applied, position)
+    this.#progress?.report(applied, position)
   }
 
   /**

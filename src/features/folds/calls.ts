@@ -3,7 +3,7 @@
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
-import type { ProjectionReply, ProjectionRequest } from './running-model.js'
+import type { ProjectionReply, ProjectionRequest } from './running-projection.js'
 
 export interface EncodedState {
   readonly key: StateKey
@@ -27,7 +27,7 @@ export interface ProjectionDescription {
 }
 
 /** Registers a running projection with the writer, which sends it requests for as long as the call lasts. */
-export const RUN_MODEL: CallDeclaration<
+export const RUN_PROJECTION: CallDeclaration<
   ProjectionDescription,
   void,
   Call<ProjectionRequest, ProjectionReply>
@@ -53,7 +53,7 @@ export interface ProjectionStart {
  * Records the start of a projection. If a newer state was saved that the caller may have missed, it returns that
  * state's position instead, and the caller reads the state and calls again.
  */
-export const BEGIN_MODEL: CallDeclaration<ProjectionStart, number | undefined> = {
+export const BEGIN_PROJECTION: CallDeclaration<ProjectionStart, number | undefined> = {
   name: 'beginModel',
   action: 'project()',
   right: 'append',
@@ -67,7 +67,7 @@ export interface ProjectionCopy {
 }
 
 /** Returns false if a deletion has outdated the copy. Writers of older releases return nothing. */
-export const SAVE_MODEL: CallDeclaration<ProjectionCopy, boolean | undefined> = {
+export const SAVE_PROJECTION: CallDeclaration<ProjectionCopy, boolean | undefined> = {
   name: 'saveModel',
   action: 'Saving the state of a projection',
   right: 'append',
@@ -76,7 +76,7 @@ export const SAVE_MODEL: CallDeclaration<ProjectionCopy, boolean | undefined> = 
 }
 
 /** Records that a projection is still in use, so that retention rules keep waiting for it. */
-export const TOUCH_MODEL: CallDeclaration<StateKey, void> = {
+export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
   name: 'touchModel',
   action: 'project()',
   right: 'append',

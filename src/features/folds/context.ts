@@ -1,6 +1,6 @@
 import type { WriterContext } from '../../log/context.js'
 import type { FencingToken } from '../../log/writer.js'
-import type { ReadModels } from './read-models.js'
+import type { ProjectionRegistry } from './projection-registry.js'
 
 /** Leases among the nodes of a cluster. */
 export interface NodeLeases {
@@ -10,7 +10,7 @@ export interface NodeLeases {
 
 /** What the writer's handlers for folds and projections need. */
 export interface FoldContext extends WriterContext {
-  readonly models: ReadModels
+  readonly projections: ProjectionRegistry
   /** Set if the store is a node. */
   readonly cluster?: { readonly leases: NodeLeases }
 }

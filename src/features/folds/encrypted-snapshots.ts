@@ -6,10 +6,10 @@
 
 import { isOutdatedDecision } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { warn } from '../../base/warnings.js'
 import { entityOfState, type SavedHead, type StateKey } from '../../log/state/saved-states.js'
-import type { Unless, ValueSetter } from '../../log/state/state-log.js'
+import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeNeededEvents } from '../../native/binding.js'
 import { fallbackOf, type SnapshotSource, validHead } from '../snapshots/encrypted.js'
 import { expiryToken } from '../snapshots/expired.js'
@@ -17,7 +17,7 @@ import { expiryToken } from '../snapshots/expired.js'
 /** How many snapshots are passed to the engine at once. Each call scans all events that are due to expire. */
 const PAGE = 1024
 
-type Write = (setter: ValueSetter, unless?: Unless) => Promise<void>
+type Write = (setter: ValueSetter, unless?: KeepExisting) => Promise<void>
 
 export class EncryptedSnapshots {
   readonly #context: SnapshotSource
@@ -39,7 +39,7 @@ export class EncryptedSnapshots {
       for (let from = 0; from < keys.length; from += PAGE) {
         const states: NativeNeededEvents[] = []
         for (const key of keys.slice(from, from + PAGE)) {
-          if (answering.isSpent()) await answering.nextTurn()
+          if (resultBudget.isSpent()) await resultBudget.nextTurn()
           const state = await this.#neededEvents(key)
           if (state !== undefined) states.push(state)
         }
@@ -68,7 +68,7 @@ export class EncryptedSnapshots {
    * Saves a snapshot with `write`. Does nothing if it contains expired events that no saved snapshot covers, or if
    * `unless` prefers the stored one.
    */
-  async save(key: StateKey, head: SavedHead, unless: Unless | undefined, write: Write) {
+  async save(key: StateKey, head: SavedHead, unless: KeepExisting | undefined, write: Write) {
     const { state } = this.#context
     if (state.hasRivals) return this.#saveOnNode(key, head, unless, write)
     // The mutex is released before the write finishes, so that concurrent saves can share a sync.
@@ -87,7 +87,12 @@ export class EncryptedSnapshots {
    * Any node may apply a rule, so a local mutex is not enough. The engine refuses whichever comes second: the snapshot,
    * or the rule's tombstone.
    */
-  async #saveOnNode(key: StateKey, head: SavedHead, unless: Unless | undefined, write: Write) {
+  async #saveOnNode(
+    key: StateKey,
+    head: SavedHead,
+    unless: KeepExisting | undefined,
+    write: Write,
+  ) {
     const { state } = this.#context
     for (;;) {
       const expiry = await expiryToken(state)

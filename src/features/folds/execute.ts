@@ -4,7 +4,7 @@
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, TetralogError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import { stringifyJson } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
 import { extraArgumentError } from '../../base/validate/arity.js'
@@ -86,7 +86,7 @@ async function execute<S, E extends EventType>(
     if (lock && (given.attempts < MIN_OPTIMISTIC_ATTEMPTS || context.hasReadToken))
       await lock.take()
     let isRetry = false
-    const decideInContext = inPresentContext(decide)
+    const decideInContext = bindAsyncContext(decide)
     const decideOnce: Decide<S> = (state, offset) => {
       const one = { decisionLocks, key, within, isRetry, isDone: false }
       isRetry = true
@@ -141,7 +141,7 @@ async function decideUntilStored<S, E extends EventType>(
     let events: readonly unknown[]
     try {
       const decision = unlessAborted(decide(loaded.state, loaded.offset), signal)
-      events = decided(isThenable(decision) ? await decision : decision, input.entity)
+      events = eventsOfDecision(isThenable(decision) ? await decision : decision, input.entity)
     } catch (error) {
       if (catchUp !== undefined && (await isStale(loaded))) continue
       throw error
@@ -166,7 +166,10 @@ async function decideUntilStored<S, E extends EventType>(
  * Validates what `decide` returned, and converts it to an array. With an `entity`, every event is assigned to that
  * entity.
  */
-export function decided(decision: unknown, entity: string | undefined): readonly unknown[] {
+export function eventsOfDecision(
+  decision: unknown,
+  entity: string | undefined,
+): readonly unknown[] {
   if (decision === undefined) return []
   const events: readonly unknown[] = Array.isArray(decision) ? decision : [decision]
   for (const event of events) {

@@ -8,7 +8,7 @@ import { isOutdated, type SnapshotOrigin } from '../snapshots/outdated.js'
 import type { Bounds, FoldInput } from './input.js'
 
 /** Asks for a snapshot that a load could start from. */
-export interface WantedState {
+export interface SnapshotLookup {
   readonly key: StateKey
   /** Describes the state that the caller has cached in memory. */
   readonly recent?: SnapshotOrigin
@@ -27,7 +27,7 @@ export interface ValidSnapshot {
 export async function findStates(
   { session, state, isLimited }: StoreContext,
   input: Pick<FoldInput<never>, 'entity' | 'isWithin'>,
-  wanted: readonly WantedState[],
+  wanted: readonly SnapshotLookup[],
   { asOf, signal }: Bounds,
 ): Promise<(ValidSnapshot | null)[]> {
   const found: (ValidSnapshot | null)[] = []

@@ -4,7 +4,7 @@ import { unlessAborted } from '../../base/loop/abort.js'
 import { isThenable } from '../../base/thenable.js'
 import { boolean, readFields } from '../../base/validate/options.js'
 import type { StoreContext } from '../../log/context.js'
-import { type Decoded, readUpTo } from '../../log/read/batch.js'
+import { type DecodedBatch, readUpTo } from '../../log/read/batch.js'
 import { decodeEvents } from '../../log/read/event.js'
 import { positionAt } from '../../log/read/position-at.js'
 import type { Cursor } from '../../log/read/reading.js'
@@ -14,7 +14,7 @@ import { checkWindow, type Window } from '../../log/read/window.js'
 import type { SharedLock } from '../../log/shared-lock.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../../types/index.js'
 import { applyRead, checkFold } from './fold.js'
-import { findStates, type WantedState } from './history.js'
+import { findStates, type SnapshotLookup } from './history.js'
 import {
   type Bounds,
   EntityInput,
@@ -125,7 +125,7 @@ export async function loadState<S, E extends EventType>(
 function requestOf<S, E extends EventType>(
   { name }: Fold<S, E>,
   { key, given, facts }: FoldInput<E>,
-  states: readonly WantedState[],
+  states: readonly SnapshotLookup[],
   { asOf }: Bounds,
   command: Command | undefined,
 ): HistoryRequest {
@@ -149,7 +149,7 @@ function cursorOver<E extends EventType>(
 ): Cursor<RecordedEvent<E>> {
   const cursor = input.cursor(() => input.specOf(range, bounds), bounds.signal)
   if (first === undefined) return cursor
-  const batch = decodeEvents(first, session.source) as Decoded<RecordedEvent<E>>
+  const batch = decodeEvents(first, session.source) as DecodedBatch<RecordedEvent<E>>
   if (batch.last) return cursor.beginWith(batch)
   const spec = input.specOf(range, bounds)
   const rest = continued(spec, readUpTo(first, isStream(spec) ? 'version' : 'position'))

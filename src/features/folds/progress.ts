@@ -7,7 +7,7 @@ const PROGRESS_MS = 100
 export type OnProgress = NonNullable<ProjectOptions['onProgress']>
 
 /** Reports how far a projection has come towards the head that the log had when it started. */
-export class CatchingUp {
+export class CatchUpProgress {
   readonly #head: number
   readonly #onProgress: OnProgress
   #events = 0
@@ -19,7 +19,7 @@ export class CatchingUp {
     this.#onProgress = onProgress
   }
 
-  tell(events: number, upTo: number): void {
+  report(events: number, upTo: number): void {
     if (this.#isDone) return
     this.#events += events
     this.#isDone = upTo >= this.#head

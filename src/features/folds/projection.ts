@@ -7,7 +7,7 @@ import {
   isWriterUnavailable,
   projectionClosed,
 } from '../../base/errors.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import { wait } from '../../base/platform.js'
 import { rejectTraced, withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
@@ -29,8 +29,8 @@ import type {
 import { hasErased, refreshKeys, type StateKeys, withKeysOf } from './encrypted-states.js'
 import { applyEvents, checkFold } from './fold.js'
 import { type MatchInput, matchInputOf, type StateAtOffset } from './input.js'
-import { ProjectionState } from './model-state.js'
-import { CatchingUp, type OnProgress } from './progress.js'
+import { CatchUpProgress, type OnProgress } from './progress.js'
+import { ProjectionState } from './projection-state.js'
 
 const RETRY_MS = 500
 
@@ -87,7 +87,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   readonly #waiting = new Set<Waiter<S>>()
   readonly #unregister: () => void
   /** Applies events in the async context in which the projection was created. */
-  readonly #apply = inPresentContext(applyEvents<S, E>)
+  readonly #apply = bindAsyncContext(applyEvents<S, E>)
 
   constructor(
     context: StoreContext,
@@ -203,11 +203,11 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       const follower = await this.#begin(signal)
       stopWatchingLimits = this.#context.onLimitsChanged?.(() => this.#startRebuild(partial))
       if (hasErased(this.#keys)) this.#startRebuild(partial)
-      const progress = onProgress && new CatchingUp(await readHead(session), onProgress)
+      const progress = onProgress && new CatchUpProgress(await readHead(session), onProgress)
       for (let batch = await follower.next(); batch !== undefined; batch = await follower.next()) {
         while (this.#rebuilding !== undefined) await this.#rebuilding
         this.#applyBatch(batch)
-        progress?.tell(batch.events.length, batch.upTo)
+        progress?.report(batch.events.length, batch.upTo)
         this.#saved.add(batch.events.length)
       }
       await this.#rebuilding

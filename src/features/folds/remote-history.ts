@@ -11,7 +11,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import type { CallDeclaration, Writer } from '../../log/writer.js'
-import type { ValidSnapshot, WantedState } from './history.js'
+import type { SnapshotLookup, ValidSnapshot } from './history.js'
 import type { InputRange } from './input.js'
 
 /** The maximum number of loads in one call. Several small calls in flight let client and server work in parallel. */
@@ -24,7 +24,7 @@ export interface HistoryRequest {
   facts?: readonly string[]
   /** The name of the fold. */
   fold?: string
-  states: readonly WantedState[]
+  states: readonly SnapshotLookup[]
   asOf?: number
   /** The idempotency key of a command. */
   idempotencyKey?: Uint8Array

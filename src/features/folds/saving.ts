@@ -31,12 +31,12 @@ export async function saveState(
   if (isEncryptedSnapshot(key)) {
     const own = head ?? decodeHead(bytes)
     if (own === undefined) return
-    return context.models.encryptedSnapshots.save(key, own, unless, (state, condition) =>
+    return context.projections.encryptedSnapshots.save(key, own, unless, (state, condition) =>
       saveEncoded({ state, path: context.path }, key, bytes, restsOn, condition),
     )
   }
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(context, key, bytes, restsOn, unless)
-  const { records } = context.models
+  const { records } = context.projections
   // A projection saves its own state, and retention rules rely on its recorded position, so a load must not replace it.
   if ((await records.all()).get(plainKeyOf(key))?.model !== undefined) return
   await Promise.all([
@@ -46,7 +46,7 @@ export async function saveState(
 }
 
 /** Saves a projection's state. Returns false if deletions may have outdated it since it was serialised. */
-export async function saveModel(
+export async function saveProjection(
   context: FoldContext,
   { key, copy }: ProjectionCopy,
   { isOverRpc }: Call,
@@ -71,7 +71,7 @@ export async function saveModel(
 
 /** Waits for the projections' saves that are in progress on any node. Later saves get the current deletion epoch. */
 export async function finishSaves(context: FoldContext): Promise<void> {
-  const records = await context.models.records.all()
+  const records = await context.projections.records.all()
   for (const [key, { model }] of [...records]) {
     if (model !== undefined) await whileSaving(context, key, async () => {})
   }
@@ -79,11 +79,11 @@ export async function finishSaves(context: FoldContext): Promise<void> {
 
 /** Runs `save` while no other save is in progress, because a state's parts and its record are separate values. */
 function whileSaving(
-  { models, cluster, state }: FoldContext,
+  { projections, cluster, state }: FoldContext,
   key: StateKey,
   save: (state: ValueSetter) => Promise<void>,
 ): Promise<void> {
-  return models.whileSaving(() =>
+  return projections.whileSaving(() =>
     cluster === undefined
       ? save(state)
       : cluster.leases.during(`model/${key}`, (fencingToken) => save(state.fenced(fencingToken))),
@@ -96,20 +96,20 @@ async function saveUnlessAhead(
   { key, copy }: ProjectionCopy,
   hasOthers: boolean,
 ): Promise<void> {
-  const { models, path } = context
+  const { projections, path } = context
   const { version: position } = copy.head
   // Another instance of the same projection may have saved a later state.
-  const model = (await models.records.all()).get(key)?.model
+  const model = (await projections.records.all()).get(key)?.model
   if (model !== undefined && model.position > position) return
   if (hasOthers) {
     await context.state.settled()
     const saved = await context.state.get('snapshot', key).catch(() => undefined)
     if (saved !== undefined && (await isAhead(context, key, saved, copy.head))) return
   }
-  const before = model === undefined ? await models.records.parts(key) : model.parts
+  const before = model === undefined ? await projections.records.parts(key) : model.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
   context.recentStates.delete(key)
-  await models.records.noteSaved(key, position, parts)
+  await projections.records.noteSaved(key, position, parts)
 }
 
 /**

@@ -8,11 +8,11 @@ import type { RecentState } from '../../log/recent-states.js'
 import {
   type CopiedState,
   encryptedKeyOf,
+  loadCopy,
   readCopy,
   type SavedState,
   type StateKey,
   stateOf,
-  wholeCopy,
   withHead,
 } from '../../log/state/saved-states.js'
 import type { NativeStore } from '../../native/binding.js'
@@ -21,7 +21,7 @@ import { SAVE_STATE } from './calls.js'
 import { serialiseState } from './copying.js'
 import { decryptState, encryptState, hasErased, refreshKeys } from './encrypted-states.js'
 import { fingerprintOf, mismatchOf, OTHER_FUNCTIONS } from './fingerprint.js'
-import { findStates, type ValidSnapshot, type WantedState } from './history.js'
+import { findStates, type SnapshotLookup, type ValidSnapshot } from './history.js'
 import { type Bounds, type FoldInput, MatchInput, type StateAtOffset } from './input.js'
 
 const DEFAULT_REVISION = 1
@@ -45,7 +45,7 @@ export interface Snapshot<S> extends StateAtOffset<S> {
 
 /** A snapshot to look up, with the state that this process has cached under its key. */
 export interface Candidate {
-  readonly wanted: WantedState
+  readonly wanted: SnapshotLookup
   readonly isEncrypted: boolean
   readonly recent: RecentState | undefined
 }
@@ -106,7 +106,7 @@ async function decoded(
   { wanted: { key }, isEncrypted }: Candidate,
   bytes: Uint8Array,
 ): Promise<StateWithKeys | undefined> {
-  const copy = await wholeCopy(state, key, bytes)
+  const copy = await loadCopy(state, key, bytes)
   if (copy === undefined || !isEncrypted) return copy && readCopy(copy)
   const decrypted = session.keys && (await decryptState(key, copy, session.keys))
   const saved = decrypted && readCopy(decrypted)

@@ -37,7 +37,7 @@ import { expiryToken } from './expired.js'
 import { isOutdated } from './outdated.js'
 
 interface SnapshotContext extends WriterContext {
-  readonly retention: { whileAtRest<T>(change: () => Promise<T>): Promise<T> }
+  readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
 }
 
 const MAX = Number.MAX_SAFE_INTEGER
@@ -158,7 +158,7 @@ export function deleteSnapshots(
   which: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
-  return context.retention.whileAtRest(() => deleteUnlessNeeded(context, which, effect))
+  return context.retention.whilePaused(() => deleteUnlessNeeded(context, which, effect))
 }
 
 /**

@@ -16,14 +16,14 @@ import {
   base64Of,
   bytesOfBase64,
   clockOfTime,
-  type Incoming,
+  type ImportedEvent,
   isJsonType,
   jsonLine,
   ofExport,
   textOf,
   typeOfCopy,
 } from './format.js'
-import { inOneLine, Mistake, memberTexts } from './json-text.js'
+import { InputError, inOneLine, memberTexts } from './json-text.js'
 import { listWithin } from './list-within.js'
 
 /** The attributes that mean the same for every producer. */
@@ -162,7 +162,7 @@ export const cloudEventReader = () => (value: object, json: string) =>
 export function readCloudEvent(
   value: object,
   jsonOf: (name: string) => string | undefined,
-): Incoming {
+): ImportedEvent {
   const form = OTHER_FORMS.find(({ sign }) => sign in value && !('specversion' in value))
   if (form === undefined && !('specversion' in value)) throw noCloudEvent(value)
   const names =
@@ -178,16 +178,16 @@ export function readCloudEvent(
     if (typeof found === 'string') return found
     if (found == null) return ''
     const name = nameOf(attribute)
-    throw new Mistake(`${name} must be text in quotes, not ${describe(found)}`, name)
+    throw new InputError(`${name} must be text in quotes, not ${describe(found)}`, name)
   }
   const [id, source, type] = ['id', 'source', 'type'].map((attribute) => {
     const name = nameOf(attribute)
-    if (text(attribute) === '') throw new Mistake(`${name} is missing`, name)
+    if (text(attribute) === '') throw new InputError(`${name} is missing`, name)
     return text(attribute)
   }) as [string, string, string]
   const version = text('specversion')
   if (form === undefined && !/^(?:0\.[123]|1(?:\.\d+)?)(?:$|\W)/.test(version)) {
-    throw new Mistake(
+    throw new InputError(
       `specversion is '${version}', but only the versions 0.1 to 0.3 and 1.x are known`,
       'specversion',
     )
@@ -196,7 +196,7 @@ export function readCloudEvent(
   const sequence = CHECKPOINT.test(String(given.sequence)) ? String(given.sequence) : undefined
   if (id === NIL_UUID && sequence === undefined) {
     const problem = 'is the nil UUID, so other events would count as this one: give each its own'
-    throw new Mistake(`${nameOf('id')} ${problem}`, nameOf('id'))
+    throw new InputError(`${nameOf('id')} ${problem}`, nameOf('id'))
   }
   const own: Attributes = sequence === undefined ? {} : given
   const scope = String(own.scope ?? source)
@@ -228,7 +228,7 @@ export function readCloudEvent(
   // A CloudEvent is identified by its source and id together.
   const both = uuidFrom(`${source} ${id}`)
   event.id = isUuid ? id : both
-  const incoming = event as Incoming['event']
+  const incoming = event as ImportedEvent['event']
   return {
     event: incoming,
     names: subject === '' ? { ...NAMES, entity: nameOf('source') } : NAMES,
@@ -238,12 +238,12 @@ export function readCloudEvent(
   }
 }
 
-function noCloudEvent(value: object): Mistake {
+function noCloudEvent(value: object): InputError {
   if ('entity' in value && 'fact' in value) {
-    return new Mistake("this is not a CloudEvent: import it with the format 'ndjson'")
+    return new InputError("this is not a CloudEvent: import it with the format 'ndjson'")
   }
   const missing = 'this is not a CloudEvent, which has a specversion, an id, a source and a type'
-  return listWithin(value) ?? new Mistake(missing)
+  return listWithin(value) ?? new InputError(missing)
 }
 
 function payloadOf(
@@ -273,7 +273,7 @@ function payloadOf(
   const isJson = isJsonType(contentType) && !(isExport && typeof data === 'string')
   const text = isJson ? json : data
   if (typeof text !== 'string') {
-    throw new Mistake(`data must be a string for the content type '${contentType}'`, 'data')
+    throw new InputError(`data must be a string for the content type '${contentType}'`, 'data')
   }
   return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
 }
@@ -295,5 +295,5 @@ function parsed(value: unknown, name: string): unknown {
   } catch {
     // Reported below.
   }
-  throw new Mistake(`${name} must be JSON in a string`, name)
+  throw new InputError(`${name} must be JSON in a string`, name)
 }

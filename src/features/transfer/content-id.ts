@@ -7,8 +7,8 @@ import { isUint8 } from '../../base/validate/bytes.js'
 import { hasLongNumber, parseExact } from '../../log/codec/exact-numbers.js'
 import { NIL_UUID, uuidFrom, uuidOf } from '../../log/codec/uuid.js'
 import type { Bytes } from '../../types/index.js'
-import { base64Of, type Incoming } from './format.js'
-import { Mistake } from './json-text.js'
+import { base64Of, type ImportedEvent } from './format.js'
+import { InputError } from './json-text.js'
 import { RepeatCounter } from './repeats.js'
 
 /** The fields of an event, as parsed from JSON. */
@@ -24,7 +24,7 @@ interface Content {
   readonly metadata?: unknown
 }
 
-type Identity = Pick<Incoming, 'secondId'> & { readonly id: string }
+type Identity = Pick<ImportedEvent, 'secondId'> & { readonly id: string }
 
 /**
  * Returns a function that assigns the ids for one file. An event without an id is identified by its content. If it has
@@ -40,7 +40,7 @@ export function contentIds(): (
   let index = -1
   return (content, clock, json) => {
     index++
-    if (hasId(content)) return { id: givenId(content.id) }
+    if (hasId(content)) return { id: uuidForId(content.id) }
     const rounded = identityOf(content, clock, index)
     if (json === undefined || !hasLongNumber(json)) return rounded
     // Events that differ only in the last digits of a long number are distinct. Older releases derived the id from the
@@ -97,11 +97,11 @@ export function hasId({ id, link }: Content): boolean {
 }
 
 /** Returns an id as a UUID, deriving one if the id is any other text or an integer. */
-export function givenId(id: unknown): string {
+export function uuidForId(id: unknown): string {
   const text = Number.isSafeInteger(id) ? String(id) : id
   if (typeof text === 'string' && text !== '') return uuidOf(text) ?? uuidFrom(text)
   const advice = typeof id === 'number' ? ': write it in quotes' : ''
-  throw new Mistake(
+  throw new InputError(
     `id must be a UUID, or another text that is not empty, not ${describe(id)}${advice}`,
     'id',
   )

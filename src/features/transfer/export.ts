@@ -1,6 +1,6 @@
 // Implements `store.export()`, which writes events to a file or stream.
 
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -60,7 +60,7 @@ export async function exportEvents(
         lines += `${write(event)}\n`
         progress.events++
         if (lines.length >= CHUNK_CHARACTERS) yield flush()
-        if (answering.isSpentSampled()) await answering.nextTurn()
+        if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
       }
       progress.share = ((events.at(-1)?.position ?? 0) + 1) / (head + 1)
     }

@@ -13,7 +13,7 @@ import { uuidFrom } from '../../log/codec/uuid.js'
 import type { StoredFields } from '../../log/read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isJson } from './json-scanner.js'
-import { inOneLine, Mistake } from './json-text.js'
+import { InputError, inOneLine } from './json-text.js'
 
 export interface Format {
   /** Serialises an event as one line, without the line break. */
@@ -21,11 +21,11 @@ export interface Format {
   /** Like `write`, but with other content than the stored one, so it omits the chain hashes. */
   writeChanged(event: RecordedEvent, content: StoredFields): string
   /** Returns a function that converts the events of one file. It must be called in file order. */
-  reader(): (value: object, json: string) => Incoming
+  reader(): (value: object, json: string) => ImportedEvent
 }
 
 /** An event that was read from an import's source, and is ready to append. */
-export interface Incoming {
+export interface ImportedEvent {
   readonly event: NewEvent & { readonly id: string }
   /** The event's checkpoint in the store that it was exported from. */
   readonly checkpoint?: string | undefined
@@ -50,7 +50,7 @@ export function ofExport(
   checkpoint: string,
   { fact }: NewEvent,
   redacted: unknown,
-): Partial<Incoming> {
+): Partial<ImportedEvent> {
   // In stores from older releases, two events of an entity may share an id, but then their facts differ.
   return {
     checkpoint,
@@ -121,7 +121,7 @@ export function bytesOfBase64(value: unknown, member: string): Bytes {
     }
     if (digits % 4 !== 1) return new Uint8Array(Buffer.from(value, 'base64'))
   }
-  throw new Mistake(`${member} must be bytes in base64`, member.split('.')[0])
+  throw new InputError(`${member} must be bytes in base64`, member.split('.')[0])
 }
 
 /** Whether a media type denotes JSON, by ending in `/json` or `+json`. */
@@ -135,11 +135,11 @@ export function clockOfTime(given: unknown, member: string): Bytes {
   const time = readTime(String(given))
   if (typeof given === 'string' && typeof time !== 'string' && time.hasZone) {
     if (time.ns >= 0n && time.ns <= MAX_NS) return clockOfNs(time.ns)
-    throw new Mistake(`${member} must lie between the years 1970 and 2554`, member)
+    throw new InputError(`${member} must lie between the years 1970 and 2554`, member)
   }
   const message = `${member} must be a time like '2026-11-21T08:00:00Z', not ${describe(given)}`
   const reason = reasonAgainst(time)
-  throw new Mistake(reason === '' ? message : `${message}: ${reason}`, member)
+  throw new InputError(reason === '' ? message : `${message}: ${reason}`, member)
 }
 
 function reasonAgainst(time: TextTime | string): string {

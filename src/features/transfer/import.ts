@@ -10,21 +10,21 @@ import { stat } from 'node:fs/promises'
 import { describe, isRecord } from '../../base/describe.js'
 import { fromSystem, importRefused, TetralogError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
 import { isStoredEvent } from '../../log/read/event.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Transferred } from '../../types/index.js'
-import type { Incoming } from './format.js'
+import { EventText, LocatedInputError } from './event-texts.js'
+import type { ImportedEvent } from './format.js'
 import { FORMATS } from './formats.js'
 import { Importer } from './importer.js'
 import { findMistake } from './json-scanner.js'
-import { Mistake } from './json-text.js'
+import { InputError } from './json-text.js'
 import { lineReader, writeLine } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
-import { Misplaced, Piece } from './pieces.js'
 import { ProgressReport } from './progress.js'
 import { type Items, type ObjectEvent, Source } from './source.js'
 import { untilStopped } from './until-stopped.js'
@@ -79,7 +79,7 @@ async function importUntil(
           event,
         )
         progress.events++
-        if (answering.isSpentSampled()) await answering.nextTurn()
+        if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
       }
       if (size > 0) progress.share = progress.bytes / size
       progress.step()
@@ -87,7 +87,7 @@ async function importUntil(
     await importer.finish()
   } catch (error) {
     const first = await importer.stop(error)
-    if (first instanceof Misplaced) throw importRefused(path, first, progress.events === 0)
+    if (first instanceof LocatedInputError) throw importRefused(path, first, progress.events === 0)
     throw path === undefined ? first : fromSystem(path, first)
   } finally {
     source?.stop()
@@ -98,17 +98,19 @@ async function importUntil(
 }
 
 /** Returns a function that converts the events of one import, and adds the location to any error. */
-function eventReader(format: CheckedTransfer['format']): (event: Piece | ObjectEvent) => Incoming {
+function eventReader(
+  format: CheckedTransfer['format'],
+): (event: EventText | ObjectEvent) => ImportedEvent {
   const readLine = lineReader()
   const read = format === 'ndjson' ? readLine : FORMATS[format].reader()
-  const readText = (json: string): Incoming => read(parseJson(json) as object, json)
+  const readText = (json: string): ImportedEvent => read(parseJson(json) as object, json)
 
-  function readObject(value: unknown): Incoming {
+  function readObject(value: unknown): ImportedEvent {
     if (typeof value === 'object' && value !== null && isStoredEvent(value)) {
       const json = writeLine(value)
       return readLine(parseJson(json) as object, json)
     }
-    if (!isRecord(value)) throw new Mistake(`an event must be an object, not ${describe(value)}`)
+    if (!isRecord(value)) throw new InputError(`an event must be an object, not ${describe(value)}`)
     // The result of an event's `toJSON()`, like every CloudEvent, encodes bytes for JSON, so it is read as JSON text.
     return format === 'ndjson' && !('link' in value)
       ? readLine(value)
@@ -117,27 +119,27 @@ function eventReader(format: CheckedTransfer['format']): (event: Piece | ObjectE
 
   return (event) => {
     try {
-      return event instanceof Piece
+      return event instanceof EventText
         ? readPiece(event, read, NO_EVENT[format])
         : readObject(event.value)
     } catch (error) {
-      if (error instanceof Mistake) throw event.locate(error)
+      if (error instanceof InputError) throw event.locate(error)
       if (!(error instanceof TetralogError)) throw error
-      throw event.locate(new Mistake(error.message.replace(/\.$/, '')))
+      throw event.locate(new InputError(error.message.replace(/\.$/, '')))
     }
   }
 }
 
 function readPiece(
-  { bytes, line, column }: Piece,
-  read: (value: object, json: string) => Incoming,
+  { bytes, line, column }: EventText,
+  read: (value: object, json: string) => ImportedEvent,
   noEvent: string,
-): Incoming {
+): ImportedEvent {
   const json = bytes.toString('utf8')
   if (json.includes('\ufffd') && !isUtf8(bytes)) {
-    throw new Mistake('this is not UTF-8: save the file as UTF-8', json.indexOf('\ufffd'))
+    throw new InputError('this is not UTF-8: save the file as UTF-8', json.indexOf('\ufffd'))
   }
-  if (line === 1 && column === 1 && !json.startsWith('{')) throw new Mistake(noEvent)
+  if (line === 1 && column === 1 && !json.startsWith('{')) throw new InputError(noEvent)
   let value: unknown
   try {
     value = parseJson(json)
@@ -145,5 +147,5 @@ function readPiece(
     throw findMistake(bytes)
   }
   if (isRecord(value)) return read(value, json)
-  throw new Mistake(`an event must be an object, not ${describe(value)}`)
+  throw new InputError(`an event must be an object, not ${describe(value)}`)
 }

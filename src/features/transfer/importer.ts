@@ -2,13 +2,13 @@
 
 import { fromNative, TetralogError } from '../../base/errors.js'
 import { clearTimeout, now, setTimeout, wait } from '../../base/platform.js'
-import { Exported } from '../../log/append/payload-schemas.js'
+import { ExportedPayload } from '../../log/append/payload-schemas.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
-import type { Incoming } from './format.js'
-import { Mistake } from './json-text.js'
-import type { Origin } from './pieces.js'
+import type { Origin } from './event-texts.js'
+import type { ImportedEvent } from './format.js'
+import { InputError } from './json-text.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096
@@ -25,7 +25,7 @@ const DELETED = 2
 const OTHER = 3
 
 interface BatchItem {
-  readonly incoming: Incoming
+  readonly incoming: ImportedEvent
   readonly origin: Origin
 }
 
@@ -43,7 +43,7 @@ export class Importer {
   #bytes = 0
   #begunAt = 0
   /** The events of the current batch, by id and entity. */
-  readonly #ids = new Map<string, Incoming>()
+  readonly #ids = new Map<string, ImportedEvent>()
   #appending: Promise<void> = Promise.resolve()
 
   /** `head` is the store's newest position when the import starts. */
@@ -53,7 +53,7 @@ export class Importer {
     this.#checksIds = head >= 0
   }
 
-  async add(incoming: Incoming, origin: Origin): Promise<void> {
+  async add(incoming: ImportedEvent, origin: Origin): Promise<void> {
     const { event, checkpoint } = incoming
     if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint))) return
     const key = `${event.id.toLowerCase()} ${event.entity}`
@@ -174,7 +174,7 @@ export class Importer {
         const state = knownSeconds[second] || known[nth]
         if (state === UNKNOWN) items.push(item)
         else if (state !== OTHER) this.#skip(state === DELETED)
-        else items.push({ ...item, incoming: seconds[second] as Incoming })
+        else items.push({ ...item, incoming: seconds[second] as ImportedEvent })
       }
     }
     return items
@@ -207,27 +207,30 @@ export class Importer {
     await this.#append(items.slice(0, Number(index)))
     const name = item.incoming.names?.[member] ?? member
     const problem = error.message.slice(start.length).replace(/\.$/, '')
-    return item.origin.locate(new Mistake(`${name}${problem}`.trimStart(), name))
+    return item.origin.locate(new InputError(`${name}${problem}`.trimStart(), name))
   }
 }
 
-function forSchemas({ event, checkpoint, isRedacted = false }: Incoming): object {
+function forSchemas({ event, checkpoint, isRedacted = false }: ImportedEvent): object {
   if (checkpoint === undefined) return event
-  return { ...event, payload: new Exported(event.payload, isRedacted) }
+  return { ...event, payload: new ExportedPayload(event.payload, isRedacted) }
 }
 
-interface Identity extends Pick<Incoming, 'event' | 'scope' | 'fact'> {
+interface Identity extends Pick<ImportedEvent, 'event' | 'scope' | 'fact'> {
   readonly id: string
 }
 
 /** Whether an event may be stored under its second id, judging by the lookup of its first. */
-function mayHaveSecondId({ scope, fact, secondId }: Incoming, known: number | undefined): boolean {
+function mayHaveSecondId(
+  { scope, fact, secondId }: ImportedEvent,
+  known: number | undefined,
+): boolean {
   if (secondId === undefined) return false
   const isCompared = scope !== undefined || fact !== undefined
   return isCompared ? known === OTHER || known === DELETED : known === UNKNOWN
 }
 
-function withSecondId(incoming: Incoming): Incoming {
+function withSecondId(incoming: ImportedEvent): ImportedEvent {
   const { event, secondId } = incoming
   return { ...incoming, event: { ...event, id: secondId?.() ?? event.id } }
 }

@@ -2,7 +2,7 @@
 // It also cannot pause, and does not always say where an error is.
 import { stringifyJson } from '../../base/platform.js'
 import { MAX_DEPTH } from '../../log/codec/json-members.js'
-import { Mistake, tooDeep } from './json-text.js'
+import { InputError, tooDeep } from './json-text.js'
 
 const QUOTE = 0x22
 const PLUS = 0x2b
@@ -137,27 +137,27 @@ export class JsonScanner {
   }
 
   /** Describes the error for which `scan()` returned false. Its offset is in characters. */
-  mistake(): Mistake {
+  mistake(): InputError {
     const bytes = this.#bytes
     const start = endOfRun(bytes, this.#at, IS_SPACE)
     const offsetOf = (at: number): number => bytes.toString('utf8', 0, at).length
     const wrong = this.#wrongInString
     if (wrong === bytes.length) {
-      return new Mistake('the text ends within the quotes that begin here', offsetOf(start))
+      return new InputError('the text ends within the quotes that begin here', offsetOf(start))
     }
     if (wrong >= 0) {
       const message =
         bytes[wrong] === BACKSLASH
           ? 'a backslash within quotes must be written twice'
           : `there is ${stringifyJson(bytes.toString('utf8', wrong, wrong + 1))} within quotes, which must be written as an escape`
-      return new Mistake(message, offsetOf(wrong))
+      return new InputError(message, offsetOf(wrong))
     }
     const opens = bytes[start] === OPEN_LIST || bytes[start] === OPEN_OBJECT
     if (opens && this.#state <= FIRST_VALUE) return tooDeep(offsetOf(start))
     const found = describeStart(bytes.toString('utf8', start, start + 20))
     // If the text ends too early, point at its last character rather than past the trailing white space.
     const at = start === bytes.length ? this.#at : start
-    return new Mistake(`${found} where ${this.#expected()} is expected`, offsetOf(at))
+    return new InputError(`${found} where ${this.#expected()} is expected`, offsetOf(at))
   }
 
   #expected(): string {
@@ -174,9 +174,9 @@ export function isJson(bytes: Buffer): boolean {
 }
 
 /** Finds the first error in a text that `JSON.parse()` rejected. */
-export function findMistake(bytes: Buffer): Mistake {
+export function findMistake(bytes: Buffer): InputError {
   const scanner = new JsonScanner(bytes)
-  return scanner.scan() ? new Mistake('this is not JSON') : scanner.mistake()
+  return scanner.scan() ? new InputError('this is not JSON') : scanner.mistake()
 }
 
 function endOfRun(bytes: Buffer, start: number, table: Uint8Array): number {

@@ -9,7 +9,7 @@ import {
 } from '../../log/codec/json-members.js'
 
 /** An error in the text of an event. */
-export class Mistake extends Error {
+export class InputError extends Error {
   /** Its offset, or the name of the invalid member. */
   readonly at: number | string
 
@@ -77,6 +77,6 @@ export function offsetOfMember(json: string, member: string): number {
   return offset
 }
 
-export function tooDeep(offset: number): Mistake {
-  return new Mistake(`a value is nested more than ${MAX_DEPTH} levels deep`, offset)
+export function tooDeep(offset: number): InputError {
+  return new InputError(`a value is nested more than ${MAX_DEPTH} levels deep`, offset)
 }

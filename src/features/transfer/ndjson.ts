@@ -17,14 +17,14 @@ import {
   base64Of,
   bytesOfBase64,
   clockOfTime,
-  type Incoming,
+  type ImportedEvent,
   isJsonType,
   jsonLine,
   ofExport,
   textOf,
   typeOfCopy,
 } from './format.js'
-import { inOneLine, Mistake, memberTexts } from './json-text.js'
+import { InputError, inOneLine, memberTexts } from './json-text.js'
 import { listWithin } from './list-within.js'
 
 /** The members that an import keeps. */
@@ -103,7 +103,7 @@ type Line = { readonly [member: string]: unknown }
  * with the clock as a time or in hexadecimal. Without `json`, the line's text, the payload and metadata are passed to
  * `append()` as they are.
  */
-export function lineReader(): (value: object, json?: string) => Incoming {
+export function lineReader(): (value: object, json?: string) => ImportedEvent {
   const identify = contentIds()
   return (value, json) => {
     const line = value as Line
@@ -112,7 +112,7 @@ export function lineReader(): (value: object, json?: string) => Incoming {
     const event = fieldsOfLine(line, texts)
     if (line.encrypt != null) {
       if (!hasId(line)) {
-        throw new Mistake(
+        throw new InputError(
           'encrypt needs an id, because a derived one would reveal the payload',
           'encrypt',
         )
@@ -123,11 +123,11 @@ export function lineReader(): (value: object, json?: string) => Incoming {
     const identity = identify(line, event.clock as Bytes | undefined, json)
     event.id = identity.id
     return {
-      event: event as Incoming['event'],
+      event: event as ImportedEvent['event'],
       secondId: identity.secondId,
       isIdDerived: !hasId(line),
       ...(checkpoint !== undefined &&
-        ofExport(checkpoint, event as Incoming['event'], line.redacted)),
+        ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
     }
   }
 }
@@ -165,16 +165,19 @@ export function refuseUnknownMembers(line: Line, members: readonly string[]): vo
   }
 }
 
-function unknown(line: Line, member: string, members: readonly string[]): Mistake {
+function unknown(line: Line, member: string, members: readonly string[]): InputError {
   if (line.fact === undefined && isCloudEvent(line)) {
-    return new Mistake("this is a CloudEvent: import it with the format 'cloudevents'")
+    return new InputError("this is a CloudEvent: import it with the format 'cloudevents'")
   }
   const list = line.entity === undefined && line.fact === undefined ? listWithin(line) : undefined
   if (list !== undefined) return list
   const meant = suggest(member, members)
   const hint = meant === undefined ? '' : `, perhaps you mean '${meant}'`
   const known = members.join(', ')
-  return new Mistake(`'${member}' is not a member of an event${hint}; there are ${known}`, member)
+  return new InputError(
+    `'${member}' is not a member of an event${hint}; there are ${known}`,
+    member,
+  )
 }
 
 /**
@@ -188,7 +191,7 @@ function clockOf(line: Line): Bytes | undefined {
   const isHex = typeof clock === 'string' && clock.length % 2 === 0 && /^[\da-f]*$/i.test(clock)
   const bytes = isHex ? Uint8Array.from(Buffer.from(clock, 'hex')) : clockOfTime(clock, 'clock')
   if (time !== undefined && !isSameTime(bytes, time)) {
-    throw new Mistake('occurredAt differs from clock: leave out the wrong one', 'occurredAt')
+    throw new InputError('occurredAt differs from clock: leave out the wrong one', 'occurredAt')
   }
   // A string of digits could be a number of seconds, so it is read as bytes only if `occurredAt` or an export confirms
   // that.
@@ -222,7 +225,7 @@ function payloadOf(line: Line, json: string): unknown {
   if (text !== undefined && kind === PAYLOAD_KIND.text) return text
   if (text !== undefined && (isJsonType(type) || TEXT_TYPE.test(type))) return Buffer.from(text)
   const wanted = kind === PAYLOAD_KIND.text ? 'a string' : 'bytes, as in {"base64":"AQID"},'
-  throw new Mistake(`payload must be ${wanted} for the content type '${type}'`, 'payload')
+  throw new InputError(`payload must be ${wanted} for the content type '${type}'`, 'payload')
 }
 
 function metadataOf({ metadata, metadataIs }: Line, json: string): unknown {

@@ -7,9 +7,12 @@ import { isEnvelopeType } from '../../log/codec/envelope.js'
 import { isRawJson } from '../../log/codec/json.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import type { PersonalData } from '../../log/read/personal.js'
-import type { Incoming } from './format.js'
+import type { ImportedEvent } from './format.js'
 
-export async function asPersonal(incoming: Incoming, personal: PersonalData): Promise<Incoming> {
+export async function asPersonal(
+  incoming: ImportedEvent,
+  personal: PersonalData,
+): Promise<ImportedEvent> {
   const { event, isRedacted, isIdDerived } = incoming
   if (isEnvelopeType(event.contentType)) return incoming
   const clear = personal.facts.get(event.fact)?.except ?? []

@@ -2,8 +2,8 @@
 
 import { stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
-import type { Mistake } from './json-text.js'
-import { Misplaced, type Origin, type Piece, piecesOf } from './pieces.js'
+import { type EventText, eventTextsOf, LocatedInputError, type Origin } from './event-texts.js'
+import type { InputError } from './json-text.js'
 import type { ProgressReport } from './progress.js'
 import { UnreadableInput } from './text.js'
 
@@ -28,8 +28,8 @@ export class ObjectEvent implements Origin {
     }
   }
 
-  locate({ message }: Mistake): Misplaced {
-    return new Misplaced(message, this.#number, 0)
+  locate({ message }: InputError): LocatedInputError {
+    return new LocatedInputError(message, this.#number, 0)
   }
 }
 
@@ -47,7 +47,7 @@ export class Source {
   }
 
   /** Yields the events as they become available. The first item decides whether the source is text or objects. */
-  async *events(): AsyncGenerator<readonly (Piece | ObjectEvent)[], void> {
+  async *events(): AsyncGenerator<readonly (EventText | ObjectEvent)[], void> {
     const isAsync = Symbol.asyncIterator in this.#items
     const iterator = isAsync
       ? (this.#items as AsyncIterable<unknown>)[Symbol.asyncIterator]()
@@ -55,7 +55,7 @@ export class Source {
     this.#iterator = iterator
     const first = await iterator.next()
     if (first.done) return
-    if (isText(first.value)) yield* piecesOf(this.#texts(first.value, iterator))
+    if (isText(first.value)) yield* eventTextsOf(this.#texts(first.value, iterator))
     else yield* objects(first.value, iterator, isAsync ? 1 : SYNC_BATCH)
   }
 

@@ -5,7 +5,7 @@ import { subjectAtPath } from '../../log/append/encrypted-event.js'
 import type { DataKeys } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { plaintextOf, type StoredFields, storedFields } from '../../log/read/event.js'
-import { giveKeys } from '../../log/read/event-keys.js'
+import { attachKeys } from '../../log/read/event-keys.js'
 import type { PersonalData } from '../../log/read/personal.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
 
@@ -22,7 +22,7 @@ export async function eventsOfSubject(
   const own = events.filter(
     (event) => (event.subject ?? declaredSubjectOf(event, personal)) === subject,
   )
-  await giveKeys(keys, own)
+  await attachKeys(keys, own)
   return own
 }
 

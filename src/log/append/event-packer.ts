@@ -19,8 +19,8 @@ import type { DeclaredFact } from '../read/personal.js'
 import { NOTHING_PERSONAL } from './encrypted-event.js'
 import type { EnvelopePacker, PlainEvent } from './envelope-packer.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
-import { checkEnvelope } from './given-envelopes.js'
 import type { PayloadSchemas } from './payload-schemas.js'
+import { checkEnvelope } from './raw-envelopes.js'
 
 // Larger payloads are not copied during the call, provided that the append may pause.
 const UNCOPIED_BYTES = 1024 * 1024

@@ -3,7 +3,7 @@
 // of the event loop. All later appends wait behind them, so that the log keeps the order of the calls.
 
 import { appendAborted, fromNative, overloaded } from '../../base/errors.js'
-import { packing, type TurnBudget } from '../../base/loop/turn-budget.js'
+import { packingBudget, type TurnBudget } from '../../base/loop/turn-budget.js'
 import { setImmediate } from '../../base/platform.js'
 import { LargeAppend, type StagingTarget } from './large-append.js'
 import type { PendingAppend } from './pending-appends.js'
@@ -79,7 +79,7 @@ export class PausedAppends {
 
   /** Returns the time budget for packing an append of `count` events, or undefined if it must not pause. */
   readonly budgetOf = (count: number): TurnBudget | undefined =>
-    count > LONG_EVENTS || this.#appends.length < MAX_PAUSED ? packing : undefined
+    count > LONG_EVENTS || this.#appends.length < MAX_PAUSED ? packingBudget : undefined
 
   /** Throws ERR_OVERLOADED if too many appends wait for the vault. */
   refuseIfFull(): void {
@@ -143,8 +143,8 @@ export class PausedAppends {
 
   /** Works for one turn's time budget, and schedules the next turn. */
   readonly #nextTurn = (): void => {
-    do this.#proceed(packing)
-    while (this.#appends.length > 0 && this.#sealing === undefined && !packing.isSpent())
+    do this.#proceed(packingBudget)
+    while (this.#appends.length > 0 && this.#sealing === undefined && !packingBudget.isSpent())
     if (this.#appends.length === 0) return
     this.#queue.endSeries()
     if (this.#sealing === undefined) setImmediate(this.#nextTurn)

@@ -8,7 +8,7 @@ import { isNativeError } from 'node:util/types'
 import { describe, isRecord } from '../../base/describe.js'
 import { CodedError, invalidArgument, payloadRefused } from '../../base/errors.js'
 import { MARKER_PREFIX } from '../../base/index-tags.js'
-import { packing } from '../../base/loop/turn-budget.js'
+import { packingBudget } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
 import { isThenable } from '../../base/thenable.js'
@@ -32,7 +32,7 @@ class ValidatedPayload {
 }
 
 /** The payload of an exported event. It is already the output of a schema, so it is validated but stored unchanged. */
-export class Exported {
+export class ExportedPayload {
   readonly payload: unknown
   /** Set for the remains of a redacted payload, which would match no schema and are not validated. */
   readonly isOpaque: boolean
@@ -171,7 +171,7 @@ export class PayloadSchemas {
 
   /** Whether a payload is stored as it is, because no schema can read it. */
   #isOpaque(fact: string, given: unknown, contentType: unknown, argument: string): boolean {
-    if (!isEnvelopeType(contentType)) return given instanceof Exported && given.isOpaque
+    if (!isEnvelopeType(contentType)) return given instanceof ExportedPayload && given.isOpaque
     if (this.#rules?.encrypted.has(fact) !== false) return true
     throw invalidArgument(
       argument,
@@ -210,7 +210,7 @@ export class PayloadSchemas {
       const validated: unknown[] = []
       for (const [index, event] of events.entries()) {
         validated.push(await this.#validateAsync(event, index))
-        if (packing.isSpentSampled()) await packing.nextTurn()
+        if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
       }
       return await append(validated)
     } finally {
@@ -258,7 +258,8 @@ interface JsonSchemaSource {
   }
 }
 
-const plain = (given: unknown): unknown => (given instanceof Exported ? given.payload : given)
+const plain = (given: unknown): unknown =>
+  given instanceof ExportedPayload ? given.payload : given
 
 type Result = StandardSchemaResult<unknown>
 
@@ -305,7 +306,7 @@ function outcome(
     }))
     throw payloadRefused(memberPath(argument, issues[0]?.path ?? []), fact, issues)
   }
-  if (given instanceof Exported) return given.payload
+  if (given instanceof ExportedPayload) return given.payload
   if (value === given) return result.value
   // JSON that came as text is stored as it is, unless the schema has changed something.
   if (isDeepStrictEqual(result.value, value)) return given

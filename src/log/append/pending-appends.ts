@@ -1,6 +1,6 @@
 // Keeps the promises of unsettled appends in the order of their calls, and settles them with the engine's outcomes.
 
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { queueMicrotask, setImmediate } from '../../base/platform.js'
 import { rejectTraced } from '../../base/rejection.js'
 import type { Receipt } from '../../types/index.js'
@@ -129,7 +129,7 @@ export class PendingAppends {
 
   #scheduleRest(): void {
     if (this.#outcomes.length === 0) return
-    if (answering.isSpent()) setImmediate(this.#settleSome)
+    if (resultBudget.isSpent()) setImmediate(this.#settleSome)
     else queueMicrotask(this.#settleSome)
   }
 

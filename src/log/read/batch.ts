@@ -461,7 +461,7 @@ function neverAsked(): never {
 }
 
 /** A batch whose items are decoded in parts, so that neither the thread nor a garbage collection is busy for long. */
-export interface Decoded<T> {
+export interface DecodedBatch<T> {
   readonly count: number
   /** Whether it is the last batch of its read. */
   readonly last: boolean
@@ -526,7 +526,7 @@ export function readUpTo(
 }
 
 /** Reads the header of a packed list of something other than events. */
-export function listHeader(view: DataView): Pick<Decoded<never>, 'count' | 'last' | 'head'> {
+export function listHeader(view: DataView): Pick<DecodedBatch<never>, 'count' | 'last' | 'head'> {
   return {
     count: view.getUint32(LIST.count, true),
     last: (view.getUint32(LIST.flags, true) & BATCH_FLAG.last) !== 0,
@@ -543,7 +543,7 @@ export interface NameInfo {
 }
 
 /** Decodes a packed batch of names. `infoOf` converts each row to an item. */
-export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T): Decoded<T> {
+export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T): DecodedBatch<T> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const item = (index: number): T => {

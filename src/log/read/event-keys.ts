@@ -6,7 +6,7 @@ import { WITHHELD } from './encrypted.js'
 import { setKeyOfEvent } from './event.js'
 
 /** Attaches each event's data key. Returns a promise only if some keys must be fetched from the vault. */
-export function giveKeys(
+export function attachKeys(
   keys: DataKeys,
   events: readonly RecordedEvent[],
 ): Promise<void> | undefined {

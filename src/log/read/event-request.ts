@@ -1,9 +1,9 @@
 // Builds the requests of reads that return events.
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
-import type { Decoded } from './batch.js'
+import type { DecodedBatch } from './batch.js'
 import { decodeEvents } from './event.js'
-import { giveKeys, withholdKeys } from './event-keys.js'
+import { attachKeys, withholdKeys } from './event-keys.js'
 import type { CheckedFilter } from './filter.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
@@ -34,8 +34,8 @@ export function eventRequest<E extends EventType>(
     limit,
     signal,
     spec,
-    decode: (bytes, source) => decodeEvents(bytes, source) as Decoded<RecordedEvent<E>>,
-    prepare: decrypt === false ? withholdKeys : keys && ((events) => giveKeys(keys, events)),
+    decode: (bytes, source) => decodeEvents(bytes, source) as DecodedBatch<RecordedEvent<E>>,
+    prepare: decrypt === false ? withholdKeys : keys && ((events) => attachKeys(keys, events)),
     select: selectionOf<E>(session, filters),
   }
 }

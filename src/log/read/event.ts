@@ -17,7 +17,7 @@ import type {
 import { checkpointOf } from '../codec/checkpoint.js'
 import type { DataKey } from '../codec/envelope.js'
 import { decodeJson, decodeText, parseStored } from '../codec/payload.js'
-import { type BatchSource, batchOf, type Decoded, type EventBatch } from './batch.js'
+import { type BatchSource, batchOf, type DecodedBatch, type EventBatch } from './batch.js'
 import { decryptedContent, decryptedPayload, opensAt, subjectAt } from './encrypted.js'
 
 const UNREAD = Symbol('unread')
@@ -429,7 +429,7 @@ Object.defineProperty(LogEvent, 'lasting', {
 })
 
 /** Decodes a batch of events. */
-export function decodeEvents(bytes: Uint8Array, source: BatchSource): Decoded<RecordedEvent> {
+export function decodeEvents(bytes: Uint8Array, source: BatchSource): DecodedBatch<RecordedEvent> {
   const batch = batchOf(bytes, source)
   const { count, last, head } = batch
   // A plain loop, because one that calls a function for each event takes a tenth longer.

@@ -2,7 +2,7 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { stringifyJson } from '../../base/platform.js'
 import { refuseExtraArguments } from '../../base/validate/arity.js'
 import { isUint8 } from '../../base/validate/bytes.js'
@@ -79,7 +79,7 @@ export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
         broken.push(Object.freeze({ position, version, entity, reason }))
       }
     }
-    if (answering.isSpent()) await answering.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn()
   }
   return {
     ok: brokenCount === 0 && gaps === 0,

@@ -252,7 +252,7 @@ function setTwice(name: string): Error {
 }
 
 /** Runs the engine's validation on filters without reading. Call it before saving filters for later use. */
-export function refuseInvalid(session: Session, filters: readonly CheckedFilter[]): void {
+export function refuseInvalidFilters(session: Session, filters: readonly CheckedFilter[]): void {
   session.refuseIfClosed()
   try {
     checkRead(querySpec(filters, {}, undefined))

@@ -7,14 +7,14 @@
 import { inspect } from 'node:util'
 import { closed, fromNative, invalidArgument } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { rejectTraced } from '../../base/rejection.js'
 import { channels, TracedRead } from '../../base/telemetry.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { NativeRead } from '../../native/binding.js'
 import type { Reading, Reducer } from '../../types/index.js'
-import { type BatchSource, type Decoded, isLast } from './batch.js'
+import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
 import { type InspectArguments, shown } from './inspection.js'
 import { type ReadStep, turnsOf } from './read-turns.js'
 import { reduceBatches } from './reduce.js'
@@ -31,7 +31,7 @@ export interface ReadRequest<T> {
   readonly signal: AbortSignal | undefined
   /** Packs the request for the engine. The cursor may pass a different limit, as for `first()`. */
   spec(limit: number | undefined): Uint8Array
-  decode(bytes: Uint8Array, source: BatchSource): Decoded<T>
+  decode(bytes: Uint8Array, source: BatchSource): DecodedBatch<T>
   /** Prepares items for delivery, for example by attaching data keys. Returns a promise only if it has to wait. */
   readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
   /** Drops items that the engine cannot tell from the wanted ones. The cursor then counts and applies the limit itself. */
@@ -57,7 +57,7 @@ export class Cursor<T> implements WaitingRead {
   // Settles the call that waits for the engine.
   #waiter: Resolve | undefined
   // The batch that is being delivered.
-  #batch: Decoded<T> | undefined
+  #batch: DecodedBatch<T> | undefined
   /** The number of its items that were delivered. */
   #delivered = 0
   /** The number of its parts that were delivered. */
@@ -139,7 +139,7 @@ export class Cursor<T> implements WaitingRead {
     if (this.#batch !== undefined) return this.#pullPart(this.#batch)
     if (this.#left <= 0) return this.#nothing(undefined)
     if (this.#native === undefined) {
-      if (answering.isSpent()) return answering.nextTurn().then(() => this.#pull())
+      if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.#pull())
       try {
         const bytes = this.#readNow()
         if (bytes !== undefined) return Promise.resolve(this.#take(bytes))
@@ -155,9 +155,9 @@ export class Cursor<T> implements WaitingRead {
         return next
       },
       (bytes) => {
-        if (!answering.isSpent()) return this.#take(bytes)
+        if (!resultBudget.isSpent()) return this.#take(bytes)
         // Other reads, whose batches came in the same turn, have used up its time.
-        return answering.nextTurn().then(() => {
+        return resultBudget.nextTurn().then(() => {
           if (this.#ended) return undefined
           this.#check()
           return this.#take(bytes)
@@ -166,8 +166,8 @@ export class Cursor<T> implements WaitingRead {
     )
   }
 
-  #pullPart(batch: Decoded<T>): Promise<T[] | undefined> {
-    if (answering.isSpent()) return answering.nextTurn().then(() => this.#pull())
+  #pullPart(batch: DecodedBatch<T>): Promise<T[] | undefined> {
+    if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.#pull())
     try {
       this.#check()
       return Promise.resolve(this.#nextPart(batch))
@@ -177,7 +177,7 @@ export class Cursor<T> implements WaitingRead {
     }
   }
 
-  #nextPart(batch: Decoded<T>): T[] {
+  #nextPart(batch: DecodedBatch<T>): T[] {
     const from = this.#delivered
     const to = batch.parts?.[this.#part++]?.end ?? Math.min(from + PART_ITEMS, batch.count)
     this.#delivered = to
@@ -215,14 +215,14 @@ export class Cursor<T> implements WaitingRead {
     const { count, last } = batch
     this.#accept(batch)
     // Start the turn's budget now, so that the time that the caller spends on these items counts.
-    if (count > PART_ITEMS) answering.start()
+    if (count > PART_ITEMS) resultBudget.start()
     // A follower's batch may be empty, and not the last one.
     if (count > 0 || !last) return this.#nextPart(batch)
     this.cancel()
     return undefined
   }
 
-  #accept({ count, last, head }: Decoded<T>): void {
+  #accept({ count, last, head }: DecodedBatch<T>): void {
     this.#head = head
     this.#left = last ? 0 : this.#left - count
     if (this.#left > 0) this.#readAhead()
@@ -261,7 +261,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /** Starts from a batch that arrived with another response. `rest` reads the remainder, unless that batch is the last. */
-  beginWith(batch: Decoded<T>, rest?: NativeRead): this {
+  beginWith(batch: DecodedBatch<T>, rest?: NativeRead): this {
     this.#native = rest
     // The read has begun, so it must not begin again after an error.
     this.#source = this.#request.session.source
@@ -273,7 +273,7 @@ export class Cursor<T> implements WaitingRead {
   count(): Promise<number> {
     if (this.#limit === 0) return this.#nothing(0)
     if (this.#request.select !== undefined) return this.#countSelected()
-    if (answering.isSpent()) return answering.nextTurn().then(() => this.count())
+    if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.count())
     try {
       const count = this.#countNow()
       if (Number.isNaN(count))

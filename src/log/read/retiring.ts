@@ -1,7 +1,7 @@
 // Frees the disk space of files that a compaction has replaced. Such files stay open until V8 collects the source that
 // refers to them, so this file releases long-lived references, and then provokes garbage collections.
 
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { pause } from '../../base/platform.js'
 import type { SharedSource } from './source.js'
 
@@ -28,7 +28,7 @@ const collected = new FinalizationRegistry<{ isCollected: boolean }>((tracker) =
 
 export async function retire(source: SharedSource, holders: Holders): Promise<void> {
   for (const weak of holders) {
-    if (answering.isSpent()) await answering.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn()
     weak.deref()?.releaseFiles()
   }
   source.retire()

@@ -2,13 +2,13 @@
 // turn's time budget is spent, further reads wait for a later turn of the event loop.
 
 import { fromNative } from '../../base/errors.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { withCallerStack } from '../../base/rejection.js'
 import { boolean, readFields } from '../../base/validate/options.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
 import { decodeEvent } from './event.js'
-import { giveKeys } from './event-keys.js'
+import { attachKeys } from './event-keys.js'
 import { eventRequest } from './event-request.js'
 import { groupedLatest } from './grouped-latest.js'
 import { Cursor, PlainReading } from './reading.js'
@@ -25,7 +25,7 @@ export function readLatest<E extends EventType>(
       : latestOfStream(session, entity)
     return event as Promise<RecordedEvent<E> | undefined>
   }
-  if (answering.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
+  if (resultBudget.isSpentSampled()) return inLaterTurn(() => readLatest<E>(session, entity))
   const event = session.points.latest(entity)
   if (event !== null) return withKey<E>(session, event)
   const { addon, source } = session
@@ -70,7 +70,7 @@ export function readEvent<E extends EventType>(
     const next = readFirst<E>(session, (limit) => allSpec({ from: position }, limit))
     return next.then((event) => (event?.position === position ? event : undefined))
   }
-  if (answering.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
+  if (resultBudget.isSpentSampled()) return inLaterTurn(() => readEvent<E>(session, position))
   const event = session.points.event(position)
   if (event !== null) return withKey<E>(session, event)
   const { addon, source } = session
@@ -104,7 +104,7 @@ export function eventsNow(
 
 export function readVersion(session: Session, entity: string): Promise<number> {
   if (session.isRemote) return session.native.versionAsync(entity)
-  if (answering.isSpentSampled()) return inLaterTurn(() => readVersion(session, entity))
+  if (resultBudget.isSpentSampled()) return inLaterTurn(() => readVersion(session, entity))
   const version = session.points.version(entity)
   return Number.isNaN(version)
     ? session.native.versionAsync(entity).catch(rethrow)
@@ -138,7 +138,7 @@ function readFirst<E extends EventType>(
 
 /** Runs a read in the next turn that has time left. The stack of an error starts at the awaiting caller. */
 function inLaterTurn<T>(read: () => Promise<T>): Promise<T> {
-  return answering.nextTurn().then(function readNow() {
+  return resultBudget.nextTurn().then(function readNow() {
     try {
       return read()
     } catch (error) {
@@ -161,7 +161,7 @@ function withKey<E extends EventType>(
   given: RecordedEvent | undefined,
 ): Promise<RecordedEvent<E> | undefined> {
   const event = given as RecordedEvent<E> | undefined
-  const attaching = keys && given && giveKeys(keys, [given])
+  const attaching = keys && given && attachKeys(keys, [given])
   return attaching === undefined ? Promise.resolve(event) : attaching.then(() => event)
 }
 

@@ -6,7 +6,7 @@ import { deserialize, serialize } from 'node:v8'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import type { CheckedFilter } from '../read/filter.js'
-import type { StateLog, Unless, ValueSetter } from './state-log.js'
+import type { KeepExisting, StateLog, ValueSetter } from './state-log.js'
 
 /** The header that is stored in front of a state. */
 export interface SavedHead {
@@ -183,7 +183,7 @@ export async function* listSavedStates(
  * Splits a saved value into its head and its serialised state, and loads the parts of a large one. The revision is not
  * checked.
  */
-export async function wholeCopy(
+export async function loadCopy(
   log: StateLog,
   key: StateKey,
   bytes: Uint8Array,
@@ -225,7 +225,7 @@ export function saveEncoded(
   key: string,
   bytes: Uint8Array,
   restsOn: number,
-  unless?: Unless,
+  unless?: KeepExisting,
 ): Promise<void> {
   const save = () => state.set('snapshot', key, bytes, restsOn, unless)
   if (!channels.snapshot.hasSubscribers) return save()

@@ -37,14 +37,14 @@ export type SetValues = (
 ) => Promise<void>
 
 /** Called just before a write, with the stored value. If it returns true, that value stays and the write is skipped. */
-export type Unless = (present: Uint8Array) => Promise<boolean>
+export type KeepExisting = (present: Uint8Array) => Promise<boolean>
 
 /** A queued write, whose values are set atomically. */
 interface Write {
   readonly values: readonly NewValue[]
   readonly fencingTokens: readonly FencingToken[]
   /** Only for a single value. */
-  readonly unless?: Unless | undefined
+  readonly unless?: KeepExisting | undefined
   resolve(value?: PromiseLike<never>): void
 }
 
@@ -132,7 +132,7 @@ export class StateLog {
     name: string,
     value: Uint8Array | undefined,
     restsOn: number,
-    unless?: Unless,
+    unless?: KeepExisting,
   ): Promise<void> {
     return this.#queue({ values: [{ kind, name, value, restsOn }], fencingTokens: [], unless })
   }

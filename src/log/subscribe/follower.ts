@@ -19,7 +19,7 @@ import type { FileHolder } from '../read/retiring.js'
 import type { Session } from '../read/session.js'
 import { allSpec, querySpec } from '../read/spec.js'
 import type { Waiter } from '../read/wake-ups.js'
-import { DeliveredBatches } from './given-batches.js'
+import { DeliveredBatches } from './delivered-batches.js'
 
 const RETRY_MS = 500
 
@@ -43,7 +43,7 @@ export interface FollowedBatch<E extends EventType> {
 }
 
 /** Resolves `'now'` to the current head. The result is a promise if a server has to be asked. */
-export function presentStart(
+export function resolveStart(
   { native }: Session,
   start: FollowStart | 'now',
 ): FollowStart | Promise<number> {

@@ -4,7 +4,7 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import { isThenable } from '../../base/thenable.js'
 import { strictMethods } from '../../base/validate/arity.js'
@@ -18,7 +18,7 @@ import type {
 import { type InspectArguments, shown, shownFilters } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
 import { publishBegin } from './changes.js'
-import { checkpointBefore, type FollowedBatch, Follower, presentStart } from './follower.js'
+import { checkpointBefore, type FollowedBatch, Follower, resolveStart } from './follower.js'
 import { followedFilters, subscribeOptions } from './options.js'
 
 type SubscriptionEvent = 'caughtUp' | 'fellBehind'
@@ -40,7 +40,7 @@ export function subscribe<E extends EventType>(
   const filters = session.personal?.blind(given, 'filter') ?? given
   const { start, signal } = subscribeOptions(options)
   session.refuseIfClosed()
-  const present = presentStart(session, start)
+  const present = resolveStart(session, start)
   const follower = new Follower<E>(session, filters, present, signal)
   return new LogSubscription(
     follower,
@@ -248,7 +248,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
   on(event: SubscriptionEvent, listener: Listener): this {
     // EventEmitter.off() finds a wrapped listener through its `listener` property.
-    this.#emitter.on(event, Object.assign(inPresentContext(listener), { listener }))
+    this.#emitter.on(event, Object.assign(bindAsyncContext(listener), { listener }))
     return this
   }
 

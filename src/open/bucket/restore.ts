@@ -11,7 +11,7 @@ import { progressListener } from '../../base/validate/progress.js'
 import type { Selection } from '../../bucket/download.js'
 import type { Point } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import type { AsOf, Reached } from '../../bucket/plan.js'
+import type { AsOf, RestoredPoint } from '../../bucket/plan.js'
 import { writeBucketRecord } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import type { StoreContext } from '../../log/context.js'
@@ -201,7 +201,7 @@ class RestoreJob {
     what: { readonly asOf: AsOf; readonly keepsCold: boolean },
     integrity: Integrity | undefined,
     check?: (copy: StoreContext) => Promise<void>,
-  ): Promise<Reached> {
+  ): Promise<RestoredPoint> {
     const reached = await this.worker.link.call('download', { folder, ...what })
     const { signal } = this
     const reading = { ...settings({ readOnly: true }), integrity, signal, onProgress: undefined }

@@ -9,7 +9,13 @@ import { Download, type Selection } from '../../bucket/download.js'
 import { History } from '../../bucket/history.js'
 import { awaitFreeLease, type Holder, Lease } from '../../bucket/lease.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import { type AsOf, availablePoints, type Plan, type Reached, transfer } from '../../bucket/plan.js'
+import {
+  type AsOf,
+  availablePoints,
+  type Plan,
+  type RestoredPoint,
+  transfer,
+} from '../../bucket/plan.js'
 import { TIMES } from '../../bucket/times.js'
 import { isConflict, Uploader, type UploaderSettings } from '../../bucket/uploader.js'
 import { sleep } from '../../bucket/work.js'
@@ -48,7 +54,10 @@ function onWait({ message }: Error): void {
   hasWaited = true
 }
 
-async function transferTo(asOf: AsOf, run: (plan: Plan) => Promise<Reached>): Promise<Reached> {
+async function transferTo(
+  asOf: AsOf,
+  run: (plan: Plan) => Promise<RestoredPoint>,
+): Promise<RestoredPoint> {
   let reportedAt = 0
   const report: BucketParent['progress'] = (progress) => {
     if (now() - reportedAt < PROGRESS_MS) return
@@ -141,7 +150,7 @@ const thread = {
     readonly folder: string
     readonly asOf: AsOf
     readonly keepsCold: boolean
-  }): Promise<Reached> {
+  }): Promise<RestoredPoint> {
     const download = new Download(folder, { keepsCold })
     return transferTo(asOf, (plan) => download.restore(plan))
   },
@@ -150,7 +159,13 @@ const thread = {
     await transferTo(undefined, (plan) => download.fetch(plan))
     return download.names
   },
-  async copy({ to, asOf }: { readonly to: BucketLocation; readonly asOf: AsOf }): Promise<Reached> {
+  async copy({
+    to,
+    asOf,
+  }: {
+    readonly to: BucketLocation
+    readonly asOf: AsOf
+  }): Promise<RestoredPoint> {
     const target = await openBucket(to)
     return transferTo(asOf, (plan) => copyTo(target, plan))
   },

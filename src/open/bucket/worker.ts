@@ -3,7 +3,7 @@ import { fromData } from '../../base/error-data.js'
 import { closed } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import type { Transferred } from '../../bucket/plan.js'
+import type { TransferProgress } from '../../bucket/plan.js'
 import type { UploadStatus } from '../../bucket/uploader.js'
 import type { EntryId } from '../../log/calls.js'
 import { startThread } from '../threads.js'
@@ -15,7 +15,7 @@ export interface BucketParent {
   report(status: UploadStatus): void
   savedIndex(nothing: undefined): EntryId | undefined
   noteBackup(index: EntryId): Promise<void>
-  progress(progress: Transferred): void
+  progress(progress: TransferProgress): void
   warn(message: string): void
 }
 

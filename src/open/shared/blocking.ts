@@ -56,7 +56,7 @@ export class BlockingAppends {
     this.#thread ??= this.#start()
     const { port } = this.#thread
     const id = ++this.#lastId
-    const earlier = this.#rpc.lendAppends().map((bytes) => new Uint8Array(bytes))
+    const earlier = this.#rpc.handOverAppends().map((bytes) => new Uint8Array(bytes))
     port.postMessage({ id, earlier, submission: new Uint8Array(submission) } satisfies BlockingCall)
     for (;;) {
       const seen = Atomics.load(this.#answered, 0)

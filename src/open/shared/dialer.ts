@@ -1,14 +1,14 @@
 // Connects to the writer of a shared directory. While there is none, it tries to make this process the writer.
 import { connect } from 'node:net'
 import type { Worker } from 'node:worker_threads'
-import { type ErrorData, fromData, toData, writerSilent } from '../../base/error-data.js'
+import { type ErrorData, fromData, toData, writerUnresponsive } from '../../base/error-data.js'
 import { fromSystem } from '../../base/errors.js'
 import { now, pause } from '../../base/platform.js'
 import { proxyJournal } from '../../cluster/journal-proxy.js'
 import type { NodeSettings } from '../../log/node-settings.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
-import { type Established, localHandshake } from '../../rpc/handshake.js'
+import { type EstablishedChannel, localHandshake } from '../../rpc/handshake.js'
 import type { OpenProgress } from '../../types/index.js'
 import type { DirectoryOptions } from '../bucket/cold.js'
 import { startThread } from '../threads.js'
@@ -71,11 +71,14 @@ export class LocalDialer implements Dialer {
     const isUnshared = !isShared && !this.#joinsAny
     return (
       (isUnshared ? this.locked : undefined) ??
-      writerSilent(this.#directory, (this.locked?.pid as number | undefined) ?? this.found?.pid)
+      writerUnresponsive(
+        this.#directory,
+        (this.locked?.pid as number | undefined) ?? this.found?.pid,
+      )
     )
   }
 
-  async dial(signal: AbortSignal): Promise<Established> {
+  async dial(signal: AbortSignal): Promise<EstablishedChannel> {
     this.#failure = undefined
     for (;;) {
       const established = await this.#join(signal)
@@ -91,7 +94,7 @@ export class LocalDialer implements Dialer {
     }
   }
 
-  async #join(signal: AbortSignal): Promise<Established | undefined> {
+  async #join(signal: AbortSignal): Promise<EstablishedChannel | undefined> {
     const directory = this.#directory
     const found = await this.#readLink()
     this.found = found

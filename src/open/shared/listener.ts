@@ -111,7 +111,7 @@ export async function listenLocally({
       return { proof: own.proof, key: store.session.addon.key() }
     }
     const terms = {
-      open: store,
+      context: store,
       calls: WRITER_CALLS,
       right: 'admin',
       maxBytes: LOCAL_MAX_BYTES,

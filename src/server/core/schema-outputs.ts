@@ -1,5 +1,5 @@
 // Runs payloads through their schemas without packing or appending them.
-import { packing } from '../../base/loop/turn-budget.js'
+import { packingBudget } from '../../base/loop/turn-budget.js'
 import type { PayloadSchemas } from '../../log/append/payload-schemas.js'
 
 export interface UncheckedEvent {
@@ -20,7 +20,7 @@ export function outputsOf(
       outputs.push(
         schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
       )
-      if (packing.isSpentSampled()) await packing.nextTurn()
+      if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
     }
     return outputs
   })

@@ -3,7 +3,7 @@ import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'nod
 import { overloaded } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { Permission } from '../../base/permissions.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../base/platform.js'
 import { readInTurns } from '../../log/read/read-turns.js'
@@ -240,7 +240,7 @@ export class Exchange {
       if (message !== undefined) {
         regulate()
         yield message
-        if (answering.isSpent()) await answering.nextTurn()
+        if (resultBudget.isSpent()) await resultBudget.nextTurn()
       } else if (this.isOver) break
       else if (stream.readableEnded) {
         if (frames.length > 0) throw cutShort()

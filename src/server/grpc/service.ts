@@ -3,7 +3,7 @@
 // call and checks the caller's permission, and exchange.ts moves the bytes.
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { forbidden } from '../../base/errors.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { demand, type Permission } from '../../base/permissions.js'
 import type { Share } from '../../rpc/share.js'
 import type { Store } from '../../store.js'
@@ -151,7 +151,7 @@ export class GrpcService {
     if (request === undefined) return
     if (gate.isClosed && connection.isReused) await gate.opened()
     // Reading a large request takes long, so each gets a turn of the event loop.
-    if (request.length > PIECE_BYTES && answering.isSpent()) await answering.nextTurn()
+    if (request.length > PIECE_BYTES && resultBudget.isSpent()) await resultBudget.nextTurn()
     if (!exchange.isOver) await call.run(store, request, exchange)
   }
 }

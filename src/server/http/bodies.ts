@@ -2,12 +2,16 @@
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { type Fields, readFields } from '../../base/validate/options.js'
-import { givenId, hasId } from '../../features/transfer/content-id.js'
-import { Mistake } from '../../features/transfer/json-text.js'
+import { hasId, uuidForId } from '../../features/transfer/content-id.js'
+import {
+  type EventText,
+  eventTextsOf,
+  LocatedInputError,
+} from '../../features/transfer/event-texts.js'
+import { InputError } from '../../features/transfer/json-text.js'
 import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjson.js'
-import { Misplaced, type Piece, piecesOf } from '../../features/transfer/pieces.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
 import { conditionsOf } from './conditions.js'
@@ -105,9 +109,9 @@ export async function readEach<T>(
 }
 
 function inBody(error: unknown): unknown {
-  if (!(error instanceof Mistake)) return error
+  if (!(error instanceof InputError)) return error
   const location =
-    error instanceof Misplaced ? ` in line ${error.line}, column ${error.column}` : ''
+    error instanceof LocatedInputError ? ` in line ${error.line}, column ${error.column}` : ''
   return invalidArgument('body', `has a mistake${location}: ${error.message}`)
 }
 
@@ -118,15 +122,15 @@ function withoutNulls(object: object, names: readonly string[] = Object.keys(obj
   )
 }
 
-async function cut(bytes: Buffer): Promise<Piece[]> {
+async function cut(bytes: Buffer): Promise<EventText[]> {
   async function* slices(): AsyncGenerator<Buffer> {
     for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
-      if (at > 0 && answering.isSpent()) await answering.nextTurn()
+      if (at > 0 && resultBudget.isSpent()) await resultBudget.nextTurn()
       yield bytes.subarray(at, at + SLICE_BYTES)
     }
   }
-  const all: Piece[] = []
-  for await (const pieces of piecesOf(slices())) {
+  const all: EventText[] = []
+  for await (const pieces of eventTextsOf(slices())) {
     for (const piece of pieces) all.push(piece)
     if (all.length > MAX_EVENTS) throw limitExceeded('events', 'events', MAX_EVENTS, all.length)
   }
@@ -134,14 +138,14 @@ async function cut(bytes: Buffer): Promise<Piece[]> {
 }
 
 async function eventsOf<T>(
-  pieces: readonly Piece[],
+  pieces: readonly EventText[],
   read: (parsed: ParsedJson, index: number) => T,
 ): Promise<T[]> {
   const events: T[] = []
   for (const piece of pieces) {
     const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
     events.push(read(parsed, events.length))
-    if (answering.isSpentSampled()) await answering.nextTurn()
+    if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
   }
   return events
 }
@@ -153,10 +157,10 @@ function eventOf({ value, texts }: ParsedJson, index: number): NewEvent {
   try {
     refuseUnknownMembers(line, MEMBERS)
     refuseNested(line, argument)
-    const id = hasId(line) ? givenId(line.id) : undefined
+    const id = hasId(line) ? uuidForId(line.id) : undefined
     return { ...fieldsOfLine(line, texts), id, expect: line.expect ?? undefined } as NewEvent
   } catch (error) {
-    if (!(error instanceof Mistake)) throw error
+    if (!(error instanceof InputError)) throw error
     const member = typeof error.at === 'string' ? `.${error.at}` : ''
     throw invalidArgument(argument + member, `is refused: ${error.message}`)
   }

@@ -4,9 +4,9 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import { attributesOf, readCloudEvent } from '../../features/transfer/cloud-events.js'
-import type { Incoming } from '../../features/transfer/format.js'
+import type { ImportedEvent } from '../../features/transfer/format.js'
 import { JsonScanner } from '../../features/transfer/json-scanner.js'
-import { Mistake } from '../../features/transfer/json-text.js'
+import { InputError } from '../../features/transfer/json-text.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { storedFields } from '../../log/read/event.js'
@@ -36,7 +36,7 @@ const isStructured = (headers: IncomingHttpHeaders): boolean =>
 export const hasCloudEvents = ({ headers }: Exchange): boolean =>
   'ce-specversion' in headers || isStructured(headers)
 
-export async function readCloudEvents(exchange: Exchange): Promise<Incoming[]> {
+export async function readCloudEvents(exchange: Exchange): Promise<ImportedEvent[]> {
   const { headers } = exchange
   if (!isStructured(headers)) return [await readBinary(headers, await exchange.body())]
   const type = mediaTypeOf(headers)
@@ -51,7 +51,7 @@ export async function readCloudEvents(exchange: Exchange): Promise<Incoming[]> {
   return readEach(body, readStructured)
 }
 
-function readStructured({ value, jsonOf }: ParsedJson, index: number): Incoming {
+function readStructured({ value, jsonOf }: ParsedJson, index: number): ImportedEvent {
   const argument = `events[${index}]`
   if (!isRecord(value) || !('specversion' in value))
     throw invalidArgument(argument, 'must be a CloudEvent, with specversion, id, source and type')
@@ -67,17 +67,21 @@ function readStructured({ value, jsonOf }: ParsedJson, index: number): Incoming 
 }
 
 /** `prefix` is put before the name of an attribute in error messages. */
-function incomingOf(attributes: object, jsonOf: ParsedJson['jsonOf'], prefix: string): Incoming {
+function incomingOf(
+  attributes: object,
+  jsonOf: ParsedJson['jsonOf'],
+  prefix: string,
+): ImportedEvent {
   try {
     return readCloudEvent(attributes, jsonOf)
   } catch (error) {
-    if (!(error instanceof Mistake)) throw error
+    if (!(error instanceof InputError)) throw error
     const argument = typeof error.at === 'string' ? prefix + error.at : 'body'
     throw invalidArgument(argument, `is refused: ${error.message}`)
   }
 }
 
-async function readBinary(headers: IncomingHttpHeaders, body: Buffer): Promise<Incoming> {
+async function readBinary(headers: IncomingHttpHeaders, body: Buffer): Promise<ImportedEvent> {
   const attributes = Object.entries(headers)
     .filter(([name]) => name.startsWith(HEADER))
     .map(([name, value]) => [name.slice(HEADER.length), decodeHeader(String(value), name)])
@@ -131,7 +135,7 @@ export function binaryOf(event: RecordedEvent): { headers: Record<string, string
  */
 export async function withIdsBySource(
   store: Store,
-  incoming: readonly Incoming[],
+  incoming: readonly ImportedEvent[],
   { position, lastPosition }: Receipt,
 ): Promise<NewEvent[] | undefined> {
   let events: NewEvent[] | undefined

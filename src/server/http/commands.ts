@@ -2,7 +2,7 @@
 import { coded, invalidArgument, type TetralogError } from '../../base/errors.js'
 import { boolean, integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import { decided, idempotencyKeyOfCommand } from '../../features/folds/execute.js'
+import { eventsOfDecision, idempotencyKeyOfCommand } from '../../features/folds/execute.js'
 import { checkFactsOf } from '../../features/folds/fold.js'
 import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../features/folds/input.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
@@ -142,7 +142,7 @@ export async function appendCommand(call: Call): Promise<void> {
       'events',
       'is empty: a command that decides on no events needs no request',
     )
-  const decision = decided(body.events, entity) as readonly NewEvent[]
+  const decision = eventsOfDecision(body.events, entity) as readonly NewEvent[]
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
   sendReceipt(call, await appendOnce(contextOf(call.store, 'execute'), key, events, options), '../')
 }

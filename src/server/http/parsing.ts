@@ -1,10 +1,10 @@
 // Parses one JSON value of a request body, at a cost that depends only on its size, however it is nested.
 import { isRecord } from '../../base/describe.js'
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
+import type { EventText } from '../../features/transfer/event-texts.js'
 import { findMistake, JsonScanner, type Member } from '../../features/transfer/json-scanner.js'
 import { inOneLine, memberTexts } from '../../features/transfer/json-text.js'
-import type { Piece } from '../../features/transfer/pieces.js'
 import { HttpError } from '../core/problem.js'
 import { SLICE_BYTES } from './exchange.js'
 
@@ -24,7 +24,7 @@ export interface ParsedJson {
   jsonOf(name: string): string | undefined
 }
 
-export function parseSmall(piece: Piece): ParsedJson {
+export function parseSmall(piece: EventText): ParsedJson {
   const json = piece.bytes.toString()
   let value: unknown
   try {
@@ -40,13 +40,13 @@ export function parseSmall(piece: Piece): ParsedJson {
 export async function scanInTurns(scanner: JsonScanner): Promise<boolean> {
   for (;;) {
     const isJson = scanner.scan(SLICE_BYTES)
-    if (answering.isSpent()) await answering.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn()
     if (isJson !== undefined) return isJson
   }
 }
 
 /** Takes several turns of the event loop. In `value`, the lists and objects of `TEXT_MEMBERS` are left empty. */
-export async function parseLarge(piece: Piece): Promise<ParsedJson> {
+export async function parseLarge(piece: EventText): Promise<ParsedJson> {
   const { bytes } = piece
   const members: Member[] = []
   const scanner = new JsonScanner(bytes, (member) => {
@@ -71,7 +71,7 @@ export async function parseLarge(piece: Piece): Promise<ParsedJson> {
       if (parsedValues > MAX_VALUES) throw tooMany('values outside of payloads', MAX_VALUES)
     }
     entries.push([name, parseJson(json)])
-    if (answering.isSpent()) await answering.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn()
   }
   return { value: Object.fromEntries(entries), texts, jsonOf: (name) => texts.get(name) }
 }

@@ -1,6 +1,6 @@
 // Streams the items of a read into an HTTP response, at the client's pace and within the server's memory budget.
 
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import { stringifyJson } from '../../base/platform.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type Exchange, SLICE_BYTES } from './exchange.js'
@@ -71,7 +71,7 @@ async function pumpUntilStall<T>(
       const written = exchange.write(text)
       text = ''
       if (!(await isTaken(written)) || exchange.isAbandoned || source.isDone?.()) return undefined
-      if (at < items.length && answering.isSpent()) await answering.nextTurn()
+      if (at < items.length && resultBudget.isSpent()) await resultBudget.nextTurn()
     } while (at < items.length)
   }
   return undefined
@@ -93,7 +93,7 @@ export async function sendList<T>(
     if (exchange.method === 'HEAD') return exchange.end()
     await exchange.write(text)
     text = ''
-    if (answering.isSpent()) await answering.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn()
   }
   if (exchange.hasBegun) exchange.end(`${text}]\n`)
   else exchange.send(200, `${text}]\n`, headers)

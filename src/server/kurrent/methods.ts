@@ -1,7 +1,7 @@
 // Serves KurrentDB's gRPC protocol, so that programs written for its clients can use a Tetralog store. KurrentDB has concepts
 // that the store lacks, such as stream metadata, soft deletes and link events. This folder builds them on the store's API.
 //
-// docs/moving.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
+// docs/reference/kurrentdb.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
 import type { Method, MethodTable, Requests } from '../grpc/methods.js'
 import { Empty, message, string } from '../grpc/schema.js'
 import { GrpcError } from '../grpc/status.js'

@@ -8,6 +8,7 @@ pub(crate) mod stopping;
 pub(crate) mod watched;
 
 use std::fs;
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use tetralog_core::{
@@ -168,4 +169,22 @@ pub(crate) fn names(store: &Store, of: Coordinate, as_of: Option<u64>) -> Vec<Li
         rows.extend(unpack_names(&page));
     }
     rows
+}
+
+/// Reads and writes at an offset. The standard library has such functions only for Unix.
+pub(crate) trait FileAt {
+    fn read_bytes_at(self, bytes: &mut [u8], offset: u64) -> std::io::Result<()>;
+    fn write_bytes_at(self, bytes: &[u8], offset: u64) -> std::io::Result<()>;
+}
+
+impl FileAt for &fs::File {
+    fn read_bytes_at(mut self, bytes: &mut [u8], offset: u64) -> std::io::Result<()> {
+        self.seek(SeekFrom::Start(offset))?;
+        self.read_exact(bytes)
+    }
+
+    fn write_bytes_at(mut self, bytes: &[u8], offset: u64) -> std::io::Result<()> {
+        self.seek(SeekFrom::Start(offset))?;
+        self.write_all(bytes)
+    }
 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +13,7 @@ use tetralog_core::{
     ReadSpec, Store, StoreOptions, Subject,
 };
 
-use crate::common::{self, all, append, event, files, query, read, stream, verify};
+use crate::common::{self, FileAt, all, append, event, files, query, read, stream, verify};
 
 const ENTITIES: u64 = 700;
 const BATCH: u64 = 500;
@@ -157,8 +156,8 @@ fn spoil(path: &Path, numbers: &mut Numbers) {
                 let open = OpenOptions::new().read(true).write(true).open(&file).unwrap();
                 for _ in 0..=numbers.below(4) {
                     let (at, mut byte) = (numbers.below(length), [0]);
-                    open.read_exact_at(&mut byte, at).unwrap();
-                    open.write_all_at(&[byte[0] ^ 1 << numbers.below(8)], at).unwrap();
+                    open.read_bytes_at(&mut byte, at).unwrap();
+                    open.write_bytes_at(&[byte[0] ^ 1 << numbers.below(8)], at).unwrap();
                 }
             }
             3 => {
@@ -260,7 +259,7 @@ fn damage_payload(path: &Path, payload: &[u8]) {
     });
     let (file, at) = found.unwrap();
     let open = OpenOptions::new().write(true).open(&file).unwrap();
-    open.write_all_at(&[payload[0] ^ 1], at as u64).unwrap();
+    open.write_bytes_at(&[payload[0] ^ 1], at as u64).unwrap();
 }
 
 /// An entity that has one event.

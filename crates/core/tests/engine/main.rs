@@ -22,6 +22,8 @@ mod idempotency;
 mod identity;
 mod key_index;
 mod late_maintenance;
+// Windows does not allow an open store to be moved or deleted.
+#[cfg(unix)]
 mod location;
 mod lost;
 mod misplaced;

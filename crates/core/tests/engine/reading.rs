@@ -143,6 +143,7 @@ fn what_is_too_large_to_work_on_at_once_is_left_to_another_thread() {
 }
 
 /// Drops a directory's files from the page cache. They must be neither mapped nor dirty.
+#[cfg(target_os = "linux")]
 fn evict(directory: &std::path::Path) {
     for file in common::files(directory, "") {
         #[expect(clippy::disallowed_methods, reason = "a test plays the part of the world")]
@@ -152,6 +153,7 @@ fn evict(directory: &std::path::Path) {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn what_is_not_in_memory_is_left_to_another_thread_and_read_at_once_afterwards() {
     // Not below the system's directory for temporary files, which may be in memory.

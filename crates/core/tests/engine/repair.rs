@@ -400,8 +400,10 @@ fn what_is_no_file_any_more_is_repaired_on_a_real_disk_or_refused() {
     assert!(Store::open(&path, small()).unwrap().close().is_ok());
     #[expect(clippy::disallowed_methods, reason = "a test plays the part of the world")]
     fs::remove_file(&segment).unwrap();
-    assert!(std::process::Command::new("mkfifo").arg(&segment).status().unwrap().success());
-    assert_eq!(Store::open(&path, small()).unwrap_err().code(), "ERR_IO");
+    if cfg!(unix) {
+        assert!(std::process::Command::new("mkfifo").arg(&segment).status().unwrap().success());
+        assert_eq!(Store::open(&path, small()).unwrap_err().code(), "ERR_IO");
+    }
 }
 
 /// Otherwise the manifest would list as many segments as the name says, and take memory for each.

@@ -116,7 +116,7 @@ fn both_writers_write_the_same_format() {
 }
 
 /// The standard library cannot free a part of a file.
-#[cfg(not(feature = "portable"))]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn a_closed_store_gives_back_the_space_it_does_not_use() {
     use std::os::unix::fs::MetadataExt;

@@ -2,13 +2,12 @@
 //! is checked, and every limit holds in the middle of a frame too.
 
 use std::fs::{File, read};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 use tetralog_core::{Batch, BatchEvent, Error, ReadSpec, Result, Store, StoreOptions, Subject};
 
-use crate::common::{self, append, event, files, relaxed};
+use crate::common::{self, FileAt, append, event, files, relaxed};
 
 /// Events of each frame. Those of a frame have their own entity each, and one more that is new in the middle.
 const FRAME: usize = 300;
@@ -71,7 +70,7 @@ fn find(directory: &Path, text: &str) -> (PathBuf, usize) {
 }
 
 fn write(path: &Path, at: usize, bytes: &[u8]) {
-    File::options().write(true).open(path).unwrap().write_all_at(bytes, at as u64).unwrap();
+    File::options().write(true).open(path).unwrap().write_bytes_at(bytes, at as u64).unwrap();
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! What stays of removed events, and of the files that had them.
 
 use std::fs::metadata;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -78,7 +77,12 @@ fn compact(store: &Store) -> Compacted {
 
 /// Bytes that the files of a store take on the disk.
 fn bytes(directory: &Path) -> u64 {
-    files(directory, "").iter().map(|file| metadata(file).unwrap().blocks() * 512).sum()
+    #[cfg(unix)]
+    let size = |file| std::os::unix::fs::MetadataExt::blocks(&metadata(file).unwrap()) * 512;
+    // The standard library does not report allocated space on Windows.
+    #[cfg(windows)]
+    let size = |file| metadata(file).unwrap().len();
+    files(directory, "").into_iter().map(size).sum()
 }
 
 /// The links that the visible events follow.
@@ -131,18 +135,21 @@ fn share_left(others: usize, with_ids: bool) -> f64 {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs the allocated size of sparse files")]
 fn of_small_events_that_a_rule_has_hidden_four_fifths_of_the_space_come_back() {
     let share = share_left(usize::MAX, false);
     assert!(share < 0.2, "{share}");
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs the allocated size of sparse files")]
 fn the_space_comes_back_also_where_events_between_them_stay() {
     let share = share_left(10, false);
     assert!(share < 0.25, "{share}");
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs the allocated size of sparse files")]
 fn with_ids_of_the_callers_three_fifths_of_the_space_come_back() {
     let share = share_left(usize::MAX, true);
     assert!(share < 0.4, "{share}");

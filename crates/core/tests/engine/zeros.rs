@@ -9,7 +9,7 @@ use tetralog_core::fs::Fs;
 use tetralog_core::{Durability, Store, StoreOptions, SystemHost};
 
 use crate::common::watched::{Operation, WatchedFs, Watcher};
-use crate::common::{self, all, append, event, verify};
+use crate::common::{all, append, event, verify};
 
 /// Counts what is written.
 #[derive(Debug, Default)]
@@ -139,7 +139,7 @@ fn closing_frees_the_space_that_a_killed_writer_had_allocated() {
     let (path, killed) = (directory.path().join("open"), directory.path().join("killed"));
     let store = Store::open(&path, StoreOptions::default()).unwrap();
     append(&store, &[event("a", "f", b"1")]).unwrap();
-    common::copy_dir(&path, &killed);
+    crate::common::copy_dir(&path, &killed);
     let taken = || killed.join("segments/0000000001.seg").metadata().unwrap().blocks() * 512;
     assert!(taken() > 60_000);
     Store::open(&killed, StoreOptions::default()).unwrap().close().unwrap();

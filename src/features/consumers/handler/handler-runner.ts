@@ -2,7 +2,7 @@
 // handler, and reports each result to the retry policy in `run/retries.ts`.
 
 import { isRetryLater } from '../../../base/handler-errors.js'
-import { answering } from '../../../base/loop/turn-budget.js'
+import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { isThenable } from '../../../base/thenable.js'
 import { syncStore } from '../../../log/close.js'
 import { readEvents } from '../../../log/read/by-position.js'
@@ -79,13 +79,13 @@ export class HandlerRunner implements DeliveryStrategy {
     while (!this.#isStopped && !this.#waitsForTurn) {
       if (crashes.isSearching && crashes.isQuiet()) this.#endSearch()
       if (this.saving !== undefined || (crashes.isIsolating && state.schedule.isRunning)) return
-      if (answering.isSpentSampled()) {
+      if (resultBudget.isSpentSampled()) {
         this.#waitsForTurn = true
         const resume = (): void => {
           this.#waitsForTurn = false
           onChange()
         }
-        state.context.time.during(answering.nextTurn().then(resume))
+        state.context.time.during(resultBudget.nextTurn().then(resume))
         return
       }
       const key = retries.take()

@@ -12,7 +12,7 @@ import {
 } from '../../../base/errors.js'
 import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
-import { inPresentContext } from '../../../base/loop/context.js'
+import { bindAsyncContext } from '../../../base/loop/context.js'
 import { within } from '../../../base/loop/time.js'
 import { pause, wait } from '../../../base/platform.js'
 import { withCallerStack } from '../../../base/rejection.js'
@@ -83,7 +83,7 @@ export class OwnedConsumer implements Consumer {
     const begun = new Promise<void>((resolve, reject) => {
       consumer.#pendingConsume = { resolve, reject }
     })
-    const ask = inPresentContext((request: OwnerRequest) => consumer.#answer(request))
+    const ask = bindAsyncContext((request: OwnerRequest) => consumer.#answer(request))
     const abort = (): void => consumer.#fail(options.signal?.reason)
     consumer.#alive.set(true)
     onAbort(options.signal, abort)

@@ -70,7 +70,7 @@ export interface PullStatus {
   readonly live: boolean
 }
 
-export interface Received extends PullStatus {
+export interface ReceiveReply extends PullStatus {
   readonly grants: readonly Grant[]
   readonly leaseMs: number
   /** See `Origin.generation`. */
@@ -80,7 +80,7 @@ export interface Received extends PullStatus {
 }
 
 /** Waits for events and leases them. Returns undefined if no run of the consumer could be reached during the wait. */
-export const RECEIVE: CallDeclaration<ReceiveRequest, Received | undefined> = {
+export const RECEIVE: CallDeclaration<ReceiveRequest, ReceiveReply | undefined> = {
   name: 'receiveEvents',
   action: 'consumers.receive()',
   right: 'append',
@@ -143,7 +143,7 @@ export type PullRequest =
   | { readonly to: 'isInUse'; readonly name: string; readonly byWorkers: boolean }
 
 export interface PullReplies {
-  readonly receive: Received
+  readonly receive: ReceiveReply
   readonly settle: SettleReply
   readonly isInUse: boolean
 }

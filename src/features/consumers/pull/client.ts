@@ -8,7 +8,7 @@ import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
-import { refuseInvalid } from '../../../log/read/query.js'
+import { refuseInvalidFilters } from '../../../log/read/query.js'
 import { readHead } from '../../../log/read/single-events.js'
 import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
@@ -22,7 +22,7 @@ import {
   CREATE_TIMED,
   type Grant,
   RECEIVE,
-  type Received,
+  type ReceiveReply,
   releasesOf,
   SETTLE,
 } from './calls.js'
@@ -43,7 +43,7 @@ export async function createConsumer(
   const filters = followedFilters(match, 'filter')
   const options = pullOptions(rawOptions)
   session.refuseIfClosed()
-  refuseInvalid(session, filters)
+  refuseInvalidFilters(session, filters)
   session.personal?.refuseSearch(filters, 'filter', 'a consumer')
   if (info.readOnly) throw readOnly()
   if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
@@ -115,7 +115,7 @@ export async function receiveEvents(
 async function leasesOf(
   context: StoreContext,
   name: string,
-  { grants }: Received,
+  { grants }: ReceiveReply,
   signal?: AbortSignal,
 ): Promise<Lease[]> {
   const events = await readLeased(context, name, grants, signal)

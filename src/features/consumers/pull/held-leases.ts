@@ -10,7 +10,7 @@ import {
   type EntryResult,
   type Grant,
   type PullStatus,
-  type Received,
+  type ReceiveReply,
   SETTLE,
   SETTLE_DEFERRING,
   type SettlementEntry,
@@ -54,7 +54,7 @@ export async function settleAfterWrites(
 export async function whileRenewing<T>(
   context: StoreContext,
   name: string,
-  received: Received,
+  received: ReceiveReply,
   work: Promise<T>,
 ): Promise<T> {
   const leases = new HeldLeases(context, { name }, () => {})
@@ -91,7 +91,7 @@ export class HeldLeases {
     return this.#held.size
   }
 
-  add({ grants, leaseMs }: Received): void {
+  add({ grants, leaseMs }: ReceiveReply): void {
     const confirmedAt = this.#context.time.now()
     this.#leaseMs = leaseMs
     for (const [position, , id] of grants)

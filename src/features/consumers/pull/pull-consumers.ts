@@ -26,7 +26,7 @@ import {
   type PullDefinition,
   type PullReplies,
   type PullRequest,
-  type Received,
+  type ReceiveReply,
   type ReceiveRequest,
   releasesOf,
   type SettleReply,
@@ -123,7 +123,7 @@ export class PullConsumers {
   async receive(
     given: ReceiveRequest,
     signal: AbortSignal | undefined,
-  ): Promise<Received | undefined> {
+  ): Promise<ReceiveReply | undefined> {
     const receive = checkReceive(given)
     const upTo = this.#contextOf().session.native.newest()
     for (const until = now() + receive.waitMs; ; ) {
@@ -140,7 +140,11 @@ export class PullConsumers {
    * On a node, catches up with the journal before it returns the leases. The caller must be able to read their events,
    * and whatever the handlers of earlier events have appended.
    */
-  async #handOut(name: string, received: Received, signal?: AbortSignal): Promise<Received> {
+  async #handOut(
+    name: string,
+    received: ReceiveReply,
+    signal?: AbortSignal,
+  ): Promise<ReceiveReply> {
     try {
       const context = this.#contextOf()
       if (context.session.catchUp)

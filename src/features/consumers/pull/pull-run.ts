@@ -8,7 +8,7 @@ import type { ConsumerContext } from '../context.js'
 import type { OwnerReply, OwnerRequest } from '../ownership/owners.js'
 import { LogConsumer } from '../run/consumer.js'
 import { newOwner, prepare } from '../run/start.js'
-import type { PullDefinition, PullReplies, PullRequest, PullStatus, Received } from './calls.js'
+import type { PullDefinition, PullReplies, PullRequest, PullStatus, ReceiveReply } from './calls.js'
 import { LeaseDispatcher } from './lease-dispatcher.js'
 import { selectionOf } from './options.js'
 
@@ -22,7 +22,7 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<Received, 'leaseMs' | 'generation' | 'canDefer'>
+  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'canDefer'>
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY

@@ -7,7 +7,7 @@ import { isRetryLater } from '../../../base/handler-errors.js'
 import { offAbort, onAbort, unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
-import { answering } from '../../../base/loop/turn-budget.js'
+import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { nextTick, pause, wait } from '../../../base/platform.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
@@ -27,7 +27,7 @@ import {
   type Grant,
   type PullStatus,
   RECEIVE,
-  type Received,
+  type ReceiveReply,
   SETTLE,
   type WorkerIdentity,
 } from './calls.js'
@@ -209,7 +209,7 @@ export class Worker implements Consumer {
     try {
       const events = await readLeased(context, name, received.grants)
       for (const grant of await this.#leases.confirm([...events.keys()], askedAt)) {
-        if (answering.isSpentSampled()) await answering.nextTurn()
+        if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
         if (!signal.aborted) void this.#handle(events.get(grant) as RecordedEvent, grant, received)
       }
     } finally {
@@ -220,7 +220,7 @@ export class Worker implements Consumer {
   async #handle(
     event: RecordedEvent,
     [position, attempt, leaseId]: Grant,
-    received: Received,
+    received: ReceiveReply,
   ): Promise<void> {
     const { context, name, handler, options } = this.#job
     const origin = { context, name, generation: received.generation, lineage: options.lineage }

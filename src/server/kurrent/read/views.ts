@@ -1,7 +1,7 @@
 // A name in KurrentDB's protocol can mean a stored stream, $all with an optional filter, or a stream of links such as
 // `$ce-order`, which Tetralog computes from a query. A view gives all three one interface: a filter for the engine, and a
 // further selection in JavaScript. Reads, subscriptions and groups all go through a view.
-import { answering } from '../../../base/loop/turn-budget.js'
+import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { now, pause } from '../../../base/platform.js'
 import { storedBytes } from '../../../log/read/event.js'
 import type { Store } from '../../../store.js'
@@ -154,7 +154,7 @@ async function matching(
     if (test(nameOf(event))) found.push(event)
     const ms = now() - start
     if (ms > SLOW_NAME_MS) await pause(ms * REST_FACTOR)
-    else if (answering.isSpent()) await answering.nextTurn()
+    else if (resultBudget.isSpent()) await resultBudget.nextTurn()
     reader.signal.throwIfAborted()
   }
   return found

@@ -4,7 +4,7 @@
 // This is needed even if the program keeps no events. When V8 optimises a `for await` loop, it leaves an event in the
 // loop's frame and never clears it. That event would keep all replaced files open for as long as the loop runs.
 
-import { answering } from '../../base/loop/turn-budget.js'
+import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { Bytes, Upcast } from '../../types/index.js'
 import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read/batch.js'
 import type { Texts } from '../read/texts.js'
@@ -57,7 +57,7 @@ class DetachableSource implements BatchSource {
     const copies = new Map<number, EventBatch>()
     const whole = this.#bytes?.length ? batchOf(this.#bytes, source) : undefined
     for (const position of this.#positions) {
-      if (answering.isSpent()) await answering.nextTurn()
+      if (resultBudget.isSpent()) await resultBudget.nextTurn()
       const batch = whole?.hasMemory ? whole : batchOf(source.event(position), source)
       copies.set(position, batch.alone(batch.row(batch === whole ? copies.size : 0)))
     }

@@ -1,6 +1,6 @@
 // Splits the bytes of a file into the texts of its events, which are consecutive JSON objects. An object may take one
 // line, span several or share one, and arrays may enclose them.
-import { Mistake, offsetOfMember } from './json-text.js'
+import { InputError, offsetOfMember } from './json-text.js'
 import { textOf, UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */
@@ -8,14 +8,14 @@ export interface Origin {
   /** Its approximate size in bytes. */
   readonly size: number
   /** Adds the location in the source to an error in this event. */
-  locate(mistake: Mistake): Misplaced
+  locate(mistake: InputError): LocatedInputError
 }
 
 /**
  * An error with its line and column, counted from 1. For an event that was passed as an object, the line is its number,
  * and the column is 0.
  */
-export class Misplaced extends Mistake {
+export class LocatedInputError extends InputError {
   readonly line: number
   readonly column: number
 
@@ -27,7 +27,7 @@ export class Misplaced extends Mistake {
 }
 
 /** The bytes of one event, and the location where they start. */
-export class Piece implements Origin {
+export class EventText implements Origin {
   readonly bytes: Buffer
   readonly line: number
   readonly column: number
@@ -42,7 +42,7 @@ export class Piece implements Origin {
     return this.bytes.length
   }
 
-  locate({ message, at }: Mistake): Misplaced {
+  locate({ message, at }: InputError): LocatedInputError {
     const text = this.bytes.toString('utf8')
     const before = text.slice(0, typeof at === 'number' ? at : offsetOfMember(text, at))
     let { line, column } = this
@@ -52,7 +52,7 @@ export class Piece implements Origin {
       if (unit === RETURN || (unit === LINE_FEED && before.charCodeAt(offset - 1) !== RETURN))
         line++
     }
-    return new Misplaced(message, line, column)
+    return new LocatedInputError(message, line, column)
   }
 }
 
@@ -82,7 +82,7 @@ const MARK = 0xef
  */
 class EventSplitter {
   #chunk: Buffer = Buffer.alloc(0)
-  #done: Piece[] = []
+  #done: EventText[] = []
   #line = 1
   #column = 1
   /** The offset in the chunk that `#line` and `#column` refer to. */
@@ -112,7 +112,7 @@ class EventSplitter {
   }
 
   /** Takes the next chunk of the file, and returns the events that end in it. */
-  push(chunk: Buffer): Piece[] {
+  push(chunk: Buffer): EventText[] {
     this.#chunk = chunk
     this.#counted = 0
     if (this.#start >= 0) this.#start = 0
@@ -125,19 +125,19 @@ class EventSplitter {
   }
 
   /** Ends the input, and returns the last event if one was still open. */
-  end(): Piece[] {
+  end(): EventText[] {
     if (this.#start >= 0) {
       this.#start = 0
       this.#finish(0)
     } else if (this.#lists > 0) {
       const problem =
         'the list has no end: the file is not complete, or a quote or bracket is missing'
-      throw new Misplaced(problem, ...this.#listAt)
+      throw new LocatedInputError(problem, ...this.#listAt)
     }
     return this.#take()
   }
 
-  #take(): Piece[] {
+  #take(): EventText[] {
     const done = this.#done
     this.#done = []
     return done
@@ -221,7 +221,7 @@ class EventSplitter {
       // A byte-order mark is invisible, so it does not count towards the column.
       this.#count(end)
       this.#column = this.#startAt[1]
-    } else this.#done.push(new Piece(bytes, ...this.#startAt))
+    } else this.#done.push(new EventText(bytes, ...this.#startAt))
     this.#parts.length = 0
     this.#length = 0
     this.#start = -1
@@ -237,7 +237,7 @@ class EventSplitter {
     const part = this.#chunk.subarray(this.#start, end)
     this.#length += part.length
     if (this.#length > MAX_BYTES) {
-      throw new Misplaced('an event has more than 384 MiB', ...this.#startAt)
+      throw new LocatedInputError('an event has more than 384 MiB', ...this.#startAt)
     }
     this.#parts.push(part)
   }
@@ -262,13 +262,15 @@ class EventSplitter {
 }
 
 /** Yields the events of a file, in one array for each chunk. */
-export async function* piecesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Piece[], void> {
+export async function* eventTextsOf(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<EventText[], void> {
   const splitter = new EventSplitter()
   try {
     for await (const chunk of textOf(chunks)) yield splitter.push(chunk)
   } catch (error) {
     throw error instanceof UnreadableInput
-      ? new Misplaced(error.message, ...splitter.location)
+      ? new LocatedInputError(error.message, ...splitter.location)
       : error
   }
   yield splitter.end()

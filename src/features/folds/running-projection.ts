@@ -65,12 +65,12 @@ export class RunningProjection {
 }
 
 /** Keeps a projection registered until its call is aborted. An abort reason that is a string describes its failure. */
-export async function runModel(
-  { models }: FoldContext,
+export async function runProjection(
+  { projections }: FoldContext,
   described: ProjectionDescription,
   call: Call<ProjectionRequest, ProjectionReply>,
 ): Promise<void> {
-  const unregister = models.add(new RunningProjection(described, call))
+  const unregister = projections.add(new RunningProjection(described, call))
   await aborted(call.signal)
   const reason: unknown = call.signal?.reason
   unregister(typeof reason === 'string' ? reason : undefined)

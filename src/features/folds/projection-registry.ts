@@ -4,7 +4,7 @@
 // name. Events that a projection still lacks are spared until a later run. A record for each named projection
 // (state-records.ts) lets this work across restarts, and shows when a projection can no longer be complete.
 
-import { modelHistoryHidden, type TetralogError } from '../../base/errors.js'
+import { projectionHistoryHidden, type TetralogError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { type Time, within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
@@ -20,7 +20,7 @@ import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
-import type { RunningProjection } from './running-model.js'
+import type { RunningProjection } from './running-projection.js'
 import { DAY_MS, MAX_IDLE_MS, type StateRecord, StateRecords } from './state-records.js'
 
 /** A projection that has been idle for less than this is probably restarting, so waiting for it causes no warning. */
@@ -32,7 +32,7 @@ const MAX_CATCH_UP_MS = 30_000
 const POLL_MS = 10
 const RECORD_TIMEOUT_MS = 500
 
-export class ReadModels {
+export class ProjectionRegistry {
   readonly records: StateRecords
   readonly encryptedSnapshots: EncryptedSnapshots
   readonly #session: Session
@@ -78,7 +78,7 @@ export class ReadModels {
   }
 
   /** Waits for running projections to reach the head, because another node's rule is about to expire events. */
-  async reachEnd(): Promise<void> {
+  async catchUpAll(): Promise<void> {
     const [position, until] = [this.#session.native.newest(), now() + MAX_CATCH_UP_MS]
     const reach = async (projection: RunningProjection): Promise<void> => {
       while (
@@ -311,7 +311,7 @@ export class ReadModels {
     // The record is written before the events expire, and the process may have ended in between.
     const isVisible =
       event.position >= 0 && (await readEvent(this.#session, event.position)) !== undefined
-    return isVisible ? undefined : modelHistoryHidden(known.name, event.entity, event.version)
+    return isVisible ? undefined : projectionHistoryHidden(known.name, event.entity, event.version)
   }
 
   /**

@@ -3,7 +3,7 @@ import { TurnBudget } from '../base/loop/turn-budget.js'
 import { isLast } from '../log/read/batch.js'
 import { ANSWER_BYTES } from '../log/read/session.js'
 import { EngineBytes } from './messages.js'
-import type { Reads } from './open-reads.js'
+import type { OpenReads } from './open-reads.js'
 import { borrow, giveBack } from './spare-buffers.js'
 
 /** Once the buffer has this many bytes, no further read is added. */
@@ -12,7 +12,7 @@ const FULL_BYTES = 256 << 10
 /** Limits the time that the server spends on grouped reads in one turn of its event loop. */
 export const groupBudget = new TurnBudget(0.75)
 
-export class AnswerBuffer {
+export class ResponseBuffer {
   readonly #bytes: Buffer = borrow(FULL_BYTES + ANSWER_BYTES)
   #length = 0
   #endsRead = false
@@ -47,7 +47,7 @@ export class AnswerBuffer {
    * Adds the first batch of a read, and returns its length. Returns 0 if the read fails, would block or does not fit,
    * and the client then sends that read separately. With an `id`, the read stays open for further batches.
    */
-  addBatch(reads: Reads, spec: Uint8Array, id?: number): number {
+  addBatch(reads: OpenReads, spec: Uint8Array, id?: number): number {
     this.#endsRead = false
     if (this.isFull) return 0
     const room = this.#bytes.subarray(this.#length, this.#length + ANSWER_BYTES)

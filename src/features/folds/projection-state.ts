@@ -3,31 +3,31 @@
 
 import { messageOf } from '../../base/describe.js'
 import { fromNative, hasCode } from '../../base/errors.js'
-import { inPresentContext } from '../../base/loop/context.js'
+import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import type { Timer } from '../../base/loop/time.js'
 import { now } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
-import type { OwnModel, StoreContext } from '../../log/context.js'
-import { refuseInvalid } from '../../log/read/query.js'
+import type { OwnProjection, StoreContext } from '../../log/context.js'
+import { refuseInvalidFilters } from '../../log/read/query.js'
 import { querySpec } from '../../log/read/spec.js'
 import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import {
-  BEGIN_MODEL,
+  BEGIN_PROJECTION,
   type ProjectionStart,
   REFUSE_LOST_STATE,
-  RUN_MODEL,
-  SAVE_MODEL,
-  TOUCH_MODEL,
+  RUN_PROJECTION,
+  SAVE_PROJECTION,
+  TOUCH_PROJECTION,
 } from './calls.js'
 import { encryptState, hasErased } from './encrypted-states.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { loadState } from './load.js'
-import type { ProjectionReply, ProjectionRequest } from './running-model.js'
+import type { ProjectionReply, ProjectionRequest } from './running-projection.js'
 import {
   copyState,
   DEFAULT_SNAPSHOT_EVERY,
@@ -57,7 +57,7 @@ export interface ProjectionProgress<S> {
   reach(position: number): Promise<unknown>
 }
 
-export class ProjectionState<S, E extends EventType> implements OwnModel {
+export class ProjectionState<S, E extends EventType> implements OwnProjection {
   readonly key: StateKey | undefined
   readonly fold: string
   readonly functions: string
@@ -83,7 +83,7 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
   /** The deletion epoch that the state reflects. Events that are deleted later stay in the running state. */
   #deletionEpoch: number
   /** Loads a state in the async context in which the projection was created. */
-  readonly #load = inPresentContext(loadState<S, E>)
+  readonly #load = bindAsyncContext(loadState<S, E>)
   /** Serialises saves. */
   readonly #saving = new Mutex()
   #periodicSave: Promise<void> | undefined
@@ -105,10 +105,10 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
     this.fold = fold.name ?? ''
     this.functions = fingerprintOf(fold, context.session.hasUpcast).functions
     this.#maySave = context.maySaveState
-    const isOther = ({ key, functions }: OwnModel): boolean =>
+    const isOther = ({ key, functions }: OwnProjection): boolean =>
       key !== undefined && key === this.key && functions !== this.functions
-    if ([...context.ownModels].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
-    context.ownModels.add(this)
+    if ([...context.ownProjections].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
+    context.ownProjections.add(this)
     const running = new AbortController()
     if (this.#maySave) {
       const call = {
@@ -116,13 +116,15 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
         ask: (request: ProjectionRequest) => this.#answer(request),
       }
       // Errors are ignored here, because invalid filters also make `#begin()` fail.
-      context.writer.call(RUN_MODEL, { key: this.key, filters: this.filters }, call).catch(() => {})
+      context.writer
+        .call(RUN_PROJECTION, { key: this.key, filters: this.filters }, call)
+        .catch(() => {})
     }
     this.#end = (error) => {
       // The writer puts the reason into a warning, so it must not be a message that could quote decrypted data.
       const reason = () => (input.hasPlaintext ? 'it stopped with an error' : messageOf(error))
       running.abort(error === undefined ? undefined : reason())
-      context.ownModels.delete(this)
+      context.ownProjections.delete(this)
       this.#heartbeat?.cancel()
     }
     this.begun = this.#begin(partial)
@@ -221,7 +223,7 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
   /** Loads the saved state, if there is one, and records the start with the writer. */
   async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
     const { key } = this
-    refuseInvalid(this.#context.session, this.filters)
+    refuseInvalidFilters(this.#context.session, this.filters)
     const read = () => snapshotsOf(this.#context, this.#fold, this.#input, {})
     let snapshot: StateAtOffset<S> | undefined
     let seen = -1
@@ -258,7 +260,7 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
    */
   async #registerStart(start: ProjectionStart): Promise<number | undefined> {
     const { writer } = this.#context
-    if (this.#maySave || !writer.isOverRpc) return writer.call(BEGIN_MODEL, start)
+    if (this.#maySave || !writer.isOverRpc) return writer.call(BEGIN_PROJECTION, start)
     await writer
       .call(REFUSE_LOST_STATE, { key: start.key, hasState: start.position >= 0 })
       .catch((error: unknown) => {
@@ -283,7 +285,8 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
   }
 
   #touch(): void {
-    if (this.key !== undefined) this.#context.writer.call(TOUCH_MODEL, this.key).catch(() => {})
+    if (this.key !== undefined)
+      this.#context.writer.call(TOUCH_PROJECTION, this.key).catch(() => {})
     this.#scheduleHeartbeat()
   }
 
@@ -348,7 +351,7 @@ export class ProjectionState<S, E extends EventType> implements OwnModel {
       this.#cooldownUntil = now() + (now() - startedAt) * COOLDOWN_FACTOR
     }
     return async () => {
-      const isValid = await this.#context.writer.call(SAVE_MODEL, { key, copy })
+      const isValid = await this.#context.writer.call(SAVE_PROJECTION, { key, copy })
       this.#context.recentStates.delete(key)
       return isValid !== false
     }
