@@ -1,39 +1,40 @@
-//! Anchors: ids of tombstones by which the log names the state log that belongs to it.
+//! Anchors tie a log to its state log, so that an outdated or foreign state log is detected.
 //!
-//! They are tombstones of retention, so that journals, compaction, repair and earlier releases all carry them.
+//! An anchor is stored as the id of a retention tombstone. That way journals, compaction, repair and earlier
+//! releases all preserve it without any special handling.
 
 use super::tombstone::{Removal, Tombstone};
 use crate::positions::Positions;
 
-/// The byte of a UUID that has its version in the upper half. An anchor has its kind in the lower half.
+/// Offset of the UUID byte whose upper half is the version. An anchor stores its kind in the lower half.
 const KIND_AT: usize = 6;
-/// Version 8. All other tombstones of retention have version 4.
+/// UUID version 8. All other retention tombstones use version 4.
 const VERSION: u8 = 0x80;
 
-/// What an anchor says.
+/// The claim that an anchor makes about the state log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AnchorKind {
-    /// The log relies on saved states that the state log has from this generation on.
+    /// The log depends on snapshots that the state log contains from this generation on.
     States = 0,
-    /// The rules are about to change. The state log may be the one before or the one after.
+    /// The retention rules are about to change. The state log from before or after the change is valid.
     Proposed = 1,
-    /// That change is stored, so no earlier state log counts.
+    /// The change was stored, so earlier state logs are no longer valid.
     Confirmed = 2,
 }
 
-/// The id of such a tombstone.
+/// A tombstone id that encodes an anchor's kind and generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Anchor(pub(crate) [u8; 16]);
 
 impl Anchor {
-    /// Makes an anchor of a random UUID.
+    /// Builds an anchor from a random UUID.
     pub(crate) fn new(kind: AnchorKind, generation: u64, mut id: [u8; 16]) -> Self {
         let bytes = generation.to_be_bytes();
         id[..KIND_AT].copy_from_slice(&bytes[8 - KIND_AT..]);
         Self(id).with_kind(kind)
     }
 
-    /// The anchor that a tombstone is, if it is one.
+    /// Decodes a tombstone's id as an anchor. Returns `None` for an ordinary tombstone.
     pub(crate) fn of(tombstone: &Tombstone) -> Option<(AnchorKind, Self)> {
         let kinds = [AnchorKind::States, AnchorKind::Proposed, AnchorKind::Confirmed];
         let own = Self(tombstone.id);
@@ -64,10 +65,10 @@ impl Anchor {
     }
 }
 
-/// What the anchors of a log say.
+/// The combined effect of all anchors in a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Anchors {
-    /// The generation of saved states that the log relies on.
+    /// The generation of snapshots that the log depends on.
     pub(crate) generation: u64,
     /// The proposal of the last confirmed change of rules.
     pub(crate) confirmed: Option<Anchor>,
@@ -76,7 +77,7 @@ pub(crate) struct Anchors {
 }
 
 impl Anchors {
-    /// Adds what the next tombstone says.
+    /// Applies the next tombstone of the log, if it is an anchor.
     pub(crate) fn apply(&mut self, tombstone: &Tombstone) {
         match Anchor::of(tombstone) {
             None => {}
@@ -95,7 +96,7 @@ impl Anchors {
         }
     }
 
-    /// Whether the log vouches for the rules of a state log that has this proposal.
+    /// Whether the log confirms the retention rules of a state log whose latest proposal is `own`.
     pub(crate) fn accepts(&self, own: Option<Anchor>) -> bool {
         own == self.confirmed || own.is_some_and(|own| self.proposed.contains(&own))
     }

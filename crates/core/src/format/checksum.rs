@@ -1,8 +1,8 @@
-//! CRC-32 (IEEE 802.3, reflected, as in zlib), salted with the segment and the offset. Intact bytes
-//! in another file, at another offset or inside a payload never match.
+//! Checksums of segments: CRC-32 (IEEE 802.3, reflected, as in zlib), salted with the segment and the offset.
+//! Because of the salt, intact bytes do not match in another file, at another offset or inside a payload.
 //!
-//! In a protected segment a MAC is stored beside each CRC. A *piece* is a definition, a record or a block
-//! of purge stubs as it is stored: its CRC, its other bytes, and there its MAC, which the CRC covers.
+//! A protected segment stores a MAC beside each CRC. A *piece* is a definition, a record or a block of purge
+//! stubs in its stored form: the CRC, the content and, in a protected segment, the MAC. The CRC covers the MAC.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl Checksum {
         Self { salted, mac_len: 0, keyed: None }
     }
 
-    /// For a protected segment. Without its key, MACs are passed over.
+    /// Creates the checksum of a protected segment. Without the key, MACs are skipped.
     pub(crate) fn protected(salt: [u8; 8], key: Option<FileKey>) -> Self {
         let keyed = key.map(|key| {
             let mac = Mac::new(&key, salt);
@@ -38,7 +38,7 @@ impl Checksum {
         Self { mac_len: MAC_LEN, keyed, ..Self::new(salt) }
     }
 
-    /// The same without the key, to find out what the CRCs alone say.
+    /// Returns a copy that checks only CRCs.
     pub(crate) fn without_key(&self) -> Self {
         Self { keyed: None, ..self.clone() }
     }
@@ -70,7 +70,7 @@ impl Checksum {
         self.put_crc(offset, piece);
     }
 
-    /// Fills in the CRC of a piece that lacks nothing else, and returns it.
+    /// Fills in and returns the CRC of an otherwise complete piece.
     #[inline]
     pub(crate) fn put_crc(&self, offset: u64, piece: &mut [u8]) -> u32 {
         let crc = self.of(offset, piece.get(CRC_LEN..).unwrap_or_default());
@@ -78,7 +78,7 @@ impl Checksum {
         crc
     }
 
-    /// Whether a piece is as it was written. Where MACs are checked, its MAC alone decides.
+    /// Whether a piece is intact. If MACs are checked, the MAC alone decides.
     #[inline]
     pub(crate) fn holds(&self, of: Of, offset: u64, piece: &[u8]) -> bool {
         let Some(mac) = self.mac() else { return self.matches_crc(offset, piece) };
@@ -92,7 +92,7 @@ impl Checksum {
         piece.get(CRC_LEN..).is_some_and(|rest| u32_at(piece, 0) == self.of(offset, rest))
     }
 
-    /// The reason for the damage of a piece that does not hold. `what` names the piece.
+    /// The reason to report for a piece that failed its check. `what` names the piece.
     #[cold]
     pub(crate) fn fault(&self, what: &str, offset: u64, piece: &[u8]) -> String {
         if self.matches_crc(offset, piece) {

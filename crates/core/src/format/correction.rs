@@ -1,5 +1,5 @@
-//! Corrects changed bytes where checksums prove the right value. The result matches every CRC and MAC in
-//! it; the caller finds out by verifying whether the links of its events hold.
+//! Corrects a few corrupted bytes when checksums prove their original values. A result matches all of its CRCs
+//! and MACs. The caller must still verify the links (chain hashes) of its events.
 
 use super::syndrome::{Flip, changed_bytes, changed_in_crc};
 use crate::codec::u32_at;
@@ -9,44 +9,44 @@ use crate::format::frame::{
 };
 use crate::format::record;
 
-/// Most changed bytes that are corrected in one frame.
+/// The maximum number of corrupted bytes to correct in one frame.
 const FLIPS_MAX: usize = 4;
-/// Most ways to correct a frame that are tried.
-const WAYS_MAX: usize = 16;
+/// The maximum number of candidate corrections to try.
+const CANDIDATES_MAX: usize = 16;
 
-/// Finds corrections of bytes that end with a plain CRC over all before it: the manifest, or a
-/// header page.
+/// Finds candidate corrections for the manifest or a header page, which both end with an unsalted CRC of the
+/// preceding bytes.
 pub(crate) fn correct_bytes(bytes: &[u8]) -> Vec<Vec<u8>> {
     let Some((fields, crc)) = bytes.split_last_chunk::<4>() else { return Vec::new() };
     let syndrome = crc32fast::hash(fields) ^ u32::from_le_bytes(*crc);
     let own = changed_in_crc(syndrome).map(|flip| Flip { at: fields.len() + flip.at, ..flip });
     let flips = own.into_iter().chain(changed_bytes(syndrome, fields.len()));
-    flips.take(WAYS_MAX).map(|flip| flipped(bytes, flip)).collect()
+    flips.take(CANDIDATES_MAX).map(|flip| flipped(bytes, flip)).collect()
 }
 
-/// Finds the ways to correct a few changed bytes so that the whole frame matches its CRCs. `bytes`
-/// may go on after the frame.
+/// Finds the corrections of a few bytes that make the whole frame match its CRCs. `bytes` may extend past the
+/// frame.
 pub(crate) fn correct_frame(bytes: &[u8], checksum: &Checksum, offset: u64) -> Vec<Vec<u8>> {
-    let mut ways = Vec::new();
-    collect_ways(bytes, checksum, offset, FLIPS_MAX, &mut ways);
-    ways
+    let mut candidates = Vec::new();
+    collect_candidates(bytes, checksum, offset, FLIPS_MAX, &mut candidates);
+    candidates
 }
 
-fn collect_ways(
+fn collect_candidates(
     bytes: &[u8],
     checksum: &Checksum,
     offset: u64,
     flips_left: usize,
-    ways: &mut Vec<Vec<u8>>,
+    candidates: &mut Vec<Vec<u8>>,
 ) {
-    if ways.len() >= WAYS_MAX {
+    if candidates.len() >= CANDIDATES_MAX {
         return;
     }
     if let Ok(checked) = CheckedFrame::check(bytes, checksum, offset) {
         let length = checked.over(bytes).header.length as usize;
         let whole = bytes.get(..length).unwrap_or_default().to_vec();
-        if !ways.contains(&whole) {
-            ways.push(whole);
+        if !candidates.contains(&whole) {
+            candidates.push(whole);
         }
         return;
     }
@@ -57,7 +57,7 @@ fn collect_ways(
     let own = header.and_then(|header| bytes.get(..header.length as usize));
     let bytes = own.unwrap_or(bytes);
     for flip in first_fault(bytes, &checksum.without_key(), offset) {
-        collect_ways(&flipped(bytes, flip), checksum, offset, flips_left - 1, ways);
+        collect_candidates(&flipped(bytes, flip), checksum, offset, flips_left - 1, candidates);
     }
 }
 
@@ -120,7 +120,7 @@ fn record_at<'a>(bytes: &'a [u8], at: usize, checksum: &Checksum, offset: u64) -
     record::piece(rest, checksum).filter(|piece| checksum.matches_crc(offset + at as u64, piece))
 }
 
-/// Finds changes of the definitions' length after which a record follows the definitions.
+/// Finds corrections of the definitions' length field that make it point to a valid record.
 fn definitions_flips(bytes: &[u8], start: usize, checksum: &Checksum, offset: u64) -> Vec<Flip> {
     let at = start - DEFINITIONS_LENGTH_LEN;
     let mut found = variants(at);
@@ -145,7 +145,7 @@ fn record_flips(rest: &[u8], checksum: &Checksum, offset: u64, at: usize) -> Vec
     {
         let syndrome = checksum.of(offset, body) ^ u32::from_le_bytes(*crc);
         let own = changed_in_crc(syndrome).map(|flip| Flip { at: at + flip.at, ..flip });
-        // A change in the length is tried below, because another length means other bytes.
+        // A corrupted length is handled below, because it changes which bytes the CRC covers.
         let inside = changed_bytes(syndrome, body.len()).filter(|flip| flip.at >= 4);
         found.extend(own);
         found.extend(inside.map(|flip| Flip { at: at + 4 + flip.at, ..flip }));

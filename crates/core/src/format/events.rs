@@ -10,13 +10,14 @@ use crate::format::frame::{
 use crate::format::mac::MAC_LEN;
 use crate::format::{purge_stubs, record};
 
-/// The parts of a frame of events. Its records lack link, distance, CRC and room for a MAC.
+/// The parts from which a frame of events is assembled. The records do not yet have their link, distance, CRC or
+/// space for a MAC.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FrameParts<'a> {
     /// Position of the first event.
     pub(crate) base: u64,
     pub(crate) count: u32,
-    /// Events without a record.
+    /// The number of purged events, which have a stub instead of a record.
     pub(crate) purged: u32,
     pub(crate) recorded_us: u64,
     pub(crate) is_estimated: bool,
@@ -34,7 +35,7 @@ impl FrameParts<'_> {
         (HEADER_LEN + mac_len + DEFINITIONS_LENGTH_LEN + definitions.len()) as u64
     }
 
-    /// Bytes of the whole frame, in a segment with MACs of this length.
+    /// The length of the whole frame, in a segment whose MACs are `mac_len` bytes long.
     pub(crate) fn length(&self, mac_len: usize) -> u64 {
         let with_length =
             |part: &[u8], length| if part.is_empty() { 0 } else { length + part.len() };
@@ -47,8 +48,8 @@ impl FrameParts<'_> {
             .next_multiple_of(ALIGNMENT)
     }
 
-    /// Appends the frame for an offset in its segment. `links` has, for each event, the offset of its
-    /// record in `records`, and its link. Calls `each` with each record's offset in the segment.
+    /// Encodes the frame for an offset in its segment, and appends it to `frame`. For each record, `links`
+    /// yields its offset in `records` and its link. Calls `each` with each record's offset in the segment.
     pub(crate) fn assemble<'a>(
         &self,
         frame: &mut Vec<u8>,
@@ -86,7 +87,7 @@ impl FrameParts<'_> {
             frame.extend_from_slice(self.records.get(at..end).unwrap_or_default());
             let record_offset = offset + (own - start) as u64;
             let bytes = frame.get_mut(own..).unwrap_or_default();
-            record::place(bytes, link, offset, record_offset);
+            record::set_link_and_distance(bytes, link, offset, record_offset);
             match checksum.mac() {
                 Some(mac) => tags.push(record::begin_mac(bytes, mac, record_offset)),
                 None => crc.update(&checksum.put_crc(record_offset, bytes).to_le_bytes()),

@@ -1,8 +1,8 @@
-//! A frame holds one commit group of appends: a header, definitions of strings, records, and a CRC.
-//! `docs/format.md` describes it to the byte.
+//! A frame holds one commit group of appends: a header, definitions of strings, records and a CRC.
+//! `docs/format.md` specifies every byte.
 //!
-//! Nothing of a frame is used before the CRC of its header has matched, and nothing of its body is
-//! published before every CRC and MAC in it has.
+//! Invariant: no field of a frame is used until the header's CRC has matched, and no part of its body is
+//! published until all of its CRCs and MACs have matched.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use crate::format::record::{self, Record};
 use crate::format::tombstone::Tombstone;
 use crate::limits::FRAME_MAX_BYTES;
 
-/// Bytes of a frame's header. [`FrameHeader::encode`] has its fields in order.
+/// Bytes of a frame's header. [`FrameHeader::put`] writes the fields in order.
 pub(crate) const HEADER_LEN: usize = 36;
 /// Offset in the header of two bytes that are always zero.
 const ZEROS_AT: usize = 6;
@@ -39,8 +39,8 @@ pub(crate) const FLAG_DEFINITIONS: u8 = 2;
 /// Flag: a [`Tombstone`] follows the records, after its length (u32). Only such a frame of events
 /// may have no events.
 pub(crate) const FLAG_TOMBSTONE: u8 = 4;
-/// Flag: the records of some events were removed. The purge stubs of these events, and what is kept of
-/// frames that this one represents, follow the other records.
+/// Flag: a block of purge stubs follows the records. It describes the events whose records were removed, and the
+/// number of original frames that this one represents.
 pub(crate) const FLAG_PURGE_STUBS: u8 = 8;
 /// Flag: a repair could not recover the recorded time. It is an estimate, so the links of the frame's events
 /// cannot be checked.
@@ -52,7 +52,7 @@ const FLAGS_KNOWN: u8 =
 /// A bit of the kind. A version that does not know a kind with this bit must refuse the store.
 pub(crate) const KIND_CRITICAL: u8 = 0x80;
 
-/// The reason for damage of a frame whose every CRC matches.
+/// The damage reason for a frame that matches all its CRCs but fails a MAC.
 pub(crate) const TAMPERED: &str = "the frame matches its CRC but not its MAC";
 
 /// The lengths that depend on whether a segment has MACs.
@@ -82,11 +82,11 @@ impl Checksum {
 pub(crate) struct FrameKind(pub(crate) u8);
 
 impl FrameKind {
-    /// Events. No other kind takes positions.
+    /// Events. Only frames of this kind occupy positions.
     pub(crate) const EVENTS: Self = Self(1 | KIND_CRITICAL);
     /// The last frame of a sealed segment.
     pub(crate) const SEAL: Self = Self(2 | KIND_CRITICAL);
-    /// Nothing: a repair puts such a frame in the place of a damaged one that had no events.
+    /// Filler, which a repair writes over a damaged frame that had no events.
     pub(crate) const NOTHING: Self = Self(3);
 
     /// Whether a version that does not know this kind may skip its frames.
@@ -104,19 +104,18 @@ pub(crate) struct FrameHeader {
     pub(crate) flags: u8,
     /// Position of the first event. In frames of other kinds, the position of the next event.
     pub(crate) base: u64,
-    /// Events in the frame, those without a record included.
+    /// The number of events in the frame, including purged ones.
     pub(crate) count: u32,
     /// Bytes of this segment that were synced when the frame was built.
     pub(crate) durable_upto: u32,
-    /// Events of the frame without a record. It replaces `durable_upto`, with
-    /// [`FLAG_PURGE_STUBS`].
+    /// The number of purged events. If [`FLAG_PURGE_STUBS`] is set, it is stored instead of `durable_upto`.
     pub(crate) purged: u32,
     /// The recorded time, in microseconds since 1970.
     pub(crate) recorded_us: u64,
 }
 
 impl FrameHeader {
-    /// The header of a frame of another kind than events. [`build_plain`] sets its length.
+    /// Creates the header of a frame without events. [`build_plain`] sets its length.
     pub(crate) fn without_events(kind: FrameKind, base: u64, recorded_us: u64) -> Self {
         Self { length: 0, kind, flags: 0, base, count: 0, durable_upto: 0, purged: 0, recorded_us }
     }
@@ -144,7 +143,7 @@ impl FrameHeader {
         checksum.mac().is_none_or(|mac| has_header_mac(bytes, mac, offset)).then_some(header)
     }
 
-    /// Whether bytes can be a header at all, which is checked before the more expensive CRC.
+    /// A cheap plausibility check that runs before the more expensive CRC.
     #[inline]
     pub(crate) fn may_be(bytes: &[u8; HEADER_LEN]) -> bool {
         let length = u64::from(u32_at(bytes, 0));
@@ -188,7 +187,7 @@ impl FrameHeader {
         possible.then_some(header)
     }
 
-    /// The reason why this version must not touch a store with such a frame; `None` if it may.
+    /// If this release must refuse a store that contains the frame, returns the reason.
     pub(crate) fn unknown(&self) -> Option<String> {
         let known =
             matches!(self.kind, FrameKind::EVENTS | FrameKind::SEAL) || self.kind.can_be_skipped();
@@ -239,7 +238,7 @@ fn has_header_mac(bytes: &[u8], mac: &Mac, offset: u64) -> bool {
     mac.holds(Of::FrameHeader, offset, fields, tag)
 }
 
-/// The parts of a frame whose every CRC has matched.
+/// The layout of a frame that has passed all its checks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CheckedFrame {
     header: FrameHeader,
@@ -251,7 +250,7 @@ pub(crate) struct CheckedFrame {
     mac_len: usize,
 }
 
-/// A frame whose every CRC has matched, with its bytes.
+/// A checked frame together with its bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Frame<'a> {
     pub(crate) header: FrameHeader,
@@ -282,7 +281,7 @@ impl CheckedFrame {
         let mac_len = checksum.mac_len();
         let checked =
             Self { header, offset, records_start: start, records_end, purge_stubs_end, mac_len };
-        // MACs come last, so that no torn write passes for tampering.
+        // MACs are checked last, so that a torn write is never reported as tampering.
         if checksum.mac().is_some_and(|mac| !checked.has_macs(bytes, mac, checksum)) {
             return Err(TAMPERED);
         }
@@ -309,7 +308,7 @@ impl CheckedFrame {
             && self.over(bytes).records().all(is_authentic)
     }
 
-    /// Joins the result with the bytes that were checked.
+    /// Combines the layout with the bytes that were checked.
     pub(crate) fn over(self, bytes: &[u8]) -> Frame<'_> {
         Frame {
             header: self.header,
@@ -323,7 +322,7 @@ impl CheckedFrame {
     }
 }
 
-/// What the MAC of a frame covers, from the bytes before it: all of them, but of each record only its MAC.
+/// Builds the input of a frame's MAC: all bytes before that MAC, with each record reduced to its own MAC.
 fn mac_input(frame: &[u8], records: Range<usize>) -> Vec<u8> {
     let mut covered = Vec::with_capacity(frame.len() - records.len() + records.len() / 4);
     covered.extend_from_slice(frame.get(..records.start).unwrap_or_default());
@@ -336,7 +335,7 @@ fn mac_input(frame: &[u8], records: Range<usize>) -> Vec<u8> {
     covered
 }
 
-/// The MAC of a frame, from the bytes before it. `records` are the offsets of its records in them.
+/// Computes a frame's MAC from the bytes before it. `records` is the range that the records occupy.
 pub(super) fn mac_of(frame: &[u8], records: Range<usize>, mac: &Mac, offset: u64) -> Tag {
     mac.of(Of::Frame, offset, &mac_input(frame, records))
 }
@@ -351,7 +350,7 @@ fn records_start(header: &FrameHeader, bytes: &[u8], checksum: &Checksum) -> Opt
     (start + checksum.trailer_len() <= bytes.len()).then_some(start)
 }
 
-/// Checks every CRC of the body, and returns where the records end, and the purge stubs.
+/// Checks every CRC of the body. Returns the end of the records and the end of the purge stubs.
 fn check_body(
     header: &FrameHeader,
     bytes: &[u8],
@@ -444,12 +443,12 @@ impl<'a> Frame<'a> {
             .unwrap_or_default()
     }
 
-    /// The events that the frame hides or shows again. `None` if its block is malformed.
+    /// Decodes the frame's tombstone. Returns `None` if it is missing or malformed.
     pub(crate) fn tombstone(&self) -> Option<Tombstone> {
         Tombstone::decode(self.tombstone_bytes(), self.header.base)
     }
 
-    /// The bytes of the frame's tombstone; none if it has none.
+    /// The encoded tombstone, or an empty slice if the frame has none.
     pub(crate) fn tombstone_bytes(&self) -> &'a [u8] {
         let rest = self.bytes.get(self.purge_stubs_end..).filter(|_| self.header.has_tombstone());
         rest.and_then(|rest| Reader::new(rest).bytes32()).unwrap_or_default()
@@ -464,12 +463,12 @@ impl<'a> Frame<'a> {
             .then_some((self.offset + self.records_end as u64, purge_stubs))
     }
 
-    /// Number of frames that the frame represents, itself included.
+    /// The number of original frames that this one represents. Compaction may merge several into one.
     pub(crate) fn stands_for(&self) -> u64 {
         self.purge_stubs().map_or(1, |(_, purge_stubs)| purge_stubs.frames)
     }
 
-    /// Whether the frame ends where an append does. A frame without events does.
+    /// Whether the frame's last event ends an append. True for a frame without events.
     pub(crate) fn ends_append(&self) -> bool {
         let Some(last) = self.header.count.checked_sub(1) else { return true };
         let purged = self.purge_stubs().and_then(|(_, purge_stubs)| purge_stubs.ends_append(last));
@@ -489,13 +488,13 @@ impl<'a> Frame<'a> {
             .into_iter()
             .flatten()
             .peekable();
-        let mut place = 0;
+        let mut index = 0;
         self.records().map(move |(offset, bytes)| {
-            while let Some(row) = purged.next_if(|row| row.start == place) {
-                place = row.end;
+            while let Some(row) = purged.next_if(|row| row.start == index) {
+                index = row.end;
             }
-            place += 1;
-            (base + u64::from(place - 1), offset, bytes)
+            index += 1;
+            (base + u64::from(index - 1), offset, bytes)
         })
     }
 

@@ -1,7 +1,8 @@
-//! The MAC of protected stores: the tag of AES-256-GCM-SIV (RFC 8452) without plaintext.
+//! The MAC of protected stores: the tag of AES-256-GCM-SIV (RFC 8452) for an empty plaintext.
 //!
-//! A file has one nonce, so the RFC's subkeys are derived once for it. That is safe with this mode alone:
-//! GMAC or Poly1305 would leak their key when a crash or a restore reuses an offset.
+//! Each file uses a single nonce, so the RFC's subkeys are derived once per file. This is safe only because
+//! GCM-SIV resists nonce reuse. GMAC or Poly1305 would leak their key when a crash or a restore reuses an
+//! offset.
 
 use std::fmt;
 
@@ -16,7 +17,8 @@ pub(crate) const MAC_LEN: usize = 16;
 
 pub(crate) type Tag = [u8; MAC_LEN];
 
-/// What a MAC is of. The number enters it, so that no structure passes for another one.
+/// The kind of structure that a MAC covers. The number is part of the MAC's input, so one kind of structure
+/// cannot be substituted for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Of {
     HeaderPage = 0,
@@ -63,7 +65,7 @@ impl Mac {
         tag
     }
 
-    /// The first half of [`Mac::of`]. Its result is no MAC yet, and must stay secret.
+    /// The hashing step of [`Mac::of`]. The result is not yet a MAC, and must stay secret.
     #[inline]
     pub(crate) fn begin(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
         let location = (u128::from(offset) | (of as u128) << 64).to_le_bytes();
@@ -74,7 +76,7 @@ impl Mac {
         self.tag_input(self.hasher.hash(location, blocks, last))
     }
 
-    /// The second half, for any number of MACs. Many take hardly longer than one.
+    /// The encryption step of [`Mac::of`], for a batch. Encrypting many blocks takes hardly longer than one.
     #[inline]
     pub(crate) fn finish(&self, begun: &mut [Tag]) {
         self.cipher.encrypt_blocks(Block::cast_slice_from_core_mut(begun));
@@ -86,7 +88,7 @@ impl Mac {
         is_same(self.of(of, offset, bytes), tag)
     }
 
-    /// What is encrypted to make the tag for a hash.
+    /// Returns the block that is encrypted to turn a hash into a tag.
     #[inline]
     fn tag_input(&self, hash: Tag) -> Tag {
         ((u128::from_le_bytes(hash) ^ self.nonce) & u128::MAX >> 1).to_le_bytes()
@@ -103,7 +105,7 @@ fn padded_end(bytes: &[u8], count: usize) -> Tag {
     end.to_le_bytes()
 }
 
-/// Whether a stored MAC is the right one. The time does not depend on where they differ.
+/// Compares a computed MAC with a stored one in constant time.
 #[inline]
 pub(crate) fn is_same(own: Tag, stored: &[u8]) -> bool {
     let difference = |stored| u128::from_le_bytes(own) ^ u128::from_le_bytes(stored);
@@ -116,7 +118,8 @@ impl fmt::Debug for Mac {
     }
 }
 
-/// Computes the MACs of a file that is derived from the whole log. Such a file names no key.
+/// Computes the MACs of a file that is derived from the whole log. Such a file does not record which key it
+/// uses, so a check tries all of them.
 #[derive(Debug)]
 pub(crate) struct DerivedMacs {
     first: Mac,

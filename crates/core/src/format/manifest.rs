@@ -1,4 +1,4 @@
-//! The manifest says which store this is and which segments it has. It is replaced atomically.
+//! The manifest identifies the store and lists its segments. It is always replaced atomically.
 
 use std::path::Path;
 
@@ -17,23 +17,23 @@ pub(crate) const NAME: &str = "MANIFEST";
 const MAGIC: [u8; 8] = *b"TETRAMAN";
 const FIXED_LEN: usize = 80;
 const ROW_LEN: usize = 16;
-/// Feature: events may be hidden. A version that does not know it would show what was deleted.
+/// Feature: events may be hidden. A release without this feature would show deleted events.
 pub(crate) const TOMBSTONE: u64 = 1;
-/// Feature: retention rules may have hidden events. They have a kind of block of their own.
+/// Feature: retention rules may have hidden events, which uses a separate kind of tombstone.
 pub(crate) const EXPIRY: u64 = 2;
 /// Feature: content of events may have been removed from segments.
 pub(crate) const COMPACTED: u64 = 4;
 /// Feature: segments may be thinned; see [`SegmentHeader`](crate::segment::SegmentHeader).
 pub(crate) const THINNED: u64 = 8;
-/// Feature: a repair has written segments again, which may have stubs of lost events.
+/// Feature: a repair has rewritten segments, so they may contain stubs of lost events.
 pub(crate) const SALVAGED: u64 = 16;
 /// Feature: segments may have MACs.
 pub(crate) const PROTECTED: u64 = 32;
-/// Feature: tags may be redacted. Such redactions have kinds of blocks of their own.
+/// Feature: tags may be redacted, which uses separate kinds of tombstones.
 pub(crate) const REDACTED_TAGS: u64 = 64;
 /// Feature: `state/NEXT` names the state log instead of `state/CURRENT`. A backup sets it for a moment.
 pub(crate) const NEXT_STATE: u64 = 128;
-/// Feature: segments may be compressed. A version that does not know it would take them for missing.
+/// Feature: segments may be compressed. A release without this feature would report them as missing.
 pub(crate) const COMPRESSED: u64 = 256;
 /// Feature: segments may be cold.
 pub(crate) const COLD: u64 = 512;
@@ -48,12 +48,12 @@ const KNOWN: u64 = TOMBSTONE
     | NEXT_STATE
     | COMPRESSED
     | COLD;
-/// The most segments in a manifest, more than any store can fill.
+/// The maximum number of segments in a manifest, which no real store reaches.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
 const STATE_LOG: u64 = 1;
-/// Read-compatible feature: the store is a node. Without its journal it would assign positions that others
-/// have.
+/// Read-compatible feature: the store is a cluster node. Writing to it without its journal would assign
+/// positions that other nodes have already used.
 const NODE: u64 = 1;
 
 /// The contents of a manifest.
@@ -80,7 +80,7 @@ pub(crate) struct Manifest {
 
 /// The reason why bytes are not a usable manifest.
 #[derive(Debug)]
-enum Unusable {
+enum ManifestError {
     Damaged(&'static str),
     Newer(String),
 }
@@ -101,7 +101,7 @@ fn holds_segments(file_system: &dyn Fs, directory: &Path) -> bool {
     names.iter().any(|name| Path::new(name).extension().is_some_and(|ending| ending == "seg"))
 }
 
-/// The feature that a store with a segment in this form has.
+/// The feature bit that a segment in this form requires.
 pub(crate) fn feature_of(form: SegmentForm) -> u64 {
     match form {
         SegmentForm::Plain => 0,
@@ -111,7 +111,7 @@ pub(crate) fn feature_of(form: SegmentForm) -> u64 {
 }
 
 impl Manifest {
-    /// The latest form that a segment may have.
+    /// The last form, in the order plain, compressed, cold, that the feature bits allow.
     pub(crate) fn latest_form(&self) -> SegmentForm {
         let is_allowed = |form: &SegmentForm| self.incompatible & feature_of(*form) != 0;
         SegmentForm::ALL.into_iter().rfind(is_allowed).unwrap_or(SegmentForm::Plain)
@@ -169,15 +169,15 @@ impl Manifest {
         };
         match Self::decode(&bytes) {
             Ok(manifest) => Ok(Some(manifest)),
-            Err(Unusable::Newer(reason)) => Err(Error::format(&path, reason)),
-            Err(Unusable::Damaged(reason)) if holds_segments(file_system, directory) => {
+            Err(ManifestError::Newer(reason)) => Err(Error::format(&path, reason)),
+            Err(ManifestError::Damaged(reason)) if holds_segments(file_system, directory) => {
                 let mut ways = correction::correct_bytes(&bytes).into_iter();
                 let corrected = ways.find_map(|bytes| Self::decode(&bytes).ok());
                 let length = bytes.len() as u64;
                 let corrected = corrected.ok_or_else(|| damaged(length, reason))?;
                 Ok(Some(Self { damage: Some(damage(length, reason)), ..corrected }))
             }
-            Err(Unusable::Damaged(reason)) => {
+            Err(ManifestError::Damaged(reason)) => {
                 let reason =
                     format!("{reason}, and there are no segments: this is not a Tetralog store");
                 Err(Error::format(&path, reason))
@@ -188,7 +188,7 @@ impl Manifest {
     /// Decodes a manifest that is meant for a directory. Returns `None` if it is damaged.
     pub(crate) fn parse(bytes: &[u8], directory: &Path) -> Result<Option<Self>> {
         match Self::decode(bytes) {
-            Err(Unusable::Newer(reason)) => Err(Error::format(directory, reason)),
+            Err(ManifestError::Newer(reason)) => Err(Error::format(directory, reason)),
             decoded => Ok(decoded.ok()),
         }
     }
@@ -198,8 +198,8 @@ impl Manifest {
         Self::decode(bytes).is_ok()
     }
 
-    fn decode(bytes: &[u8]) -> std::result::Result<Self, Unusable> {
-        let damaged = Unusable::Damaged;
+    fn decode(bytes: &[u8]) -> std::result::Result<Self, ManifestError> {
+        let damaged = ManifestError::Damaged;
         let (fields, crc) = bytes
             .split_last_chunk::<4>()
             .ok_or(damaged("the manifest is shorter than it can be"))?;
@@ -214,7 +214,7 @@ impl Manifest {
         let (incompatible, read_compatible) =
             (reader.u64().unwrap_or(0), reader.u64().unwrap_or(0));
         if format != FORMAT || incompatible & !KNOWN != 0 {
-            return Err(Unusable::Newer(format!(
+            return Err(ManifestError::Newer(format!(
                 "the manifest is of format {format}, features 0x{incompatible:x}; this version reads \
                  format {FORMAT}: open the store with a newer version"
             )));

@@ -1,4 +1,9 @@
-//! The bytes of a store: what its files consist of. `docs/format.md` describes them.
+//! The on-disk format: how frames, records, tombstones, the manifest and `HEAD` are encoded and checked.
+//!
+//! A store must outlive the release that wrote it, and any byte of it may be torn, damaged or forged. So the
+//! structures carry checksums, and the decoders reject malformed input instead of panicking. A segment is a
+//! sequence of frames, and a frame holds the records of one commit group. Start with `frame.rs` and `record.rs`.
+//! `docs/format.md` specifies every byte.
 
 pub(crate) mod anchor;
 pub(crate) mod checksum;

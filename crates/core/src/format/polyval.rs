@@ -1,8 +1,8 @@
-//! POLYVAL (RFC 8452) for inputs as short as records.
+//! POLYVAL (RFC 8452), optimised for inputs as short as records.
 //!
-//! The crate `polyval` reduces its sum after every four blocks, and each reduction waits for the one before.
-//! With more powers of the key, a record needs one. Processors without 256-bit carry-less multiplication
-//! use the crate.
+//! The `polyval` crate reduces its sum after every four blocks, and each reduction depends on the previous one.
+//! With more precomputed powers of the key, a typical record needs only one reduction. Processors without
+//! 256-bit carry-less multiplication fall back to the crate.
 
 use polyval::Polyval;
 use polyval::universal_hash::UniversalHash;

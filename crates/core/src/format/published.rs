@@ -1,8 +1,7 @@
-//! The file HEAD, a small page that says how far the log is published.
+//! The `HEAD` file, a small page that records how much of the log is published.
 //!
-//! Read-only processes follow it, and recovery uses it as one proof of what was durable. The log
-//! contains the same information, but recovery learns less precisely from it which bytes were
-//! durable.
+//! Read-only processes watch it for new events, and recovery uses it as one proof of what was durable. The log
+//! contains the same information, but shows less precisely which bytes were durable.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,16 +23,16 @@ const VERSION: u32 = 1;
 const LEN: usize = 96;
 const CRC_AT: usize = LEN - 4;
 const PAGE: u64 = 4096;
-/// Bits for flags. Those above them are the mark of the mount.
+/// The number of low bits used for flags. The remaining bits of the word identify the mount.
 const FLAG_BITS: u32 = 8;
-/// Attempts to read the page. A reader can meet it half-written, but only for an instant.
+/// How often to try reading the page. A reader may see it half-written, but only for an instant.
 const READ_TRIES: usize = 1000;
 
 /// The contents of HEAD.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Published {
     pub(crate) store_id: [u8; 16],
-    /// The boot of the machine in which the page was written.
+    /// Identifies the machine boot during which the page was written.
     pub(crate) boot_id: [u8; 16],
     /// Whether the page is in the file that it was written to, and not in a copy; `None` if the
     /// system cannot determine that.
@@ -64,9 +63,9 @@ impl Published {
         self.boot_id == boot && self.in_place != Some(false)
     }
 
-    /// Whether the system's memory has kept everything that the page describes, synced or not.
-    /// Within one boot this holds even after a crash of the process. A copy or a snapshot of the
-    /// volume may lack what was not synced, also if it takes the place of the volume.
+    /// Whether everything that the page describes must still exist, even if it was not synced. Within one boot,
+    /// the page cache guarantees this even if the process crashed. A copy or a snapshot of the volume may lack
+    /// unsynced data, even if it is mounted where the original was.
     pub(crate) fn is_exact(&self, host: &dyn Host) -> bool {
         let boot = host.boot_id();
         // A boot id of zeros means that boots cannot be distinguished.
@@ -141,7 +140,7 @@ impl Published {
     }
 }
 
-/// What distinguishes a file and its mount from others.
+/// Hashes that identify a file and its mount, so that a copy or a snapshot can be detected.
 #[derive(Debug, Clone, Copy)]
 struct Marks {
     /// Distinguishes the file from its copies; 0 if the system cannot.
@@ -153,7 +152,7 @@ struct Marks {
 impl Marks {
     fn of(file: &dyn File) -> Self {
         let hash = |number: u64| checksum::plain(&number.to_le_bytes());
-        // The lowest bit is free for a mark of another mount.
+        // The lowest bit stays clear, so that `encode` can set it to mean "a different mount".
         let mount = |id| (hash(id) >> FLAG_BITS | 2) & !1;
         Self {
             file: file.identity().map_or(0, |id| hash(id).max(1)),
@@ -168,7 +167,7 @@ pub(crate) struct PublishedPage {
     file: Arc<dyn File>,
     path: PathBuf,
     marks: Marks,
-    /// The bytes that the only writer has put there; `None` while they are unknown.
+    /// The bytes that the writer expects the file to contain, or `None` while they are unknown.
     stored: Mutex<Option<Vec<u8>>>,
 }
 
@@ -196,7 +195,7 @@ impl PublishedPage {
         Self::own(file, path)
     }
 
-    /// Takes over the page from the writer before this one.
+    /// Takes over the page from the previous writer.
     fn own(file: Arc<dyn File>, path: PathBuf) -> Result<Self> {
         let page = Self::new(file, path);
         let mut bytes = [0; LEN];
@@ -214,7 +213,7 @@ impl PublishedPage {
         self.read_with_crc().map(|(published, _)| published)
     }
 
-    /// Reads the page and its CRC, which changes with the page, so that others can wait there.
+    /// Reads the page and its CRC. The CRC changes with the page, so readers pass it to `wait`.
     pub(crate) fn read_with_crc(&self) -> Option<(Published, u32)> {
         let mut bytes = [0; LEN];
         for _ in 0..READ_TRIES {
@@ -229,35 +228,34 @@ impl PublishedPage {
         None
     }
 
-    /// Waits until the writer wakes those who wait, for at most `most`. Returns false at once if the
-    /// page has another CRC than `seen`, or where the system offers no waiting.
+    /// Waits up to `most` for the writer to call `wake`. Returns false immediately if the page's CRC is no
+    /// longer `seen`, or if the platform cannot wait.
     pub(crate) fn wait(&self, seen: u32, most: Duration) -> bool {
         self.file.wait_at(CRC_AT as u64, seen, most)
     }
 
-    /// Wakes those who wait for a change of the page.
+    /// Wakes the readers that are waiting for the page to change.
     pub(crate) fn wake(&self) {
         self.file.wake_at(CRC_AT as u64);
     }
 
-    /// Writes the page without a sync. Other processes see it at once; it becomes durable some time
-    /// later.
+    /// Writes the page without syncing it. Other processes see it immediately, and it becomes durable later.
     ///
-    /// One write call does it, because a copy into a mapping can stop half-way, if the process is
-    /// interrupted or ends.
+    /// It uses one write call, because a copy into a mapping can stop half-way if the process is interrupted or
+    /// exits.
     pub(crate) fn store(&self, published: &Published) -> Result<()> {
         let mut stored = self.stored.lock();
         self.check(stored.as_deref())?;
         let bytes = published.encode(self.marks);
-        // A write that fails may have written a part.
+        // A failed write may have changed part of the page.
         *stored = None;
         self.file.write_at(&bytes, 0).at(&self.path)?;
         *stored = Some(bytes);
         Ok(())
     }
 
-    /// Fails if the page has other content than this process wrote. Then somebody has copied another
-    /// state of the store over the open one, whose files must not be written to any more.
+    /// Fails if the page differs from what this process wrote. In that case another state of the store was
+    /// copied over the open one, and writing must stop.
     pub(crate) fn check_unchanged(&self) -> Result<()> {
         self.check(self.stored.lock().as_deref())
     }
@@ -281,8 +279,8 @@ impl PublishedPage {
 
 /// Notifies the readers of a store that its files are being replaced.
 ///
-/// Readers hold the page open. So it is marked, and a new page with the same content takes its
-/// path. The new page is written beforehand, so that the notice itself needs no disk space.
+/// Readers keep the page open. So a new page with the same content is renamed over it, and the old one is marked
+/// as replaced. The new page is written in advance, so that publishing the notice needs no disk space.
 #[derive(Debug)]
 pub(crate) struct Notice {
     published: Published,
@@ -311,13 +309,13 @@ impl Notice {
 
     /// Replaces the page, then marks the old one. In this order, readers that see the mark find the
     /// new page.
-    pub(crate) fn give(self, fs: &dyn Fs, directory: &Path) -> Result<()> {
+    pub(crate) fn publish(self, fs: &dyn Fs, directory: &Path) -> Result<()> {
         let path = directory.join(NAME);
         let held = fs.open(&path, OpenMode::Write).at(&path)?;
         fs.rename(&self.temporary, &path).at(&path)?;
         fs.sync_dir(directory).at(directory)?;
         if held.links().is_some_and(|links| links > 0) {
-            // The old page is that of another store too.
+            // The old page is hard-linked into another store, which must not be affected.
             return Ok(());
         }
         let replaced = Published { replaced: true, ..self.published };

@@ -1,5 +1,7 @@
-//! Purge stubs: the few bytes that a compaction keeps of an event whose record it removes. They are stored
-//! in the frame that covers their positions, and can be read without the rest of it.
+//! Purge stubs: the few bytes that compaction keeps when it removes an event's record. They are stored in the
+//! frame that covers their positions, and can be read without the rest of that frame.
+//!
+//! In this module, an event's *index* is its position minus the frame's base position.
 
 use std::ops::Range;
 
@@ -15,7 +17,7 @@ const LENGTH_AT: usize = 4;
 const DISTANCE_AT: usize = LENGTH_AT + 4;
 /// Bytes before the other fields.
 pub(crate) const HEAD_LEN: usize = DISTANCE_AT + 4;
-/// Bytes of a link that remain only where another event follows it.
+/// Bytes of a link that are kept only if a surviving event is chained to it.
 const REST: usize = size_of::<Hash>() - LINK_REMAINS;
 /// Bytes of a hash of an id.
 const HASH: usize = 8;
@@ -23,16 +25,16 @@ const HASH: usize = 8;
 /// The stub of a purged event, which has no record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PurgeStub {
-    /// Its position, counted from the frame's base.
+    /// The event's position, relative to the frame's base.
     pub(crate) place: u32,
     pub(crate) ends_append: bool,
-    /// Its link. Only the beginning is left unless an event that remains follows it.
+    /// The event's link. It is truncated unless a surviving event is chained to it.
     pub(crate) link: Hash,
-    /// Its id, if the caller supplied it.
+    /// What remains of the event's id, if the caller supplied one.
     pub(crate) id: Option<RemovedId>,
 }
 
-/// What remains of an id, by which a repeated append is recognised.
+/// The part of a purged event's id that is needed to recognise a repeated append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RemovedId {
     /// The event's version.
@@ -47,21 +49,21 @@ impl RemovedId {
     }
 }
 
-/// The frames that a frame represents, and the stubs of its purged events.
+/// A parsed block of purge stubs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PurgeStubs<'a> {
     /// Bytes from the frame's start to the block.
     pub(crate) distance: u32,
-    /// Number of frames that the frame represents, itself included.
+    /// The number of original frames that this frame represents.
     pub(crate) frames: u64,
-    purged: Places<'a>,
+    purged: IndexSet<'a>,
     /// Purged events that end an append.
-    ends: Places<'a>,
+    ends: IndexSet<'a>,
     /// Purged events with a whole link.
-    linked: Places<'a>,
+    linked: IndexSet<'a>,
     /// Purged events whose caller supplied an id, and those whose id is a derived one.
-    named: Places<'a>,
-    derived: Places<'a>,
+    named: IndexSet<'a>,
+    derived: IndexSet<'a>,
     links: &'a [u8],
     rests: &'a [u8],
     hashes: &'a [u8],
@@ -76,11 +78,11 @@ pub(crate) fn encode(frames: u64, events: &[PurgeStub]) -> Vec<u8> {
     let is_derived = |event: &&PurgeStub| event.id.is_some_and(|id| id.is_derived());
     let mut out = vec![0; HEAD_LEN];
     put_varint(&mut out, frames);
-    put_places(&mut out, events.iter());
-    put_places(&mut out, events.iter().filter(|event| event.ends_append));
-    put_places(&mut out, events.iter().filter(is_linked));
-    put_places(&mut out, events.iter().filter(is_named));
-    put_places(&mut out, events.iter().filter(is_derived));
+    put_indexes(&mut out, events.iter());
+    put_indexes(&mut out, events.iter().filter(|event| event.ends_append));
+    put_indexes(&mut out, events.iter().filter(is_linked));
+    put_indexes(&mut out, events.iter().filter(is_named));
+    put_indexes(&mut out, events.iter().filter(is_derived));
     for event in events {
         out.extend(event.link.iter().take(LINK_REMAINS));
     }
@@ -103,7 +105,7 @@ pub(crate) fn finish(block: &mut [u8], checksum: &Checksum, frame_offset: u64, o
     checksum.finish(Of::PurgeStubs, offset, block);
 }
 
-/// Cuts the block at the start of `bytes` to its own length. `None` if it does not fit.
+/// Returns the block at the start of `bytes`, or `None` if its length field does not fit.
 pub(crate) fn bounded(bytes: &[u8]) -> Option<&[u8]> {
     let length = length(bytes.get(..HEAD_LEN)?) as usize;
     if length < HEAD_LEN { None } else { bytes.get(..length) }
@@ -119,7 +121,7 @@ pub(crate) fn distance(bytes: &[u8]) -> u32 {
     u32_at(bytes, DISTANCE_AT)
 }
 
-/// The block at the start of `bytes`, without its MAC, if it is as it was written at an offset.
+/// Returns the block at the start of `bytes`, without its MAC, if it is intact for this offset.
 pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
     let block = bounded(bytes)?;
     let piece = bytes.get(..block.len() + checksum.mac_len())?;
@@ -132,10 +134,10 @@ impl<'a> PurgeStubs<'a> {
         let mut reader = Reader::new(block.get(HEAD_LEN..)?);
         let frames = reader.varint()?;
         let [purged, ends, linked, named, derived] =
-            [(); 5].map(|()| Places::read(&mut reader, count));
+            [(); 5].map(|()| IndexSet::read(&mut reader, count));
         let (purged, ends, linked) = (purged?, ends?, linked?);
         let (named, derived) = (named?, derived?);
-        let mut array = |places: &Places<'_>, length| reader.take(places.count as usize * length);
+        let mut array = |indexes: &IndexSet<'_>, length| reader.take(indexes.count as usize * length);
         let links = array(&purged, LINK_REMAINS)?;
         let rests = array(&linked, REST)?;
         let (hashes, derived_hashes) = (array(&named, HASH)?, array(&derived, HASH)?);
@@ -161,28 +163,28 @@ impl<'a> PurgeStubs<'a> {
         self.purged.count
     }
 
-    /// The places of the events with an id that has this hash.
+    /// The indexes of the purged events whose id has this hash.
     pub(crate) fn places_with(&self, hash: u64) -> Vec<u32> {
         let hash = hash.to_le_bytes();
         let mut found = Vec::new();
-        for (hashes, places) in [(self.hashes, &self.named), (self.derived_hashes, &self.derived)] {
+        for (hashes, indexes) in [(self.hashes, &self.named), (self.derived_hashes, &self.derived)] {
             let same = hashes.chunks_exact(HASH).enumerate().filter(|(_, own)| *own == hash);
-            found.extend(same.filter_map(|(nth, _)| places.rows().flatten().nth(nth)));
+            found.extend(same.filter_map(|(nth, _)| indexes.rows().flatten().nth(nth)));
         }
         found
     }
 
-    /// Number of them with an id that the caller supplied.
+    /// The number of purged events whose id the caller supplied.
     pub(crate) fn named(&self) -> u32 {
         self.named.count
     }
 
-    /// The places of the events without a record, in rows.
+    /// The indexes of the purged events, as consecutive ranges.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Range<u32>> + use<'a> {
         self.purged.rows()
     }
 
-    /// The purge stub of the event at a place. `None` if it has a record.
+    /// The stub of the event at an index, or `None` if the event has a record.
     pub(crate) fn at(&self, place: u32) -> Option<PurgeStub> {
         let nth = self.purged.rank(place)?;
         let mut link = GENESIS;
@@ -203,7 +205,7 @@ impl<'a> PurgeStubs<'a> {
         Some(PurgeStub { place, ends_append: self.ends.rank(place).is_some(), link, id })
     }
 
-    /// Whether the event at a place ends an append. `None` if it has a record.
+    /// Whether the event at an index ends an append, or `None` if the event has a record.
     pub(crate) fn ends_append(&self, place: u32) -> Option<bool> {
         self.purged.rank(place).map(|_| self.ends.rank(place).is_some())
     }
@@ -220,18 +222,18 @@ impl<'a> PurgeStubs<'a> {
         for place in self.purged.rows().flatten() {
             let mut link = GENESIS;
             patch(&mut link, 0, links.next().unwrap_or_default());
-            if linked.reaches(place) {
+            if linked.contains(place) {
                 patch(&mut link, LINK_REMAINS, rests.next().unwrap_or_default());
             }
-            let id = named.reaches(place).then(|| {
+            let id = named.contains(place).then(|| {
                 let mut own = [0; 2 * HASH];
                 patch(&mut own, 0, hashes.next().unwrap_or_default());
-                if derived.reaches(place) {
+                if derived.contains(place) {
                     patch(&mut own, HASH, derived_hashes.next().unwrap_or_default());
                 }
                 RemovedId { version: versions.varint().unwrap_or_default(), hashes: own }
             });
-            each(PurgeStub { place, ends_append: ends.reaches(place), link, id });
+            each(PurgeStub { place, ends_append: ends.contains(place), link, id });
         }
     }
 }
@@ -242,15 +244,15 @@ fn row(array: &[u8], nth: u32, length: usize) -> &[u8] {
     array.get(start..start + length).unwrap_or_default()
 }
 
-/// A set of places in a frame, as rows of neighbours. It is encoded like
+/// A set of indexes in a frame, stored as consecutive ranges. It is encoded like
 /// [`Positions`](crate::positions::Positions).
 #[derive(Debug, Clone, Copy, Default)]
-struct Places<'a> {
+struct IndexSet<'a> {
     count: u32,
     rows: &'a [u8],
 }
 
-fn put_places<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e PurgeStub>) {
+fn put_indexes<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e PurgeStub>) {
     let mut rows: Vec<Range<u32>> = Vec::new();
     for PurgeStub { place, .. } in events {
         match rows.last_mut() {
@@ -267,8 +269,8 @@ fn put_places<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e PurgeStub>
     }
 }
 
-impl<'a> Places<'a> {
-    /// Reads a set of places below `end`.
+impl<'a> IndexSet<'a> {
+    /// Reads a set whose indexes must all be below `end`.
     fn read(reader: &mut Reader<'a>, end: u32) -> Option<Self> {
         let rows = reader.varint()?;
         let start = reader.rest();
@@ -294,7 +296,7 @@ impl<'a> Places<'a> {
         })
     }
 
-    /// Number of places in the set before one of them. `None` if it is not in the set.
+    /// The number of smaller indexes in the set, or `None` if `index` is not a member.
     fn rank(&self, place: u32) -> Option<u32> {
         let mut before = 0;
         for row in self.rows() {
@@ -312,15 +314,15 @@ impl<'a> Places<'a> {
     }
 }
 
-/// Searches for ascending places in a set.
+/// Tests ascending indexes for membership in a set, in a single pass.
 struct Cursor<R> {
     row: Option<Range<u32>>,
     rows: R,
 }
 
 impl<R: Iterator<Item = Range<u32>>> Cursor<R> {
-    /// Whether the set has a place, which is above the one before.
-    fn reaches(&mut self, place: u32) -> bool {
+    /// Whether the set contains `index`, which must be greater than in the previous call.
+    fn contains(&mut self, place: u32) -> bool {
         while self.row.as_ref().is_some_and(|row| row.end <= place) {
             self.row = self.rows.next();
         }
@@ -328,7 +330,7 @@ impl<R: Iterator<Item = Range<u32>>> Cursor<R> {
     }
 }
 
-/// Bytes that remain of an event without a record, about.
+/// The approximate size of one purge stub, in bytes.
 pub(crate) const PURGE_STUB_BYTES: u64 = LINK_REMAINS as u64 + 1;
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::limits::CLOCK_MAX_BYTES;
 // | ---: | ---: | --- |
 // | 0 | 4 | CRC of everything after it |
 // | 4 | 4 | length of the record |
-// | 8 | 32 | link; its fixed place allows filling it in last, and reading it without parsing |
+// | 8 | 32 | link; its fixed offset allows filling it in last, and reading it without parsing |
 // | 40 | 4 | distance from the frame's start, whose header has the recorded time |
 // | 44 | 1 | flags |
 //
@@ -24,20 +24,20 @@ pub(crate) const LINK_AT: usize = crate::layouts::record::LINK;
 const DISTANCE_AT: usize = LINK_AT + 32;
 const FLAGS_AT: usize = DISTANCE_AT + 4;
 const FIXED_LEN: usize = FLAGS_AT + 1;
-/// Records whose MACs are computed together.
+/// The number of records whose MACs are computed in one batch.
 const AT_ONCE: usize = 16;
 
-/// Bytes that remain of the link of a purged event, for checkpoints, where no event follows it.
+/// Bytes kept of a purged event's link if no event is chained to it. Checkpoints compare these bytes.
 pub(crate) const LINK_REMAINS: usize = 8;
 
-/// Whether only the first bytes of a link remain, because its event was removed.
+/// Whether a link was truncated because its event was removed.
 pub(crate) fn is_cut(link: &Hash) -> bool {
     let (start, rest) = link.split_at(LINK_REMAINS);
     start.iter().any(|byte| *byte != 0) && rest.iter().all(|byte| *byte == 0)
 }
 
-/// The link of an event that was lost with damage. A repair assigns it to the event's stub. It is a cut link,
-/// so that of the entity's next event is taken as given.
+/// The link that a repair assigns to the stub of a lost event. It looks truncated, so verification accepts the
+/// link of the entity's next event without recomputing it.
 pub(crate) const LOST_LINK: Hash = *b"TETRLOST\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
 
 /// Bytes that [`preview`] needs: the fixed part and the longest reference.
@@ -49,8 +49,8 @@ pub(crate) const MIN_LEN: usize = FIXED_LEN + 4 + 1 + 1 + 1 + 16;
 
 /// Flag: the last record of its append.
 const FLAG_END: u8 = 1;
-/// Flag: the index has the id, because the caller chose it, or because the store made it at another time
-/// than it recorded the event, after the machine's clock was put back.
+/// Flag: the id is indexed. Either the caller chose it, or the store generated it with a time that differs from
+/// the recorded time, because the machine's clock was set back.
 const FLAG_GIVEN_ID: u8 = 2;
 /// Flag: the store chose the clock.
 const FLAG_STORE_CLOCK: u8 = 4;
@@ -60,8 +60,8 @@ const FLAG_TAGS: u8 = 8;
 const METADATA_SHIFT: u32 = 4;
 /// Flag: payload, metadata or tags, or a part of them, were removed from the file.
 const FLAG_REDACTED: u8 = 0x40;
-/// Flag: the event was removed from the file. Its place among the events of its entity remains, and
-/// hashes of a caller-given id replace the id.
+/// Flag: this is a retained record. The event was purged, but the record still connects the entity's earlier and
+/// later events. If the caller supplied an id, its hashes replace it.
 const FLAG_REMOVED: u8 = 0x80;
 
 /// How much of an event compaction has left in the file. The event's link can be checked only with
@@ -69,9 +69,9 @@ const FLAG_REMOVED: u8 = 0x80;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kept {
     All,
-    /// The redacted content is gone.
+    /// The redacted parts were removed, and the rest remains.
     Rest,
-    /// Only its place among the events of its entity is left.
+    /// The event was purged. Only a minimal record remains, which keeps the entity's history connected.
     Place,
 }
 
@@ -104,8 +104,7 @@ pub(crate) struct Record<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// Cuts the record at the start of `bytes` to the length in its own length field. Returns `None` if
-/// it does not fit.
+/// Returns the record at the start of `bytes`, or `None` if its length field does not fit.
 #[inline]
 pub(crate) fn bounded(bytes: &[u8]) -> Option<&[u8]> {
     let mut reader = Reader::new(bytes);
@@ -114,7 +113,7 @@ pub(crate) fn bounded(bytes: &[u8]) -> Option<&[u8]> {
     if length < FIXED_LEN { None } else { bytes.get(..length) }
 }
 
-/// The fields in the first bytes of a record, which no CRC has confirmed.
+/// Fields read from the start of a record without checking its CRC.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecordPreview {
     pub(crate) length: u32,
@@ -137,14 +136,12 @@ pub(crate) fn preview(bytes: &[u8]) -> RecordPreview {
     RecordPreview { length: u32_at(bytes, LENGTH_AT), distance: distance(bytes), entity }
 }
 
-/// Whether the record that starts with `bytes` is the last one of its append. No CRC has confirmed
-/// it.
+/// Whether the record at the start of `bytes` ends its append. The CRC is not checked.
 pub(crate) fn preview_end(bytes: &[u8]) -> bool {
     bytes.get(FLAGS_AT).is_some_and(|flags| flags & FLAG_END != 0)
 }
 
-/// Reads the number of positions back to the entity's previous event, which no CRC has confirmed,
-/// from the first bytes of a record.
+/// Reads the distance in positions to the entity's previous event. The CRC is not checked.
 #[inline]
 pub(crate) fn preview_back(bytes: &[u8]) -> Option<u64> {
     let mut reader = Reader::new(bytes.get(FIXED_LEN..)?);
@@ -155,22 +152,21 @@ pub(crate) fn preview_back(bytes: &[u8]) -> Option<u64> {
     reader.varint()
 }
 
-/// Cuts the piece at the start of `bytes` to its length: the record, and the MAC after it. Returns `None` if it
-/// does not fit.
+/// Returns the record at the start of `bytes` together with its MAC, or `None` if they do not fit.
 #[inline]
 pub(crate) fn piece<'a>(bytes: &'a [u8], checksum: &Checksum) -> Option<&'a [u8]> {
     bytes.get(..bounded(bytes)?.len() + checksum.mac_len())
 }
 
-/// The record at the start of `bytes`, without its MAC, if it is as it was written at an offset.
+/// Returns the record at the start of `bytes`, without its MAC, if it is intact for this offset.
 #[inline]
 pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
     let piece = piece(bytes, checksum).filter(|piece| checksum.holds(Of::Record, offset, piece))?;
     piece.get(..piece.len() - checksum.mac_len())
 }
 
-/// Checks some of the records that follow each other from the start of `bytes` on, which is at an offset.
-/// Returns how many are as they were written, at most `most`. It is 0 only if the first one is not.
+/// Checks a batch of consecutive records, the first of which is at the start of `bytes` and at `offset` in the
+/// segment. Returns how many were found intact, at most `most`. The result is 0 only if the first is damaged.
 #[inline]
 pub(crate) fn count_checked(bytes: &[u8], checksum: &Checksum, offset: u64, most: u64) -> usize {
     match checksum.mac() {
@@ -265,12 +261,12 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Whether only the event's place among those of its entity is left.
+    /// Whether this is the retained record of a purged event.
     pub(crate) fn is_removed(&self) -> bool {
         self.kept == Kept::Place
     }
 
-    /// Whether the record represents an event that was lost with damage.
+    /// Whether this is the stub of an event that was lost to damage.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_removed() && *self.link == LOST_LINK
     }
@@ -308,7 +304,7 @@ pub(crate) struct NewRecord<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// The fields that write the event again.
+    /// Returns the fields needed to encode the event again.
     pub(crate) fn to_write(&self, tags: &'a [u32]) -> NewRecord<'a> {
         NewRecord {
             given_id: self.given_id,
@@ -377,12 +373,12 @@ pub(crate) fn mark_redacted(record: &mut [u8]) {
     mark(record, FLAG_REDACTED);
 }
 
-/// Marks an encoded record as the stub of a purged event.
+/// Marks an encoded record as the retained record of a purged event.
 pub(crate) fn mark_removed(record: &mut [u8]) {
     mark(record, FLAG_REMOVED);
 }
 
-/// Marks an encoded record as the stub of a lost event, which keeps its names until somebody deletes it.
+/// Marks an encoded record as the stub of a lost event, which keeps its names until it is deleted.
 pub(crate) fn mark_stub(record: &mut [u8]) {
     mark(record, FLAG_REMOVED | FLAG_REDACTED | FLAG_END);
 }
@@ -415,7 +411,7 @@ pub(crate) fn copy_place(record: &mut [u8], original: &[u8]) {
 
 /// Fills in link and distance of an encoded record that has its final offset.
 #[inline]
-pub(crate) fn place(record: &mut [u8], link: &Hash, frame_offset: u64, offset: u64) {
+pub(crate) fn set_link_and_distance(record: &mut [u8], link: &Hash, frame_offset: u64, offset: u64) {
     patch(record, LINK_AT, link);
     patch(record, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
 }
@@ -467,7 +463,7 @@ mod tests {
                     mark_end(&mut out);
                 }
                 let checksum = Checksum::new([9; 8]);
-                place(&mut out, &[5; 32], 4096, 5000);
+                set_link_and_distance(&mut out, &[5; 32], 4096, 5000);
     checksum.finish(Of::Record, 5000, &mut out);
                 prop_assert!(checked(&out, &checksum, 5000).is_some());
                 prop_assert!(checked(&out, &checksum, 5008).is_none());

@@ -1,6 +1,6 @@
-//! The values of the state log, and its directory.
+//! The kinds of values in the state log, and the name of its directory.
 
-/// The directory of the state log in that of the store.
+/// The state log's directory, relative to the store's.
 pub(crate) const DIRECTORY: &str = "state";
 
 /// The part of the store that a value belongs to.
@@ -8,15 +8,15 @@ pub(crate) const DIRECTORY: &str = "state";
 pub enum StateKind {
     /// Values of the application.
     Meta,
-    /// Saved states of folds.
+    /// Snapshots of folds.
     Snapshot,
     /// Checkpoints of consumers.
     Consumer,
-    /// Keys that consumers have set aside.
+    /// Keys whose events a consumer has set aside to handle later.
     Waiting,
-    /// Rules of retention.
+    /// Retention rules.
     Retention,
-    /// What is known of each read model.
+    /// The status of each projection.
     Model,
     /// A value by which the nodes of a cluster exchange information.
     Node,
@@ -33,12 +33,12 @@ impl StateKind {
         Self::Node,
     ];
 
-    /// The kind with a name.
+    /// Looks up a kind by its stored name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Its name.
+    /// The name under which the kind is stored.
     pub fn name(self) -> &'static str {
         match self {
             Self::Meta => "meta",
@@ -61,6 +61,6 @@ pub struct StateValue<'a> {
     pub name: &'a str,
     /// The value; `None` removes it.
     pub value: Option<&'a [u8]>,
-    /// The position of the newest event that the value is made from. A value is lost with it.
+    /// The position of the newest event that the value was derived from. If that event is lost, so is the value.
     pub depends_on: Option<u64>,
 }

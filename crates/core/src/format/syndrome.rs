@@ -2,7 +2,7 @@
 //! and on their distance from the end, not on the bytes around them. So one pass over the offsets
 //! finds every single byte whose change explains the error.
 
-/// A byte to change: its offset, and the bits to flip.
+/// A correction of one byte: its offset, and the bits to flip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Flip {
     pub(super) at: usize,
@@ -53,7 +53,7 @@ pub(super) fn changed_bytes(syndrome: u32, length: usize) -> impl Iterator<Item 
         let bits = BY_HIGHEST_BYTE.get((off_by >> 24) as usize).copied().unwrap_or_default();
         let own = TABLE.get(usize::from(bits)).copied().unwrap_or_default();
         let flip = (bits != 0 && own == off_by).then_some(Flip { at, bits });
-        // One step back yields the error before the byte after this offset.
+        // Runs the CRC backwards by one byte, to get the error at the previous offset.
         off_by = (off_by ^ own) << 8 | u32::from(bits);
         flip
     })

@@ -1,18 +1,18 @@
-//! Tombstones: the block of a frame that hides events or a part of them, or shows them again. It names
-//! events by their positions, never by a filter: filters change their meaning over the years, and can be
-//! personal data themselves.
+//! A tombstone is the block of a frame that deletes, redacts or expires events, or undoes a deletion or
+//! redaction. It identifies events by position and never by a filter, because a filter's meaning can change over
+//! the years, and a filter can itself contain personal data.
 
 use crate::codec::{Reader, put_bytes32, put_varint};
 use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
 use crate::positions::Positions;
 
-/// Kinds of blocks. One more takes a deletion or redaction back.
+/// Kinds of tombstones. Adding 1 to the kind of a deletion or redaction gives the kind that undoes it.
 const DELETE: u8 = 1;
 const UNDELETE: u8 = DELETE + 1;
 const REDACT: u8 = 3;
 const UNREDACT: u8 = REDACT + 1;
 const EXPIRE: u8 = 5;
-/// A redaction with tags. One without keeps the kind that earlier releases know.
+/// A redaction that includes tags. Other redactions use `REDACT`, which earlier releases can read.
 const REDACT_FIELDS: u8 = 6;
 const UNREDACT_FIELDS: u8 = REDACT_FIELDS + 1;
 
@@ -21,12 +21,12 @@ const MEMBER: u8 = 0;
 const TAG: u8 = 1;
 const ALL_TAGS: u8 = 2;
 
-/// Something that a redaction takes out of events.
+/// A part of an event that a redaction removes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
     /// A member of payload and metadata.
     Member(String),
-    /// A tag, by its hash, because the tombstone outlives it.
+    /// A tag. Only its hash is stored, because the tombstone must not preserve the redacted text.
     Tag([u64; 2]),
     /// Every tag.
     AllTags,
@@ -69,11 +69,11 @@ fn text(reader: &mut Reader<'_>) -> Option<String> {
 /// The parts of events that are hidden from readers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Removal {
-    /// Nothing of them is left.
+    /// The events are deleted entirely.
     Delete,
-    /// These fields are gone. An empty list means the whole payload and metadata.
+    /// These fields are redacted. An empty list means the whole payload and metadata.
     Redact(Vec<Field>),
-    /// Nothing of them is left, because the retention rule of this name says so. It is never taken back.
+    /// The events expired under the retention rule with this name. Expiry cannot be undone.
     Expire(String),
 }
 
@@ -87,7 +87,7 @@ impl Removal {
         matches!(self, Self::Redact(fields) if fields.iter().any(Field::is_tag))
     }
 
-    /// Features that a reader must know to leave out what is removed.
+    /// The manifest features that a reader needs in order to apply this removal.
     pub(crate) fn features(&self) -> u64 {
         match self {
             Self::Expire(_) => TOMBSTONE | EXPIRY,
@@ -97,21 +97,21 @@ impl Removal {
     }
 }
 
-/// A decision to hide events or a part of them, or to show that again.
+/// A deletion, redaction or expiry, or the undoing of one.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Tombstone {
     pub(crate) removal: Removal,
-    /// Whether it takes an earlier decision back.
+    /// Whether this tombstone undoes an earlier one.
     pub(crate) is_undone: bool,
-    /// Names the decision, also in the block that takes it back.
+    /// Identifies the operation. The tombstone that undoes it has the same id.
     pub(crate) id: [u8; 16],
-    /// Events that readers saw before and do not see any more, or the other way round.
+    /// The number of events whose visibility changed.
     pub(crate) events: u64,
-    /// Entities of these events.
+    /// The number of entities that those events belong to.
     pub(crate) entities: u64,
     /// All events that the deletion covers. Some may have been hidden by an earlier one.
     pub(crate) positions: Positions,
-    /// The newest event of each entity that had nothing left to see.
+    /// The position of the newest event of each entity that was left without visible events.
     pub(crate) emptied: Positions,
 }
 

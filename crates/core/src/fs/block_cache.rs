@@ -11,8 +11,8 @@ use super::compressed::BLOCK;
 type Key = (u64, usize);
 pub(super) type Block = Arc<Vec<u8>>;
 
-/// Keeps the blocks that were used last. They are in two generations: when the young one is full, it replaces the old
-/// one, so a hit needs no list of ages.
+/// An approximate LRU cache with two generations. When the young generation is full it replaces the old one, so
+/// a hit does not have to update a list.
 #[derive(Debug, Default)]
 pub(crate) struct BlockCache {
     blocks_per_generation: usize,
@@ -42,7 +42,7 @@ impl BlockCache {
         Some(block)
     }
 
-    /// Checks for a block without using it.
+    /// Whether a block is cached. This does not count as a use.
     pub(super) fn has(&self, key: Key) -> bool {
         let generations = self.generations.lock();
         generations.young.contains_key(&key) || generations.old.contains_key(&key)
@@ -60,7 +60,7 @@ impl BlockCache {
         drop(evicted);
     }
 
-    /// Removes all blocks but those for which `keeps` holds.
+    /// Keeps only the blocks for which `keeps` returns true.
     pub(super) fn retain(&self, keeps: impl Fn(Key) -> bool) {
         let mut generations = self.generations.lock();
         let Generations { young, old } = &mut *generations;

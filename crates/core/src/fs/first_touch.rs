@@ -10,12 +10,12 @@ use crate::error::{Error, Result};
 pub(crate) struct FirstTouch<T>(OnceLock<T>);
 
 impl<T> FirstTouch<T> {
-    /// Creates it closed.
+    /// Creates a value that is opened on first access.
     pub(crate) const fn lazy() -> Self {
         Self(OnceLock::new())
     }
 
-    /// Creates it open.
+    /// Wraps a value that is already open.
     pub(crate) fn opened(value: T) -> Self {
         Self(OnceLock::from(value))
     }
@@ -26,7 +26,8 @@ impl<T> FirstTouch<T> {
         self.0.get()
     }
 
-    /// Returns the value; the first call opens it. A thread that must not wait opens nothing.
+    /// Returns the value, opening it on first access. On a thread that must not wait, it fails instead of
+    /// opening.
     #[inline]
     pub(crate) fn get(&self, open: impl FnOnce() -> Result<T>) -> Result<&T> {
         match self.0.get() {

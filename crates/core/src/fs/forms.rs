@@ -1,8 +1,8 @@
-//! A sealed segment is stored as `N.seg`, `N.seg.zst` or `N.seg.cold`. This layer shows each as `N.seg`, with the same
-//! bytes at the same offsets. So indexes, checksums and the rest of the engine work unchanged.
+//! A sealed segment is stored as `N.seg`, `N.seg.zst` or `N.seg.cold`. This layer presents each form as `N.seg`,
+//! with the same bytes at the same offsets, so indexes, checksums and the rest of the engine work unchanged.
 //!
-//! Invariant: a new form of a segment is in place before the old one is removed. If a crash leaves several, the
-//! earliest counts, because a repair may have written it.
+//! Invariant: a segment's new form exists before the old one is removed. If a crash leaves several, the earliest
+//! form is used, because a repair may have written it.
 
 use std::collections::HashSet;
 use std::io;
@@ -45,7 +45,7 @@ impl SegmentForm {
         path.into()
     }
 
-    /// The name of a segment and the form, if a name is that of its compressed or cold file.
+    /// Splits the name of a compressed or cold file into the segment's name and the form.
     pub(crate) fn of_name(name: &str) -> Option<(&str, Self)> {
         let found = |form: Self| Some((name.strip_suffix(form.ending())?, form));
         Self::LATER.into_iter().find_map(found).filter(|(plain, _)| is_segment(Path::new(plain)))
@@ -69,8 +69,8 @@ pub(crate) struct SegmentFs {
 }
 
 impl SegmentFs {
-    /// Adds the layer to a file system, with a cache for this many bytes of decompressed blocks. `objects` has the cold
-    /// segments.
+    /// Wraps a file system, with a cache for `cache_bytes` of decompressed blocks. Cold segments are read from
+    /// `objects`.
     pub(crate) fn over(
         inner: Arc<dyn Fs>,
         cache_bytes: u64,
@@ -80,7 +80,7 @@ impl SegmentFs {
         Arc::new(Self { inner, cache: Arc::new(BlockCache::new(cache_bytes)), fetcher })
     }
 
-    /// The same for a repair, to which the blocks of a missing or damaged object are unreadable sectors.
+    /// Like `over`, for a repair: blocks of a missing or damaged object are reported as unreadable sectors.
     pub(crate) fn for_repair(
         inner: Arc<dyn Fs>,
         objects: Option<Arc<dyn ObjectStore>>,
@@ -94,7 +94,7 @@ impl SegmentFs {
         held.map(|inner| Arc::new(Self { inner, cache, fetcher }) as _)
     }
 
-    /// The forms other than the plain one in which there is a file for a path.
+    /// The compressed and cold forms that exist for a path.
     fn later_forms(&self, path: &Path) -> io::Result<Vec<SegmentForm>> {
         let mut found = Vec::new();
         for form in SegmentForm::LATER.into_iter().filter(|_| is_segment(path)) {
@@ -103,7 +103,7 @@ impl SegmentFs {
         Ok(found)
     }
 
-    /// The form that counts, and the kind of its file.
+    /// The form that reads use, and the kind of its file.
     fn find(&self, path: &Path) -> io::Result<Option<(SegmentForm, Kind)>> {
         for form in SegmentForm::ALL {
             match self.inner.kind(&form.path_of(path))? {
@@ -132,7 +132,8 @@ impl Fs for SegmentFs {
         })
     }
 
-    /// A file beside an earlier form of its segment keeps its own name, so that it can be found and removed.
+    /// If an earlier form of a segment also exists, the later file is listed under its real name, so that it can
+    /// be found and removed.
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let names = self.inner.list(path)?;
         if !names.iter().any(|name| SegmentForm::of_name(name).is_some()) {

@@ -1,5 +1,5 @@
-//! The files of an open store, reached through handles of its directories. If the store's path
-//! leads elsewhere later, this process still works on the files that it opened.
+//! Accesses the files of an open store through directory handles. If the store's path later resolves to another
+//! directory, this process still works on the files that it opened.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl HeldFs {
         })
     }
 
-    /// A directory that is reached without a symbolic link, so that its files may be changed.
+    /// Opens a directory without following symbolic links, so that its files may be changed.
     fn own_folder(&self, name: &Path) -> io::Result<Arc<Folder>> {
         let (Some(parent), Some(last)) = (name.parent(), name.file_name()) else {
             return Ok(Arc::clone(self.store.folder()));
@@ -53,7 +53,7 @@ impl HeldFs {
             return Ok(folder);
         }
         let folder = Arc::new(self.own_folder(parent)?.own_folder(Path::new(last))?);
-        // Each state log has directories of its own, which go with it.
+        // Each state log has its own directories, which are removed with it. Close their handles.
         self.release_removed();
         let mut folders = self.folders.write();
         Ok(find(&folders).unwrap_or_else(|| {
@@ -80,7 +80,7 @@ impl HeldFs {
         Ok((self.folder(folder)?, last))
     }
 
-    /// Like [`HeldFs::locate`], for a change.
+    /// Like [`HeldFs::locate`], but for writing, so symbolic links are refused.
     fn locate_own<'a>(&self, path: &'a Path) -> io::Result<(Arc<Folder>, &'a Path)> {
         let (folder, last) = self.split(path)?;
         Ok((self.own_folder(folder)?, last))
@@ -96,8 +96,8 @@ impl HeldFs {
         self.store.note_made(name, is_usable);
         let identity = self.store.hold(name, &file)?;
         let directory = Arc::clone(&self.store);
-        let place = FileLocation { directory, name: name.to_owned(), identity };
-        Ok(Arc::new(DiskFile::new(file, Some(place))))
+        let location = FileLocation { directory, name: name.to_owned(), identity };
+        Ok(Arc::new(DiskFile::new(file, Some(location))))
     }
 }
 
@@ -114,14 +114,14 @@ impl Fs for HeldFs {
         let (folder, name) = if mode == OpenMode::Read {
             self.locate(path)?
         } else {
-            self.store.look()?;
+            self.store.check_unmoved()?;
             self.locate_own(path)?
         };
         self.opened(path, open_file(&folder, name, mode, self.store.permissions())?)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.store.look()?;
+        self.store.check_unmoved()?;
         let (mut parent, mut name) = (Arc::clone(self.store.folder()), PathBuf::new());
         for last in self.name(path)? {
             name.push(last);
@@ -129,7 +129,7 @@ impl Fs for HeldFs {
             parent = Arc::new(parent.own_folder(Path::new(last))?);
             if is_new {
                 if let Some(permissions) = self.store.permissions() {
-                    self.store.note_made(&name, permissions.give_folder(&parent));
+                    self.store.note_made(&name, permissions.apply_to_folder(&parent));
                 }
                 // The directory that had this name was removed, so its handle is of no use.
                 self.folders.write().retain(|(held, _)| !held.starts_with(&name));
@@ -143,7 +143,7 @@ impl Fs for HeldFs {
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.store.look()?;
+        self.store.check_unmoved()?;
         let (folder, name) = self.locate_own(from)?;
         let (to_folder, to_name) = self.locate_own(to)?;
         folder.hard_link(name, (&to_folder, to_name))
@@ -165,7 +165,7 @@ impl Fs for HeldFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.store.look()?;
+        self.store.check_unmoved()?;
         let (from_name, to_name) = (self.name(from)?, self.name(to)?);
         let is_top = |name: &Path| name.parent().is_some_and(|parent| parent == Path::new(""));
         if is_top(from_name) && is_top(to_name) {
@@ -177,7 +177,7 @@ impl Fs for HeldFs {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.store.look()?;
+        self.store.check_unmoved()?;
         let (folder, name) = self.locate_own(path)?;
         if KEEPS_USED_FILES && folder.kind(name)? == Some(Kind::File) {
             return removals::remove(self.store.folder(), (&folder, name));

@@ -20,18 +20,17 @@ use memmap2::Advice;
 use memmap2::{MmapOptions, MmapRaw};
 
 #[cfg(unix)]
-use super::memory_budget::{self, Mapped};
+use super::memory_budget::{self, MappedBytes};
 use super::residency::{Moment, Residency};
 use super::system::ask_residency;
 use super::wait_policy;
 use crate::error::{Error, Result};
 
-/// Bytes that the processor fetches at once.
+/// The size of a processor cache line.
 #[cfg(target_arch = "x86_64")]
 const CACHE_LINE: usize = 64;
 
-/// Bytes that are read around a missing page if memory allows. They take a device hardly longer
-/// than the page alone.
+/// How much to read around a missing page, if memory allows. The device takes hardly longer than for one page.
 #[cfg(unix)]
 const READ_BYTES: usize = 128 << 10;
 
@@ -42,7 +41,7 @@ pub struct Map {
     frozen: AtomicUsize,
     residency: OnceLock<Residency>,
     #[cfg(unix)]
-    _mapped: Mapped,
+    _mapped: MappedBytes,
 }
 
 impl Map {
@@ -59,7 +58,7 @@ impl Map {
             frozen: AtomicUsize::new(0),
             residency: OnceLock::new(),
             #[cfg(unix)]
-            _mapped: Mapped::new(length),
+            _mapped: MappedBytes::new(length),
         })
     }
 
@@ -160,7 +159,7 @@ impl Map {
     }
 }
 
-/// A file whose four-byte words processes wait at. The words are handed to the system only.
+/// A mapping whose four-byte words are used to wait across processes. The words are only passed to the kernel.
 #[derive(Debug)]
 pub(super) struct WaitMap {
     raw: MmapRaw,

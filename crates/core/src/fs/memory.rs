@@ -83,7 +83,7 @@ impl Fs for MemoryFs {
         if file.locked.swap(true, Ordering::AcqRel) {
             return Ok(None);
         }
-        Ok(Some(Arc::new(Locked(file))))
+        Ok(Some(Arc::new(LockedFile(file))))
     }
 
     fn may_have_writer(&self) -> bool {
@@ -176,15 +176,15 @@ impl File for MemoryFile {
 
 /// A locked file. Dropping it releases the lock, as closing a descriptor does.
 #[derive(Debug)]
-struct Locked(Arc<MemoryFile>);
+struct LockedFile(Arc<MemoryFile>);
 
-impl Drop for Locked {
+impl Drop for LockedFile {
     fn drop(&mut self) {
         self.0.locked.store(false, Ordering::Release);
     }
 }
 
-impl File for Locked {
+impl File for LockedFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buffer, offset)
     }

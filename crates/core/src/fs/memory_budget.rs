@@ -10,18 +10,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Bytes of all mappings of the process.
 static MAPPED: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts a mapping for as long as it lives.
+/// Adds a mapping's size to the process total until it is dropped.
 #[derive(Debug)]
-pub(super) struct Mapped(usize);
+pub(super) struct MappedBytes(usize);
 
-impl Mapped {
+impl MappedBytes {
     pub(super) fn new(bytes: usize) -> Self {
         MAPPED.fetch_add(bytes, Ordering::Relaxed);
         Self(bytes)
     }
 }
 
-impl Drop for Mapped {
+impl Drop for MappedBytes {
     fn drop(&mut self) {
         MAPPED.fetch_sub(self.0, Ordering::Relaxed);
     }
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn mappings_of_more_than_half_of_the_memory_do_not_fit() {
         assert!(fits_in_memory());
-        let mapped = Mapped::new(memory() as usize);
+        let mapped = MappedBytes::new(memory() as usize);
         assert!(!fits_in_memory());
         drop(mapped);
         assert!(fits_in_memory());

@@ -1,8 +1,12 @@
-//! All access to the disk. Everything durable goes through [`Fs`] and [`File`], so that a test can
-//! replace the disk, count what is done to it, or cut its power.
+//! All access to the disk.
 //!
-//! Invariant: nothing below a store's directory is changed through a symbolic link. Otherwise a user who can write
-//! that directory could destroy any file of the user who runs a command on it.
+//! The engine's guarantees depend on which writes, syncs and renames happen, and in which order. So everything
+//! durable goes through [`Fs`] and [`File`], and a test can replace the disk, count operations or simulate a
+//! power cut. `disk.rs` and `held.rs` implement these traits for the real file system, and `memory.rs` for
+//! stores in memory. `forms.rs` adds a layer that makes compressed and cold segments look like plain files.
+//!
+//! Invariant: nothing below a store's directory is changed through a symbolic link. Otherwise a user with write
+//! access to that directory could destroy any file of the user who runs a command on it.
 
 mod block_cache;
 mod cold;
@@ -53,7 +57,7 @@ pub use removals::KEEPS_USED_FILES;
 pub(crate) use residency::Moment;
 pub(crate) use system::ALLOCATES_HOLES;
 
-/// Bytes that differ after every start of the system, if it reports them.
+/// A value that identifies the current boot of the machine, if the platform has one.
 pub(crate) fn boot() -> Option<Vec<u8>> {
     system::boot()
 }
@@ -65,8 +69,8 @@ pub enum OpenMode {
     Read,
     /// Reads and writes an existing file.
     Write,
-    /// Creates a missing file or empties an existing one, then reads and writes it. If the existing
-    /// one has another name too, it stays there as it was. A symbolic link is replaced.
+    /// Creates or truncates a file, for reading and writing. If the existing file has other hard links, they
+    /// keep the old content. A symbolic link is replaced.
     Create,
 }
 
@@ -79,7 +83,7 @@ pub enum Kind {
     File,
 }
 
-/// The error of each method that would change something, where files are only read.
+/// The error that a read-only file system returns for every change.
 pub(crate) fn refused<T>() -> io::Result<T> {
     Err(io::Error::from(io::ErrorKind::ReadOnlyFilesystem))
 }
@@ -94,13 +98,13 @@ pub(crate) fn through_link(name: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, reason)
 }
 
-/// A file system. One that is only read needs none of the methods that change something: they fail.
+/// A file system. The methods that change files fail by default, so a read-only implementation can omit them.
 pub trait Fs: Send + Sync + Debug {
-    /// Opens a directory for as long as a store is open there.
+    /// Pins a store's directory while the store is open.
     ///
-    /// Paths below it keep leading into this directory, even if it is renamed or another one takes
-    /// its path. Only this process may replace the files in it that are named in `kept`. Returns
-    /// `None` where paths always lead to the same files, as in memory.
+    /// In the returned file system, paths keep resolving to this directory even if it is renamed or replaced.
+    /// Only this process may replace the files named in `kept`. Returns `None` if pinning is unnecessary, as in
+    /// memory.
     fn hold(
         &self,
         _directory: &Path,
@@ -112,7 +116,7 @@ pub trait Fs: Send + Sync + Debug {
     fn hold_copy(
         &self,
         _directory: &Path,
-        _rights: FilePermissions,
+        _permissions: FilePermissions,
     ) -> io::Result<Option<Arc<dyn Fs>>> {
         Ok(None)
     }
@@ -122,9 +126,9 @@ pub trait Fs: Send + Sync + Debug {
         None
     }
     /// Sets a store's permissions on a new directory.
-    fn set_permissions(&self, _directory: &Path, _rights: &FilePermissions) {}
-    /// A file that was made through this file system, and that the store's owner cannot write to,
-    /// because this process may not change its owner.
+    fn set_permissions(&self, _directory: &Path, _permissions: &FilePermissions) {}
+    /// A file created through this file system that the store's owner cannot write to, because this process was
+    /// not allowed to change its owner.
     fn foreign_file(&self) -> Option<PathBuf> {
         None
     }
@@ -146,7 +150,7 @@ pub trait Fs: Send + Sync + Debug {
     fn is_symbolic_link(&self, _path: &Path) -> bool {
         false
     }
-    /// Gives a file a second name, where the file system can. Durable after `sync_dir` of the directory.
+    /// Creates a hard link, if the file system supports them. It is durable after `sync_dir` of the directory.
     fn hard_link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
         refused()
     }
@@ -159,16 +163,16 @@ pub trait Fs: Send + Sync + Debug {
     fn remove(&self, _path: &Path) -> io::Result<()> {
         refused()
     }
-    /// Removes the earlier forms of a segment, so that this one counts.
+    /// Removes the earlier forms of a segment, so that reads use `form`.
     fn remove_forms_before(&self, _path: &Path, _form: SegmentForm) -> io::Result<()> {
         refused()
     }
-    /// Forgets the cached blocks, so that reads see what the files and the bucket have now.
+    /// Drops all cached blocks, so that reads see the current content of the files and the bucket.
     fn clear_cache(&self) {}
-    /// Closes the handles that are kept of directories which were removed, by whichever process.
+    /// Closes cached handles of directories that any process has removed.
     fn release_removed(&self) {}
-    /// Finishes the removal of files that were in use, where the system keeps those. Returns the number
-    /// of the ones that still are.
+    /// Retries removing files that were in use, on platforms that refuse to remove those. Returns how many are
+    /// still in use.
     fn finish_removals(&self) -> u64 {
         0
     }
@@ -193,15 +197,14 @@ pub trait Fs: Send + Sync + Debug {
     fn network(&self, _path: &Path) -> Option<&'static str> {
         None
     }
-    /// Whether allocated space stays allocated when it is overwritten.
+    /// Whether overwriting allocated space never needs new space.
     ///
-    /// False on copy-on-write file systems, where a store into a mapping could still meet a full
-    /// disk.
+    /// False on copy-on-write file systems, where a write through a mapping could still fail on a full disk.
     fn keeps_allocations(&self, path: &Path) -> bool;
 }
 
-/// An open file. Offsets and lengths are in bytes. One that is only read needs none of the methods that
-/// change it: they fail.
+/// An open file. Offsets and lengths are in bytes. The methods that change it fail by default, so a read-only
+/// implementation can omit them.
 pub trait File: Send + Sync + Debug {
     /// Reads until the buffer is full or the file ends. Returns the number of bytes.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
@@ -209,11 +212,11 @@ pub trait File: Send + Sync + Debug {
     fn write_at(&self, _bytes: &[u8], _offset: u64) -> io::Result<()> {
         refused()
     }
-    /// Writes all bytes, past the page cache where the file system allows it.
+    /// Writes all bytes, bypassing the page cache if the file system allows it.
     ///
-    /// After a failed write, the cache may treat its pages as clean. On ext4 it may also treat them
-    /// as written where they were only allocated. Then the same bytes, written through the cache
-    /// again, do not reach the disk, and the next sync still succeeds.
+    /// After a failed write, the cache may treat its pages as clean. On ext4 it may also treat pages as written
+    /// that were only allocated. Writing the same bytes through the cache again then does not reach the disk,
+    /// although the next sync succeeds.
     fn write_past_cache(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_at(bytes, offset)
     }
@@ -266,29 +269,29 @@ pub trait File: Send + Sync + Debug {
     fn map_compressed(&self) -> io::Result<Option<CompressedMap>> {
         Ok(None)
     }
-    /// Like `cold`, but from a mapping of the local file where there can be one.
+    /// Like `cold`, but maps the local file if possible.
     fn map_cold(&self) -> io::Result<Option<Arc<ColdSegment>>> {
         Ok(self.cold().cloned())
     }
-    /// Waits until somebody calls `wake_at`, in this or another process, for at most `most`. Returns
-    /// false at once if the four bytes at the offset, which is a multiple of four, are not `seen`,
-    /// or where processes cannot wait for each other.
+    /// Waits up to `most` for any process to call `wake_at`. The offset must be a multiple of four. Returns
+    /// false immediately if the four bytes there differ from `seen`, or if the platform cannot wait across
+    /// processes.
     fn wait_at(&self, _offset: u64, _seen: u32, _most: Duration) -> bool {
         false
     }
-    /// Wakes all who wait at an offset, after the bytes there have changed.
+    /// Wakes all waiters at an offset. Call it after changing the bytes there.
     fn wake_at(&self, _offset: u64) {}
     /// A number that distinguishes the file from its copies while the machine runs; `None` where there is
     /// none.
     fn identity(&self) -> Option<u64> {
         None
     }
-    /// A number of the mount through which the file was opened, which no other mount gets while the
-    /// machine runs; `None` where there is none.
+    /// Identifies the mount through which the file was opened, uniquely until the next boot. Returns `None` if
+    /// the platform has no such id.
     fn mount(&self) -> Option<u64> {
         None
     }
-    /// Number of names that lead to the file; `None` where the system does not report it.
+    /// The number of hard links, or `None` if the platform does not report it.
     fn links(&self) -> Option<u64> {
         None
     }
@@ -308,7 +311,7 @@ pub(crate) fn read_exact_at(file: &dyn File, buffer: &mut [u8], offset: u64) -> 
 
 /// The reason in reports of damage when the device returns an error for a read.
 pub(crate) const UNREADABLE: &str = "the device cannot read it";
-/// Bytes of each read around a stretch that the device cannot read.
+/// The size of each read when retrying a range that the device failed to read.
 pub(crate) const UNREADABLE_BYTES: u64 = 4096;
 
 /// The system's error number for an unreadable device: EIO, and `ERROR_CRC` on Windows.
@@ -353,8 +356,7 @@ pub(crate) fn read_around(
     Ok(read)
 }
 
-/// Reads a whole file of at most `limit` bytes. A longer file is an error, so that nothing
-/// allocates for it.
+/// Reads a whole file. Fails before allocating if it is longer than `limit` bytes.
 pub(crate) fn read_all(file: &dyn File, limit: u64) -> io::Result<Vec<u8>> {
     let length = file.length()?;
     if length > limit {
@@ -381,8 +383,7 @@ pub(crate) fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> 
     }
 }
 
-/// Removes a file, or a directory with everything in it, if it exists. What a symbolic link leads to
-/// stays.
+/// Removes a file or a directory tree, if it exists. Symbolic links are not followed.
 pub(crate) fn remove_all(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     let Err(error) = fs.remove(path) else { return Ok(()) };
     match fs.kind(path)? {

@@ -1,10 +1,10 @@
-//! Resources that are opened at the first access and closed when others have been used since. So
-//! all stores of a process together keep a bounded number of files mapped.
+//! Opens resources on first access and closes those that were not used recently, so that all stores of a process
+//! together keep a bounded number of files mapped.
 //!
-//! Readers borrow bytes of mapped files from here. Besides the rules of [`super::map`], a third one
-//! makes that sound: bytes are borrowed inside [`borrowing`] and do not leave it. A resource that
-//! is closed meanwhile stays mapped until every thread that may have touched it has left. A
-//! resource that a thread touches outside of [`borrowing`] is never closed, only dropped.
+//! Readers borrow bytes of these mapped files. That is sound under the rules of [`super::map`] and a third one:
+//! bytes are borrowed only inside [`borrowing`], and never escape it. A resource that is closed in the meantime
+//! stays mapped until every thread that may have accessed it has left [`borrowing`]. A resource that is accessed
+//! outside [`borrowing`] is never closed, only dropped.
 #![expect(unsafe_code, reason = "a closed resource is freed only after its last borrower has left")]
 
 use std::cell::Cell;
@@ -21,8 +21,8 @@ use parking_lot::Mutex;
 use super::wait_policy;
 use crate::error::{Error, Result};
 
-/// Mapped files that stay open without readers. Opening one again takes a few system calls, and a
-/// page fault for each page that is touched.
+/// The maximum number of idle mapped files. Reopening one costs a few system calls, and a page fault for each
+/// page that is accessed.
 const MAX_OPEN: usize = if cfg!(test) { 4 } else { 512 };
 /// Files that stay open with a descriptor. The limit is low because the rest of the process needs
 /// descriptors too.
@@ -31,12 +31,12 @@ const MAX_DESCRIPTORS: usize = if cfg!(test) { 2 } else { 16 };
 /// All resources of all stores that can be closed.
 static FILES: Mutex<Files> = Mutex::new(Files {
     mapped: VecDeque::new(),
-    described: VecDeque::new(),
+    with_descriptors: VecDeque::new(),
     closed: VecDeque::new(),
     threads: Vec::new(),
 });
 
-/// The number that the next closing gets.
+/// The sequence number of the next close.
 static NEXT_CLOSING: AtomicU64 = AtomicU64::new(1);
 
 /// The open and the closed resources.
@@ -44,8 +44,8 @@ struct Files {
     /// Open resources without a descriptor, the one checked longest ago first.
     mapped: VecDeque<Weak<dyn Close>>,
     /// Open resources with a descriptor, in the same order.
-    described: VecDeque<Weak<dyn Close>>,
-    /// Closed resources that may still be borrowed, each with the number of its closing.
+    with_descriptors: VecDeque<Weak<dyn Close>>,
+    /// Closed resources that may still be borrowed, each with the sequence number of its close.
     closed: VecDeque<(u64, Box<dyn Send>)>,
     /// [`BEGAN`] of every thread that has borrowed.
     threads: Vec<Weak<AtomicU64>>,
@@ -53,7 +53,7 @@ struct Files {
 
 thread_local! {
     static IS_BORROWING: Cell<bool> = const { Cell::new(false) };
-    /// The number of the next closing when this thread began to borrow; 0 while it does not borrow.
+    /// The value of `NEXT_CLOSING` when this thread began to borrow, or 0 while it is not borrowing.
     static BEGAN: Arc<AtomicU64> = {
         let began = Arc::new(AtomicU64::new(0));
         FILES.lock().threads.push(Arc::downgrade(&began));
@@ -61,7 +61,7 @@ thread_local! {
     };
 }
 
-/// Runs work that borrows bytes of mapped files. The work must not hand them out.
+/// Runs work that borrows bytes of mapped files. The borrowed bytes must not outlive the work.
 #[inline]
 pub(crate) fn borrowing<T: 'static>(work: impl FnOnce() -> T) -> T {
     struct Leave<'a>(&'a AtomicU64);
@@ -106,12 +106,12 @@ struct Slot<T: Resource> {
     is_used: AtomicBool,
     /// Whether it must stay open, because it was touched outside of [`borrowing`].
     is_kept: AtomicBool,
-    /// Whether its file is removed, so that the disk's space comes back when the resource is dropped.
+    /// Whether its file was removed, so that dropping the resource frees the disk space.
     is_removed: AtomicBool,
 }
 
 impl<T: Resource> OnDemand<T> {
-    /// Creates it closed.
+    /// Creates a resource that is opened on first access.
     pub(crate) fn lazy() -> Self {
         Self(Arc::new(Slot {
             open: AtomicPtr::new(ptr::null_mut()),
@@ -121,7 +121,7 @@ impl<T: Resource> OnDemand<T> {
         }))
     }
 
-    /// Creates it open. It stays open until the owner calls [`OnDemand::may_close`].
+    /// Wraps an open resource. It stays open until the owner calls [`OnDemand::may_close`].
     pub(crate) fn opened(resource: T) -> Self {
         let own = Self::lazy();
         own.0.open.store(Box::into_raw(Box::new(resource)), Ordering::Release);
@@ -230,10 +230,10 @@ impl<T: Resource> Drop for Slot<T> {
         // SAFETY: the pointer came from a box, and borrowers of the resource borrow the slot's
         // owner too.
         let resource = unsafe { Box::from_raw(open) };
-        // Where files in use are kept, the space comes back later, and whoever removes the file must find it closed.
+        // On Windows the space is freed later, and the file must be closed by the time it is removed.
         if *self.is_removed.get_mut() && !super::KEEPS_USED_FILES {
-            // Freeing the space of a large file takes long, and the last owner may be the thread that
-            // runs JavaScript. Without a thread it happens here.
+            // Freeing a large file is slow, and the last owner may be the JavaScript thread. If no thread can be
+            // spawned, the resource is dropped here.
             let _ =
                 thread::Builder::new().name("tetralog-free".into()).spawn(move || drop(resource));
         }
@@ -294,7 +294,7 @@ fn add(new: Weak<dyn Close>, has_descriptor: bool) {
 impl Files {
     /// The open resources with a descriptor, or those without one.
     fn open_ones(&mut self, with_descriptor: bool) -> &mut VecDeque<Weak<dyn Close>> {
-        if with_descriptor { &mut self.described } else { &mut self.mapped }
+        if with_descriptor { &mut self.with_descriptors } else { &mut self.mapped }
     }
 
     fn close(&mut self, slot: &dyn Close) {

@@ -1,7 +1,7 @@
-//! Owner, group and mode of new files: those of the store that they belong to.
+//! Gives new files the owner, group and mode of the store that they belong to.
 //!
-//! Somebody else than its service may write to a store, such as root with a compaction. The service
-//! has to be able to use what they make, and nobody else may read more of it than of the other files.
+//! A store may be written by a user other than its service, such as root running a compaction. The service must
+//! be able to use the new files, and they must not be readable more widely than the existing ones.
 
 use std::fs;
 use std::io;
@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::system::Folder;
 
-/// Files that every store has, one of which shows the mode of the others.
+/// Files that every store has. The first one found supplies the mode for new files.
 #[cfg(unix)]
 const FILES: [&str; 3] = ["MANIFEST", "HEAD", "LOCK"];
 
@@ -18,27 +18,27 @@ const FILES: [&str; 3] = ["MANIFEST", "HEAD", "LOCK"];
 pub struct FilePermissions {
     owner: u32,
     group: u32,
-    /// Mode of files and directories; `None` leaves it to the process.
+    /// The modes of files and directories. `None` uses the process's default.
     files: Option<u32>,
     folders: Option<u32>,
 }
 
 impl FilePermissions {
-    /// Mode with which a file is created. Nobody else may open it before it has its permissions.
+    /// The mode for creating a file, which keeps other users out until the final permissions are set.
     pub(super) fn first_mode(&self) -> u32 {
         self.files.map_or(0o666, |mode| mode & 0o600)
     }
 
     /// Sets the permissions of a new file, as far as this process may. Returns whether the store's owner
     /// can write to it.
-    pub(super) fn give_file(&self, file: &fs::File) -> bool {
-        self.give(file, self.files).unwrap_or(true)
+    pub(super) fn apply_to_file(&self, file: &fs::File) -> bool {
+        self.apply(file, self.files).unwrap_or(true)
     }
 
-    /// Like [`FilePermissions::give_file`], for a new directory.
-    pub(super) fn give_folder(&self, folder: &Folder) -> bool {
-        let given = folder.handle().and_then(|handle| self.give(&handle, self.folders));
-        given.unwrap_or(true)
+    /// Like [`FilePermissions::apply_to_file`], for a new directory.
+    pub(super) fn apply_to_folder(&self, folder: &Folder) -> bool {
+        let applied = folder.handle().and_then(|handle| self.apply(&handle, self.folders));
+        applied.unwrap_or(true)
     }
 }
 
@@ -78,7 +78,7 @@ impl FilePermissions {
         })
     }
 
-    fn give(&self, file: &fs::File, mode: Option<u32>) -> io::Result<bool> {
+    fn apply(&self, file: &fs::File, mode: Option<u32>) -> io::Result<bool> {
         use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
         let mut now = file.metadata()?;
         if (now.uid(), now.gid()) != (self.owner, self.group) {
@@ -90,7 +90,7 @@ impl FilePermissions {
         }
         if let Some(mut mode) = mode {
             if now.gid() != self.group {
-                // Another group gets no more than everybody.
+                // The group differs from the store's, so it gets only the rights of all other users.
                 mode = mode & !0o070 | (mode & 0o007) << 3;
             }
             if now.mode() & 0o7777 != mode {
@@ -111,7 +111,7 @@ impl FilePermissions {
         None
     }
 
-    fn give(&self, _file: &fs::File, _mode: Option<u32>) -> io::Result<bool> {
+    fn apply(&self, _file: &fs::File, _mode: Option<u32>) -> io::Result<bool> {
         Ok(true)
     }
 }

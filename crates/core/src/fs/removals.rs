@@ -1,8 +1,8 @@
-//! Removal of files that are in use, where the system refuses that.
+//! Removes files that are in use, on platforms that refuse to do so.
 //!
-//! Windows keeps a file that some process has mapped, with its name, and so its directory too. But it lets
-//! the file be moved. So a file is moved out of the way, into `.removed/` of its store, and removed there
-//! now or later. Nothing reads that directory.
+//! Windows cannot remove a file that a process has mapped, nor the directory that contains it, but it can move
+//! the file. So the file is moved into the store's `.removed/` directory, and deleted from there as soon as
+//! possible. The store never reads the files in that directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ fn move_away(store: &Folder, (folder, name): (&Folder, &Path)) -> io::Result<Pat
             return Err(super::through_link(Path::new(FOLDER)));
         }
         match folder.rename(name, (store, &away)) {
-            // Another thread has found the directory empty.
+            // Another thread removed the directory while it was empty. Try again.
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && folder.kind(name)?.is_some() => {}
             moved => return moved.map(|()| away),
@@ -40,7 +40,7 @@ pub(super) fn remove(store: &Folder, file: (&Folder, &Path)) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces a file that is in use. It is back in its place if that fails.
+/// Replaces a file that is in use. If that fails, the old file is moved back.
 pub(super) fn replace(
     store: &Folder,
     from: (&Folder, &Path),
@@ -54,7 +54,7 @@ pub(super) fn replace(
     Ok(())
 }
 
-/// Removes the files that nobody uses any more. Returns the number of the others.
+/// Deletes the moved files that are no longer in use. Returns how many remain.
 pub(super) fn finish(store: &Folder) -> u64 {
     let Ok(folder) = store.own_folder(Path::new(FOLDER)) else { return 0 };
     for name in folder.list().unwrap_or_default() {

@@ -1,11 +1,10 @@
-//! Remembers which pages of a mapping are in memory.
+//! Caches which pages of a mapping are in memory, so that a thread that must not block can avoid page faults.
 //!
-//! Asking the kernel costs a system call, so an answer for a window of pages is kept for a second.
-//! Pages in use are hardly ever evicted that soon, and a wrong answer costs a page fault, not
-//! correctness.
+//! Asking the kernel costs a system call, so the result for a window of pages is cached for a second. Pages in
+//! use are rarely evicted that soon, and a stale result only costs a page fault.
 //!
-//! Scattered reads of a large log would still ask for thousands of windows each second. So in each
-//! new second, one window that is wholly in memory confirms the answers for its neighbours.
+//! Scattered reads of a large log would still query thousands of windows a second. So in each new second, one
+//! window that is fully resident also renews the cached results of its neighbours.
 
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -20,10 +19,11 @@ const WINDOW_PAGES: usize = 64;
 /// Windows of a group, one for each bit of half a word.
 const GROUP_WINDOWS: usize = 32;
 
-/// Seconds after which every window is asked for again, however often its neighbours were confirmed.
+/// Seconds after which every window is queried again, even if its neighbours kept renewing it.
 const PERIOD: u32 = 8;
 
-/// A second, counted from 1. An answer of the kernel is valid in its second, and longer if it is confirmed.
+/// A time in whole seconds, counted from 1. A cached result is valid during its second, or longer if it is
+/// renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Moment(u32);
 
@@ -41,7 +41,7 @@ impl Moment {
     }
 }
 
-pub(crate) use super::system::tells_residency as is_told;
+pub(crate) use super::system::reports_residency as is_told;
 
 /// The kernel's answer for a window of pages.
 #[derive(Debug, Default)]
@@ -58,8 +58,8 @@ pub(super) struct Residency {
     /// Size of a page, as a power of two.
     page_bits: u32,
     windows: Box<[Window]>,
-    /// For each group of windows a moment in the high half, and a bit for each window that counts as wholly
-    /// in memory then. Unlike the windows of a large log, these stay in the processor's cache.
+    /// One word per group of windows. The high half is a moment, and the low half has a bit for each window that
+    /// was fully resident then. These words fit in the processor's cache, unlike the windows of a large log.
     groups: Box<[AtomicU64]>,
 }
 
@@ -143,7 +143,8 @@ impl Residency {
         pages & wanted == wanted
     }
 
-    /// Notes the kernel's answer for a window. The first one of a moment confirms or drops the others of its group.
+    /// Records the kernel's result for a window. The first result in each second renews or discards the rest of
+    /// its group.
     fn update_group(&self, nth: usize, is_whole: bool, now: Moment) {
         let Some(group) = self.groups.get(nth / GROUP_WINDOWS) else { return };
         let (before, own) = (group.load(Ordering::Relaxed), 1 << (nth % GROUP_WINDOWS));

@@ -1,8 +1,8 @@
-//! The directory of an open store, and the files in it that only this process may replace.
+//! Detects when the directory of an open store, or a file that only this process may replace, is moved or
+//! replaced.
 //!
-//! Somebody may rename or delete the directory, restore a backup over it, change a link that leads
-//! to it, or mount a volume over it. Then the path leads to other files or to none, and writes to
-//! the open files would be lost.
+//! An operator may rename or delete the directory, restore a backup over it, change a link to it, or mount a
+//! volume over it. The path then resolves to other files or to none, and writes to the open files would be lost.
 
 use std::fs;
 use std::io;
@@ -29,7 +29,7 @@ pub(super) struct StoreDirectory {
     held: Mutex<Vec<(PathBuf, Identity)>>,
     /// Whether the last check found the directory or a file of it gone.
     lost: AtomicBool,
-    /// The permissions that new files get. Those who only read need not know them.
+    /// The permissions for new files. They are loaded lazily, because readers do not need them.
     permissions: OnceLock<Option<FilePermissions>>,
     /// The first new file that the store's owner cannot use.
     foreign: Mutex<Option<PathBuf>>,
@@ -95,7 +95,7 @@ impl StoreDirectory {
         Ok(identity)
     }
 
-    /// Renames a file of the store, also in the place of one that is in use.
+    /// Renames a file of the store, even if the target is in use.
     pub(super) fn rename(&self, from: (&Folder, &Path), to: (&Folder, &Path)) -> io::Result<()> {
         match from.0.rename(from.1, to) {
             Err(error) if KEEPS_USED_FILES && error.kind() == io::ErrorKind::PermissionDenied => {
@@ -110,7 +110,7 @@ impl StoreDirectory {
         if !self.is_kept(to) {
             return self.rename((&self.folder, from), (&self.folder, to));
         }
-        // While this lock is held, `look` leaves these files out.
+        // While this lock is held, `check_unmoved` skips these files.
         let mut held = self.held.lock();
         let identity = self.folder.identity(from)?;
         self.rename((&self.folder, from), (&self.folder, to))?;
@@ -121,14 +121,14 @@ impl StoreDirectory {
 
     /// Fails if the directory, or a file that only this process may replace, is no longer where it
     /// was.
-    pub(super) fn look(&self) -> io::Result<()> {
+    pub(super) fn check_unmoved(&self) -> io::Result<()> {
         check_identity((&WORKING_DIRECTORY, &self.path), self.identity, "the store's directory")?;
         let Some(held) = self.held.try_lock() else { return Ok(()) };
         held.iter().try_for_each(|(name, identity)| self.check_file(name, *identity))
     }
 
-    /// Fails if a name of the directory leads to another file. The handle of the directory answers
-    /// in half the time that the full path takes.
+    /// Fails if a name in the directory resolves to a different file. A lookup through the directory handle
+    /// takes half as long as one by full path.
     fn check_file(&self, name: &Path, identity: Identity) -> io::Result<()> {
         let last = name.file_name().unwrap_or_default().to_string_lossy();
         check_identity((&self.folder, name), identity, &last)
@@ -137,7 +137,7 @@ impl StoreDirectory {
     /// Like [`StoreDirectory::look`], and checks another file too. After a failure, nothing is
     /// written to the store's files until a later check succeeds.
     pub(super) fn check(&self, name: &Path, identity: Identity) -> io::Result<()> {
-        let found = self.look().and_then(|()| self.check_file(name, identity));
+        let found = self.check_unmoved().and_then(|()| self.check_file(name, identity));
         self.lost.store(found.is_err(), Ordering::Relaxed);
         found
     }
@@ -201,7 +201,7 @@ mod tests {
         let (directory, opened_before) = example(root.path());
         directory.replace(Path::new("next"), Path::new(NAME)).unwrap();
         directory.hold(Path::new(NAME), &opened_before).unwrap();
-        directory.look().unwrap();
+        directory.check_unmoved().unwrap();
     }
 
     #[test]
@@ -211,6 +211,6 @@ mod tests {
         fs::rename(root.path().join("next"), root.path().join(NAME)).unwrap();
         let foreign = fs::File::open(root.path().join(NAME)).unwrap();
         directory.hold(Path::new(NAME), &foreign).unwrap();
-        assert!(directory.look().unwrap_err().to_string().contains("MANIFEST was renamed"));
+        assert!(directory.check_unmoved().unwrap_err().to_string().contains("MANIFEST was renamed"));
     }
 }

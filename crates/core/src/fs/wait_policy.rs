@@ -16,10 +16,10 @@ use crate::error::{Error, Result};
 const BYTES: usize = 256 << 10;
 /// Time that such a step may take. Twice as long would be noticeable in an event loop.
 const TIME: Duration = Duration::from_millis(1);
-/// Accesses between two reads of the clock.
+/// The number of accesses between two reads of the clock.
 const ACCESSES_PER_LOOK: u32 = 32;
 
-/// The rest of a step's allowance. It is in cells because every access takes from it.
+/// The budget that a step has left. It uses cells because every access updates it.
 #[derive(Debug)]
 struct Allowance {
     /// When the step began; `None` on a thread that may wait.
@@ -34,7 +34,7 @@ thread_local! {
     };
 }
 
-/// Lets the thread wait again at the end of a step, also if the step panics.
+/// Allows the thread to wait again when a step ends, even by a panic.
 struct Restore;
 
 impl Drop for Restore {
@@ -54,7 +54,7 @@ pub(crate) fn without_waiting<T>(step: impl FnOnce() -> Result<T>) -> Result<T> 
     step()
 }
 
-/// Runs a part of such a step that must not end half-way. The work has to be small.
+/// Suspends the limits for a part of a step that must not stop half-way. The work has to be small.
 pub(crate) fn to_the_end<T>(part: impl FnOnce() -> T) -> T {
     struct Resume(Option<(Moment, Instant)>);
     impl Drop for Resume {
@@ -71,14 +71,13 @@ pub(crate) fn must_not_wait() -> bool {
     ALLOWANCE.with(|allowance| allowance.since.get().is_some())
 }
 
-/// The current moment. Within a step that must not wait it is the one in which the step began,
-/// which costs nothing.
+/// The current moment. Inside a step that must not wait, it returns the step's start to avoid reading the clock.
 pub(crate) fn moment() -> Moment {
     let step = ALLOWANCE.with(|allowance| allowance.since.get());
     step.map_or_else(Moment::now, |(moment, _)| moment)
 }
 
-/// Takes work on this number of bytes from the allowance. Costs nothing on a thread that may wait.
+/// Deducts bytes from the step's allowance. Does nothing on a thread that may wait.
 #[inline]
 pub(crate) fn spend(bytes: usize) -> Result<()> {
     access(bytes).map(|_| ())

@@ -14,7 +14,7 @@ use windows_sys::Win32::Storage::FileSystem::LockFile;
 use windows_sys::Win32::System::IO::DeviceIoControl;
 use windows_sys::Win32::System::Ioctl::FSCTL_SET_SPARSE;
 
-/// Lets the parts of a file that nobody has written take no space, where the file system can.
+/// Marks a file as sparse, if the file system supports it, so that unwritten parts take no space.
 pub(super) fn make_sparse(file: &File) {
     let mut returned = 0;
     // SAFETY: the handle is open and not for overlapped calls, and this call takes no buffers.
@@ -33,8 +33,8 @@ pub(super) fn make_sparse(file: &File) {
     }
 }
 
-/// Locks one byte far past the end of a file. Nobody can read bytes that are locked, and those of this file
-/// say who has the lock.
+/// Locks one byte far past the end of a file. Locked bytes cannot be read, and other processes need to read the
+/// lock holder's id from this file.
 pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
     // SAFETY: the handle is open.
     if unsafe { LockFile(file.as_raw_handle(), 0, 1, 1, 0) } != 0 {
@@ -45,9 +45,9 @@ pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
     Err(if is_held { TryLockError::WouldBlock } else { TryLockError::Error(error) })
 }
 
-/// The time at which the system has started.
+/// The time at which the machine booted.
 pub(super) fn boot() -> Option<Vec<u8>> {
-    // The time of the start comes first. Setting the clock moves it, by the sum in the fifth field.
+    // The first field is the boot time. Setting the clock shifts it, and the fifth field is the total shift.
     let mut times = [0_i64; 6];
     // SAFETY: the buffer has the 48 bytes that this kind of information takes.
     let status = unsafe {

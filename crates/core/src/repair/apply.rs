@@ -1,7 +1,7 @@
-//! Applies a planned repair, in two phases. The first makes everything that takes space: copies of
-//! the files that change, and the new files under temporary names. If it fails, they are removed,
-//! and nothing has changed. The second phase only renames. After each of its steps the store is as
-//! it was, still damaged and repairable, or repaired.
+//! Applies a planned repair in two phases. The first writes everything that needs disk space: copies of the
+//! affected files, and the new files under temporary names. If it fails, they are removed and the store is
+//! unchanged. The second phase only renames and removes files. After each of its steps, the store is either
+//! still repairable or repaired.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ const COPY_BYTES: usize = 1 << 20;
 /// Upper limit of the bytes for directories and notices to readers.
 const OTHERS_BYTES: u64 = 64 << 10;
 
-/// Applies changes to the files as `names` names them. Returns the directory with the originals of
-/// the changed files, if any changed.
+/// Applies the changes and the renames in `names`. Returns the directory that holds the original files, if any
+/// were kept.
 pub(super) fn apply(
     fs: &Arc<dyn Fs>,
     directory: &Path,
@@ -28,7 +28,7 @@ pub(super) fn apply(
 ) -> Result<Option<PathBuf>> {
     let mut repair = Repair { fs, directory, names, changes, made: Vec::new() };
     let begun = repair.prepare().and_then(|(aside, first, second)| {
-        first.map_or(Ok(()), |notice| notice.give(&**fs, directory))?;
+        first.map_or(Ok(()), |notice| notice.publish(&**fs, directory))?;
         Ok((aside, second))
     });
     let (aside, notice) = match begun {
@@ -90,13 +90,12 @@ impl Repair<'_> {
         files.sum::<u64>() + OTHERS_BYTES
     }
 
-    /// Makes everything that takes space. Returns the directory with the copies, and two notices
-    /// for readers: one for those who have the store open, one for those who open it during the
-    /// repair.
+    /// Writes everything that needs disk space. Returns the directory with the copies, and two notices: one for
+    /// readers that have the store open, and one for readers that open it during the repair.
     fn prepare(&mut self) -> Result<(PathBuf, Option<Notice>, Option<Notice>)> {
         let (aside, folders) = new_directory(&**self.fs, self.directory)?;
         for folder in folders {
-            // The directory is noted first, so that one that was only begun is removed too.
+            // Record the directory first, so that it is also removed if creating it fails half-way.
             self.made.push(folder.clone());
             self.fs.create_dir_all(&folder).at(&folder)?;
         }
@@ -140,7 +139,8 @@ impl Repair<'_> {
         Ok((aside, first, second))
     }
 
-    /// Damaged files of the state log are not kept, because deleted values would outlast a compaction in them.
+    /// Whether a file belongs to the state log. Those files are not kept, because deleted values would survive
+    /// compaction in the copies.
     fn is_of_state(&self, path: &Path) -> bool {
         path.starts_with(self.directory.join(state::DIRECTORY))
     }
@@ -202,10 +202,9 @@ impl Repair<'_> {
             path.parent().map_or(Ok(()), |folder| fs.sync_dir(folder).at(folder))?;
         }
         if let Some(notice) = notice {
-            notice.give(fs, self.directory)?;
+            notice.publish(fs, self.directory)?;
         }
-        // Files are removed from the last one on, so that the remaining ones are always the
-        // beginning of the log.
+        // Remove the last file first, so that the remaining ones are always a prefix of the log.
         for (path, change) in self.changes.iter().rev() {
             if matches!(change, Change::Remove) {
                 self.set_aside(path, aside)?;
@@ -222,7 +221,7 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// Moves a file aside, or a directory with the name of one. Derived files are removed.
+    /// Moves a file, or a directory that occupies its name, to `aside`. Derived files are deleted instead.
     fn set_aside(&self, path: &Path, aside: &Path) -> Result<()> {
         match self.fs.kind(path).at(path)? {
             None => Ok(()),

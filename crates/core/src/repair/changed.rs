@@ -1,5 +1,5 @@
-//! The files of a store as a repair will leave them: the files on disk, with changes laid over
-//! them. This allows a repair to be verified before a byte on disk is changed.
+//! An in-memory overlay that shows a store's files as a repair will leave them. It allows the repair to be
+//! verified before anything on disk changes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +18,7 @@ pub(super) enum Change {
     Remove,
     /// The file is replaced by these bytes.
     Replace(Arc<[u8]>),
-    /// All bytes from an offset on become zeros, and then some are written again.
+    /// Ranges of the file are overwritten, and its end may be zeroed.
     Edit(Edit),
 }
 
@@ -30,8 +30,8 @@ pub(super) struct Edit {
 }
 
 impl Edit {
-    /// Reads a file as it will be. Bytes that the device cannot read are an error, unless a piece
-    /// or the cut covers them.
+    /// Reads a file with the edit applied. Unreadable bytes are an error, unless the edit overwrites or zeroes
+    /// them.
     pub(super) fn read(
         &self,
         file: &dyn File,
@@ -113,8 +113,8 @@ pub(super) fn is_of_log(path: &Path) -> bool {
 
 pub(super) type Changes = BTreeMap<PathBuf, Change>;
 
-/// Files with changes laid over them, for reading. Files of the log are read by calls, never
-/// through a map, because the device may not be able to read all of their bytes.
+/// A read-only file system with planned changes applied. The log's files are never mapped, because some of their
+/// sectors may be unreadable.
 #[derive(Debug)]
 pub(super) struct ChangedFs {
     pub(super) base: Arc<dyn Fs>,
@@ -129,7 +129,7 @@ impl Fs for ChangedFs {
         let edit = match self.changes.get(path) {
             Some(Change::Remove) => return Err(io::Error::from(io::ErrorKind::NotFound)),
             Some(Change::Replace(bytes)) => {
-                return Ok(Arc::new(Changed {
+                return Ok(Arc::new(ChangedFile {
                     file: None,
                     bytes: Arc::clone(bytes),
                     edit: Edit::default(),
@@ -140,7 +140,7 @@ impl Fs for ChangedFs {
             None => return self.base.open(path, mode),
         };
         let file = Some(self.base.open(path, mode)?);
-        Ok(Arc::new(Changed { file, bytes: Arc::default(), edit }))
+        Ok(Arc::new(ChangedFile { file, bytes: Arc::default(), edit }))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -181,13 +181,13 @@ impl Fs for ChangedFs {
 
 /// A file with changes, or one that does not exist yet.
 #[derive(Debug)]
-struct Changed {
+struct ChangedFile {
     file: Option<Arc<dyn File>>,
     bytes: Arc<[u8]>,
     edit: Edit,
 }
 
-impl File for Changed {
+impl File for ChangedFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let read = if let Some(file) = &self.file {
             self.edit.read(&**file, buffer, offset)?

@@ -1,6 +1,6 @@
-//! Restores damaged segments from copies that were fetched from a backup, before the rest of a repair is planned.
+//! Restores damaged segments from copies fetched from a backup, before the rest of a repair is planned.
 //!
-//! A copy is the beginning of its segment, because segments only grow. Local bytes after its end stay.
+//! Segments only grow, so a copy is a prefix of its segment. Local bytes after the end of the copy are kept.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,24 +20,25 @@ use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, parse_file_name};
 /// Intact copies of segments of the log or the state log.
 #[derive(Debug, Clone)]
 pub struct Copies {
-    /// The folder that has them.
+    /// The folder that contains the copies.
     pub folder: PathBuf,
     /// Their names, both in that folder and in the store's directory.
     pub names: Vec<String>,
 }
 
-/// The segments as their copies restore them. No file has changed yet.
+/// A plan to restore segments from their copies. No file has changed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Restored {
-    /// A file may have the name of a missing segment, and must get its own first.
+    /// Renames to apply first, because another file may occupy the name of a missing segment.
     names: SegmentNames,
     changes: Changes,
     pub(crate) steps: Vec<RepairStep>,
 }
 
 impl Restored {
-    /// Fails with a format error that names a copy if that belongs to another history. `outside` reads the copies,
-    /// because `fs` is confined to the store's directory. `state_directory` finds the state log in use by the store id.
+    /// Plans the restore. If a copy belongs to another history, fails with a format error that names it. The
+    /// copies are read through `outside`, because `fs` is confined to the store's directory. `state_directory`
+    /// finds the current state log from the store id.
     pub(crate) fn plan(
         fs: &Arc<dyn Fs>,
         outside: &dyn Fs,
@@ -156,7 +157,8 @@ fn has_other_frame(copy: &Segment, copied: &[u8], local: &[u8]) -> bool {
     })
 }
 
-/// Returns the offset and length of the range that has all changes. Zeros after the end of the local file are none.
+/// Returns the offset and length of the smallest range that covers all differences. The local file is treated as
+/// padded with zeros.
 fn difference(bytes: &[u8], local: &[u8]) -> Option<(u64, u64)> {
     let differs = |(at, byte): &(usize, &u8)| local.get(*at).unwrap_or(&0) != *byte;
     let mut changed = bytes.iter().enumerate().filter(differs).map(|(at, _)| at as u64);

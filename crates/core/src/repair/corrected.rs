@@ -1,5 +1,5 @@
-//! The files of a damaged store with everything corrected that checksums prove, in memory. A reader that
-//! can do without some events goes on with them.
+//! Corrects in memory all damage whose original bytes the checksums prove. This is for readers that can tolerate
+//! losing some events, such as the state log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::progress::{OpenProgress, Progress, Unobserved};
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
 
-/// Corrected files, with what was wrong with them.
+/// A corrected view of the files, and the damage that was found.
 #[derive(Debug)]
 pub(crate) struct Corrected {
     pub(crate) fs: Arc<dyn Fs>,

@@ -1,4 +1,4 @@
-//! Ends the log before a damage that cannot be corrected.
+//! Cuts the log off before damage that cannot be corrected.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl Plan {
         self.make(true, progress)
     }
 
-    /// Ends the log before a damage that cannot be corrected.
+    /// Plans to cut the log off before damage that cannot be corrected.
     pub(super) fn cut_at(&mut self, damage: &Damage, all: &[Damage]) -> Result<()> {
         let manifest = match Manifest::read(&*self.changed(), &self.directory) {
             Ok(Some(manifest)) if damage.segment != MANIFEST => manifest,
@@ -98,7 +98,7 @@ impl Plan {
         }
     }
 
-    /// Notes a damage that may take deletions for good, because they have no copy.
+    /// Records that this damage may have destroyed deletions, if the copy of the tombstones may be incomplete.
     pub(super) fn note_loss(&mut self, segment: u64, offset: u64) -> Result<()> {
         if self.known.as_ref().is_some_and(|known| known.may_lack) {
             let time = self.time_before((segment, offset))?;
@@ -109,7 +109,7 @@ impl Plan {
 
     /// The recorded time of the last intact frame before an offset of a segment.
     fn time_before(&self, damage: (u64, u64)) -> Result<u64> {
-        // A manifest may list any number, so the numbers below it are too many to try.
+        // Segment numbers can be huge, so visit only the listed ones.
         let listed = Manifest::read(&*self.changed(), &self.directory)?.map(|one| one.segments);
         let numbers = listed.into_iter().flatten().map(|(number, _)| number);
         for number in numbers.filter(|number| *number <= damage.0).rev() {
@@ -132,7 +132,7 @@ impl Plan {
 
     /// Starts an empty log for the same store, because nothing of the old one is left.
     fn start_empty_log(&mut self, manifest: &mut Manifest) {
-        // A node applies the events of its journal again, and their times must not be before this one.
+        // A node replays the events of its journal, and their times must not precede the segment's.
         let first = SegmentHeader::first(manifest.store_id, &*self.host);
         let header = SegmentHeader { created_us: manifest.created_us, ..first };
         let mut bytes = header.protected_by(self.integrity.as_ref(), 0).encode();

@@ -1,7 +1,7 @@
-//! Deletions of a log that is repaired: frames that hide events or show them again, and the blocks in them.
+//! Preserves deletions during a repair, so that deleted events do not reappear.
 //!
-//! What was hidden stays so. A block whose frame is damaged, or is after a cut, is written again: in its
-//! old place where it fits, or else at the end of the log.
+//! If the frame of a tombstone is damaged or cut off, the tombstone is rewritten from its copy: at its old
+//! offset if it fits there, and otherwise at the end of the log. This module also calls a tombstone a *block*.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -25,20 +25,20 @@ use crate::progress::Unobserved;
 use crate::raw::RawStore;
 use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
 
-/// All blocks of a log, and its end.
+/// All tombstones of a log, and where the log ends.
 #[derive(Debug)]
-pub(super) struct Blocks {
+pub(super) struct LogTombstones {
     all: Vec<CopiedBlock>,
-    /// Blocks whose frames are lost.
+    /// Tombstones whose frames are lost.
     pub(super) lost: Vec<CopiedBlock>,
-    /// Events that a compaction has removed, and that no block hides any more.
+    /// Purged events that no remaining tombstone covers.
     unexplained: Positions,
     end: End,
-    /// Whether there may have been others.
+    /// Whether some tombstones may be missing from `all`.
     pub(super) may_lack: bool,
 }
 
-impl Blocks {
+impl LogTombstones {
     pub(super) fn of(store: &RawStore) -> Result<Option<Self>> {
         let Some(end) = store.end_of_log() else { return Ok(None) };
         let all = store.copied_blocks()?;
@@ -59,7 +59,8 @@ impl Blocks {
         Ok(Some(Self { all, lost, unexplained, end, may_lack }))
     }
 
-    /// Blocks that make a log of `end` events hide what these do, if it has the blocks `own`.
+    /// Returns the tombstones to add to a log that has `end` events and the tombstones `own`, so that it hides
+    /// the same events as these do.
     fn missing_in(&self, own: &[CopiedBlock], end: u64) -> Vec<Tombstone> {
         let known: HashSet<_> = own.iter().map(CopiedBlock::key).collect();
         let all: HashSet<_> = self.all.iter().map(CopiedBlock::key).collect();
@@ -68,7 +69,7 @@ impl Blocks {
         let mut missing = Vec::new();
         for one in self.all.iter().filter(|one| !known.contains(&one.key())) {
             let block = &one.block;
-            // A deletion that was taken back has no effect, and without it neither has its taking back.
+            // Skip a deletion that was undone. Keep an undo only if the log still has its deletion.
             let has_effect = if block.is_undone {
                 known.contains(&(block.id, false))
             } else {
@@ -78,7 +79,7 @@ impl Blocks {
             if block.is_undone {
                 positions.remove(&hidden.covered(&block.removal, &positions));
             }
-            // Without its anchors the log would not vouch for the retention rules.
+            // Anchors are kept, because the log needs them to confirm the retention rules.
             if has_effect && (!positions.is_empty() || block.is_only_anchor()) {
                 let emptied = below(&block.emptied, end);
                 missing.push(Tombstone { positions, emptied, ..block.clone() });
@@ -100,7 +101,7 @@ fn below(positions: &Positions, end: u64) -> Positions {
     Positions::from_sorted(positions.iter().take_while(|position| *position < end))
 }
 
-/// Appends a frame without events that has a block.
+/// Appends a frame that has a tombstone and no events.
 fn put_block(
     out: &mut Vec<u8>,
     (base, recorded_us): (u64, u64),
@@ -113,7 +114,7 @@ fn put_block(
     parts.assemble(out, std::iter::empty(), checksum, (offset, 0), |_| {});
 }
 
-/// Damaged bytes between two intact frames that lack no event.
+/// A damaged range between two intact frames, in which no event was lost.
 struct Gap {
     offsets: Range<u64>,
     /// Position of the next event, and the recorded time of the frame before.
@@ -143,7 +144,7 @@ impl Gap {
         Ok((next == base).then_some(Self { offsets, base, recorded_us }))
     }
 
-    /// The blocks that were here, if they fill the gap.
+    /// Re-encodes the tombstones that were in the gap. Returns `None` unless they fill it exactly.
     fn filled_with(&self, blocks: &[CopiedBlock], checksum: &Checksum) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         for one in blocks.iter().filter(|one| one.base == self.base) {
@@ -153,7 +154,7 @@ impl Gap {
         (out.len() as u64 == self.length()).then_some(out)
     }
 
-    /// As many frames that do nothing as were here.
+    /// Fills the gap with the given number of filler frames.
     fn filled_with_nothing(&self, frames: u64, checksum: &Checksum) -> Option<Vec<u8>> {
         let shortest = (checksum.header_len() + checksum.trailer_len()) as u64;
         let mut left = self.length();
@@ -176,7 +177,7 @@ impl Gap {
 }
 
 impl Plan {
-    /// Writes damaged frames without events again, or others that do nothing in their place.
+    /// Returns replacements for damaged frames without events: the original tombstones, or else filler frames.
     pub(super) fn fill_gap(
         &self,
         segment: &Arc<Segment>,
@@ -210,9 +211,8 @@ impl Plan {
         Ok((all.saturating_sub(frames) + 1).saturating_sub(gaps).max(1))
     }
 
-    /// Plans to hide again at the end of the repaired log what it does not hide any more. Returns whether there is
-    /// anything.
-    pub(super) fn restore_deletions(&mut self, repaired: &Blocks) -> Result<bool> {
+    /// Plans to append the tombstones that the repaired log lacks. Returns whether there were any.
+    pub(super) fn restore_deletions(&mut self, repaired: &LogTombstones) -> Result<bool> {
         let Some(known) = &self.known else { return Ok(false) };
         let mut missing = known.missing_in(&repaired.all, repaired.end.next_position());
         if missing.is_empty() && !repaired.unexplained.is_empty() {
@@ -246,14 +246,14 @@ impl Plan {
             });
             (segment.header.number, offset, segment.path.clone())
         };
-        // It says where the log ended before.
+        // `HEAD` still points to the old end of the log.
         self.changes.insert(self.directory.join(published::NAME), Change::Remove);
         let (action, file) = (Action::Deletions, self.name_of(&path));
         self.steps.push(RepairStep { action, segment: number, offset, length: 0, file });
         Ok(true)
     }
 
-    /// A deletion of purged events whose own one is lost.
+    /// Creates a deletion for purged events whose original tombstone is lost.
     fn deletion_of(&self, positions: &Positions) -> Result<Tombstone> {
         let store = self.open_changed(&Unobserved)?;
         let emptied = store.with_view(|view| {

@@ -1,5 +1,5 @@
-//! The header page of a segment: corrected where a byte of it changed, or else written again from the
-//! catalog, or from the file's name, its frames and the segment before it.
+//! Repairs a segment's header page. A single corrupted byte is corrected. Otherwise the page is rebuilt from the
+//! catalog, or from the file's name, its frames and the previous segment.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::log::Catalog;
 use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, SegmentHeader};
 
 impl Plan {
-    /// Plans a whole header page. Returns whether there is a way to get one.
+    /// Plans an intact header page. Returns false if none could be reconstructed.
     pub(super) fn correct_header(
         &mut self,
         number: u64,
@@ -36,7 +36,7 @@ impl Plan {
             SegmentHeader::decode_whole(page)
                 .is_some_and(|header| header.belongs_to(&manifest.store_id, (number, generation)))
         };
-        let mut ways: Vec<_> =
+        let mut candidates: Vec<_> =
             correction::correct_bytes(&page).into_iter().filter(is_own).collect();
         let catalogued = self.catalogued(&manifest, (number, generation));
         let is_protected = self.integrity.as_ref().is_some_and(|own| {
@@ -46,22 +46,22 @@ impl Plan {
         if is_protected {
             // The MACs of the frames need the whole salt, which no CRC reveals. And only an authentic header proves
             // that they belong to this segment.
-            ways.extend(catalogued.map(|header| header.encode()));
-            ways.retain(|way| {
+            candidates.extend(catalogued.map(|header| header.encode()));
+            candidates.retain(|candidate| {
                 let header =
-                    SegmentHeader::decode_whole(way).filter(|header| header.protected.is_some());
-                *way != page
+                    SegmentHeader::decode_whole(candidate).filter(|header| header.protected.is_some());
+                *candidate != page
                     && header.is_some_and(|header| {
-                        SegmentHeader::is_authentic(way, &header.checksum(self.integrity.as_ref()))
+                        SegmentHeader::is_authentic(candidate, &header.checksum(self.integrity.as_ref()))
                     })
             });
-        } else if ways.is_empty()
+        } else if candidates.is_empty()
             && matches!(SegmentHeader::decode(&page), HeaderPage::Zero | HeaderPage::Damaged(_))
         {
             let bytes = read(&*file, &path, 0, usize::MAX)?;
             let name = (number, generation);
             let found = find_salt(&bytes);
-            // Two salts are as good as each other if they yield the same checksum.
+            // Two salts are equivalent if they yield the same checksum.
             let is_same = |one: [u8; 8], other| {
                 Checksum::new(one).of(0, &[]) == Checksum::new(other).of(0, &[])
             };
@@ -69,19 +69,20 @@ impl Plan {
                 catalogued.filter(|one| found.is_some_and(|salt| is_same(one.salt, salt))),
                 found,
             ) {
-                (Some(original), _) => ways.push(original.encode()),
+                (Some(original), _) => candidates.push(original.encode()),
                 (None, Some(salt)) => {
-                    // The original one finds the segment's runs, which know its lost events.
+                    // Prefer the original salt. It is needed to open the segment's runs, which describe its lost
+                    // events.
                     let next = Catalog::next_salt(&*self.fs, &self.directory.join("runs"));
                     let salt = next.filter(|next| is_same(*next, salt)).unwrap_or(salt);
-                    ways.extend(self.header_from_frames(&manifest, name, salt, &bytes)?);
-                    // They are made for the page that is lost.
+                    candidates.extend(self.header_from_frames(&manifest, name, salt, &bytes)?);
+                    // The indexes were built for the lost header page.
                     self.remove_derived(&path);
                 }
                 (None, None) => {}
             }
         }
-        Ok(self.plan_correction(Action::Correct, number, 0, path, ways))
+        Ok(self.plan_correction(Action::Correct, number, 0, path, candidates))
     }
 
     /// The header of a segment as the catalog has it.
@@ -126,8 +127,8 @@ impl Plan {
         Ok(Some(SegmentHeader { salt, ..header }.encode()))
     }
 
-    /// A header that continues the segments before it, and whether their end is known. If not, its position and
-    /// log index are as low as they can be.
+    /// Builds a header that continues from the previous segments, and returns whether their end is known
+    /// exactly. If not, its position and log index are lower bounds.
     pub(super) fn header_after_previous(
         &self,
         manifest: &Manifest,
@@ -196,8 +197,8 @@ fn count_records(bytes: &[u8], end: u64, checksum: &Checksum) -> u64 {
     (HEADER_PAGE..end).filter(is_record).count() as u64
 }
 
-/// Finds a salt for the bytes of a segment. It follows from the CRC of a frame's header or of a record, and
-/// another CRC proves it.
+/// Recovers a segment's salt by solving the CRC of a frame header or a record, and confirms it with a second
+/// CRC.
 fn find_salt(bytes: &[u8]) -> Option<[u8; 8]> {
     let rest = |offset: u64| bytes.get(offset as usize..).unwrap_or_default();
     let by_frame = |offset: u64| {
@@ -205,7 +206,8 @@ fn find_salt(bytes: &[u8]) -> Option<[u8; 8]> {
         let (fields, crc) = head.split_last_chunk()?;
         let salt = salt_of(offset, fields, u32::from_le_bytes(*crc));
         let frame = CheckedFrame::check(rest(offset), &Checksum::new(salt), offset).ok()?;
-        // The CRC of a frame without records holds with any salt with which that of its header does.
+        // In a frame without records, any salt that fits the header's CRC also fits the frame's, which confirms
+        // nothing.
         (offset == HEADER_PAGE || frame.over(rest(offset)).header.records() > 0).then_some(salt)
     };
     let record_at = |offset: u64| {
@@ -235,12 +237,12 @@ fn read(file: &dyn File, path: &Path, offset: u64, length: usize) -> Result<Vec<
     Ok(bytes)
 }
 
-/// Computes a salt with which bytes at an offset have a CRC. No checksum depends on more than 32 bits of a salt, so
-/// this one is as good as the one that was lost.
+/// Computes a salt for which the bytes at an offset have the given CRC. A CRC depends on only 32 bits of
+/// information from the salt, so the result is equivalent to the lost one.
 fn salt_of(offset: u64, bytes: &[u8], crc: u32) -> [u8; 8] {
     let of = |salt: u32| Checksum::new(u64::from(salt).to_le_bytes()).of(offset, bytes);
     let none = of(0);
-    // What each bit of the salt changes in the CRC. Solved for one bit of the CRC after the other.
+    // Gaussian elimination: find the effect of each salt bit on the CRC, then solve for one CRC bit at a time.
     let mut changes: Vec<_> = (0..u32::BITS).map(|bit| (of(1 << bit) ^ none, 1 << bit)).collect();
     let (mut left, mut salt) = (crc ^ none, 0_u32);
     for bit in 0..u32::BITS {

@@ -1,5 +1,5 @@
-//! Repairs the manifest: corrects it, or makes it again from the segments. It holds nothing that
-//! they do not show.
+//! Repairs the manifest by correcting a byte, or by rebuilding it from the segments. Everything in it can be
+//! derived from the store's other files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::options::StoreOptions;
 use crate::recovery::{NODE, admit};
 use crate::segment::{SegmentHeader, file_name, parse_file_name};
 
-/// Most bytes of a manifest that are searched for a changed one.
+/// The maximum size of a manifest in which a corrupted byte is searched for.
 const LENGTH_MAX: u64 = 64 << 20;
 
 /// Returns the bytes of a whole manifest, and whether they are the stored ones with one byte
@@ -38,8 +38,8 @@ pub(super) fn correct_or_rebuild(
     Ok(from_segments(fs, directory, integrity)?.map(|manifest| (manifest.encode(), false)))
 }
 
-/// Makes a manifest that lists the existing segments, but for those that a later file replaces. A segment
-/// that is missing between them is listed too, so that it counts as damage.
+/// Builds a manifest that lists the existing segments, except those that a later file replaces. A segment that
+/// is missing between them is listed too, so that it is reported as damage.
 pub(super) fn from_segments(
     fs: &dyn Fs,
     directory: &Path,
@@ -86,18 +86,18 @@ pub(super) fn from_segments(
         store_id: first.store_id,
         generation: published.map_or(last, |published| published.manifest_generation) + 1,
         created_us: first.created_us,
-        // The next writer sets what else the log needs.
+        // The next writer sets any other feature bits that the log needs.
         incompatible: if is_protected { PROTECTED } else { 0 } | forms,
         segments,
         read_only: found.values().flat_map(|(_, header)| header).any(|header| header.read_only),
         is_node: fs.kind(&directory.join(NODE)).at(directory)?.is_some(),
-        // The next opening finds it, if there is one.
+        // The next open detects the state log, if there is one.
         has_state_log: false,
         damage: None,
     }))
 }
 
-/// Fails unless the keys fit the store, whatever has become of its manifest. What else is wrong is left to the
+/// Fails unless the keys match the store, even if its manifest is damaged. Other problems are left to the
 /// repair.
 pub(crate) fn check_keys(
     fs: &dyn Fs,

@@ -1,8 +1,10 @@
-//! Repairs a damaged log, on request. Bytes are corrected where checksums prove the right value.
-//! Elsewhere stubs take the place of lost events, and a damaged end is cut.
+//! Repairs a damaged log on request, losing as few events as possible.
 //!
-//! Invariant: a repair is verified before a byte is changed, and a copy of everything that it
-//! changes is kept.
+//! Bytes are corrected if checksums prove their original values. Otherwise lost events are replaced by stubs, so
+//! that all other events keep their positions, and a damaged end of the log is cut off. `plan.rs` works out the
+//! changes in memory, and `apply.rs` writes them.
+//!
+//! Invariant: a repair is verified before any byte is changed, and the damaged files of the log are kept aside.
 
 mod apply;
 mod changed;
@@ -36,7 +38,7 @@ pub(crate) use manifest::check_keys;
 use plan::Plan;
 pub use report::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};
 
-/// What a repair is to achieve.
+/// The state in which a repair should leave the log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Goal {
     /// A log without damage. With `cut`, it ends before the first damage that cannot be corrected.
@@ -96,7 +98,7 @@ fn report_of(plan: &Plan, verify_state: VerifyState) -> Result<RepairReport> {
     let (end, before) = (plan.after, plan.before);
     let mut new_stubs = store.shared().layout().tombstones.stubs.clone();
     plan.stubs_before.iter().for_each(|earlier| new_stubs.remove(earlier));
-    // Damage may hide how many events a cut takes.
+    // Damage may hide how many events a cut removes.
     let is_cut = before > end || plan.steps.iter().any(|step| step.action == Action::Cut);
     let first_changed = new_stubs.iter().next().or(is_cut.then_some(end));
     let whole_before = plan.first.as_ref().map_or(0, |first| first.events);
@@ -118,7 +120,8 @@ fn report_of(plan: &Plan, verify_state: VerifyState) -> Result<RepairReport> {
     })
 }
 
-/// Joins the entries of neighbouring events that lack a string. One lost string can concern a whole segment.
+/// Merges the damage reports of adjacent events that lack a string, because one lost string can affect a whole
+/// segment.
 fn joined<'a>(damage: impl Iterator<Item = &'a Damage>) -> Vec<Damage> {
     let mut all: Vec<Damage> = Vec::new();
     for one in damage {

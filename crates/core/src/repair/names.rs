@@ -1,5 +1,4 @@
-//! Finds segments under wrong names, which were exchanged or renamed by hand. The header of each
-//! holds the right number.
+//! Finds segment files that were renamed or swapped by hand. Each file's header contains its correct number.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -64,7 +63,7 @@ impl SegmentNames {
         let mut claims: BTreeMap<PathBuf, Vec<PathBuf>> = BTreeMap::new();
         let mut wrong = empty;
         for (path, header) in headers {
-            // No MAC covers the generation, so it does not take a file from its listed name.
+            // No MAC covers the generation, so it cannot justify renaming a file that the manifest lists.
             let own = (header.protected.and_then(|_| listed_path(header.number)))
                 .filter(|listed| *listed == path)
                 .unwrap_or_else(|| folder.join(file_name(header.number, header.generation)));
@@ -113,7 +112,7 @@ impl SegmentNames {
         self.files.values().any(|from| from == path)
     }
 
-    /// The file that will have a name; `None` if there will be none.
+    /// The current path of the file that will be at `path` after the renames, if there will be one.
     pub(super) fn file<'a>(&'a self, path: &'a Path) -> Option<&'a Path> {
         match self.files.get(path) {
             Some(file) => Some(file),
@@ -143,7 +142,7 @@ impl SegmentNames {
                 }
                 continue;
             }
-            // The names form a circle, so one file steps out under a temporary name.
+            // The renames form a cycle. Break it by moving one file to a temporary name.
             let occupied = first.clone();
             let beside = occupied.with_extension("moved.seg");
             rename(&occupied, &beside)?;
@@ -155,7 +154,7 @@ impl SegmentNames {
     }
 }
 
-/// The header of a file that no manifest may list.
+/// Reads the header of a file, whether or not a manifest lists it.
 pub(super) fn header_of(
     fs: &dyn Fs,
     path: &Path,
@@ -164,7 +163,7 @@ pub(super) fn header_of(
     Ok(open_unlisted(fs, path, integrity)?.map(|segment| segment.header))
 }
 
-/// Opens a file that no manifest may list. With keys, a forged header does not say which segment that is.
+/// Opens a segment file, whether or not a manifest lists it. With keys, a forged header counts as damaged.
 pub(super) fn open_unlisted(
     fs: &dyn Fs,
     path: &Path,

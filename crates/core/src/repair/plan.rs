@@ -1,5 +1,5 @@
-//! Plans a repair: verifies the store as it is, plans changes, and verifies the store with the
-//! changes, until no damage is left. Writes nothing.
+//! Plans a repair without writing anything. It verifies the store, plans changes, and verifies the store with
+//! those changes applied, until no damage is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::changed::{Change, ChangedFs, Changes, Edit};
 use super::corrected::verify;
-use super::deletions::Blocks;
+use super::deletions::LogTombstones;
 use super::names::SegmentNames;
 use super::report::{Action, RepairStep};
 use super::{manifest as manifests, seal};
@@ -28,7 +28,8 @@ use crate::raw::RawStore;
 use crate::recovery::{admit, goes_on_after};
 use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name};
 
-/// Most rounds of verifying and changing. Each corrects all that it can, salvages segments, or cuts the log.
+/// The maximum number of rounds of verifying and planning. Each round corrects what it can, salvages segments,
+/// or cuts the log.
 const ROUNDS_MAX: usize = 64;
 
 /// The plan of a repair: the damage, and the changes that repair it.
@@ -43,7 +44,7 @@ pub(super) struct Plan {
     pub(super) names: SegmentNames,
     pub(super) changes: Changes,
     pub(super) steps: Vec<RepairStep>,
-    /// Corrections, each with the other ways to correct the same bytes.
+    /// The planned corrections, each with its untried alternatives.
     corrected: Vec<Correction>,
     /// Segment and offset at which the log is cut.
     pub(super) cut: Option<(u64, u64)>,
@@ -54,10 +55,10 @@ pub(super) struct Plan {
     /// Events of the log before the repair, lost ones included, and after it.
     pub(super) before: u64,
     pub(super) after: u64,
-    /// What hides events of the log as it is, and as it will be.
-    pub(super) known: Option<Blocks>,
-    pub(super) planned: Option<Blocks>,
-    /// How often each segment was written again.
+    /// The log's tombstones before the repair, and with the planned changes.
+    pub(super) known: Option<LogTombstones>,
+    pub(super) planned: Option<LogTombstones>,
+    /// How often each segment was salvaged.
     pub(super) salvaged: BTreeMap<u64, u32>,
     /// Intact records that cannot be kept.
     pub(super) unusable: u64,
@@ -65,7 +66,7 @@ pub(super) struct Plan {
     pub(super) estimated: BTreeMap<u64, u64>,
     /// The stubs that the log had before the repair.
     pub(super) stubs_before: Option<Positions>,
-    /// The time before the first damage that may have taken deletions for good.
+    /// The last recorded time before the first damage that may have destroyed deletions.
     pub(super) lost_since_us: Option<u64>,
 }
 
@@ -75,7 +76,7 @@ struct Correction {
     offset: u64,
     path: PathBuf,
     length: u64,
-    ways: std::vec::IntoIter<Vec<u8>>,
+    candidates: std::vec::IntoIter<Vec<u8>>,
 }
 
 impl Plan {
@@ -130,8 +131,8 @@ impl Plan {
         self.correct(progress)
     }
 
-    /// Removes a HEAD that points into a salvaged segment. An interrupted repair has left it, and
-    /// its offset is one of the replaced file.
+    /// Removes a `HEAD` that points into a salvaged segment. It was left by an interrupted repair, and its
+    /// offset refers to the replaced file.
     fn remove_outdated_head(&mut self) {
         let head = PublishedPage::open(&*self.fs, &self.directory).and_then(|page| page.read());
         let segment = head.and_then(|head| self.open_segment(head.segment).ok().flatten());
@@ -184,7 +185,7 @@ impl Plan {
         self.noted.push(Damage { segment, offset: 0, length: 0, reason, positions, entities });
     }
 
-    /// Makes a manifest again that is intact, but older than the log or of another store. Segments
+    /// Rebuilds a manifest that is intact, but older than the log or from another store. Otherwise the segments
     /// that it does not list would count as lost.
     fn complete_manifest(&mut self) -> Result<()> {
         let Ok(Some(manifest)) = Manifest::read(&*self.fs, &self.directory) else { return Ok(()) };
@@ -215,8 +216,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Whether the log goes on after the segments that a manifest lists. If not, other segments
-    /// are no part of it.
+    /// Whether the log continues after the listed segments. If not, unlisted segments are not part of it.
     fn goes_on_after(&self, manifest: &Manifest) -> Result<bool> {
         let published =
             PublishedPage::open(&*self.fs, &self.directory).and_then(|page| page.read());
@@ -304,9 +304,9 @@ impl Plan {
             Err(error) => return Err(error),
             Ok(store) => {
                 self.after = store.head()?.map_or(0, |head| head + 1);
-                self.planned = Blocks::of(&store)?;
+                self.planned = LogTombstones::of(&store)?;
                 if self.known.is_none() {
-                    self.known = Blocks::of(&store)?;
+                    self.known = LogTombstones::of(&store)?;
                 }
                 self.stubs_before
                     .get_or_insert_with(|| store.shared().layout().tombstones.stubs.clone());
@@ -332,7 +332,7 @@ impl Plan {
         Ok(found)
     }
 
-    /// Corrects a damage if checksums prove the right bytes. Returns whether anything changed.
+    /// Plans a correction if checksums prove the original bytes. Returns whether the plan changed.
     fn correct_damage(&mut self, damage: &Damage) -> Result<bool> {
         if damage.segment == MANIFEST {
             return self.correct_manifest();
@@ -340,7 +340,7 @@ impl Plan {
         if self.salvaged.contains_key(&damage.segment) {
             return Ok(false);
         }
-        if self.try_next_way(damage) {
+        if self.try_next_candidate(damage) {
             return Ok(true);
         }
         let Some((generation, path)) = self.file_of(damage.segment)? else { return Ok(false) };
@@ -357,37 +357,36 @@ impl Plan {
         let read = read_around(&*file, &mut bytes, damage.offset, &mut Vec::new()).at(&path)?;
         bytes.truncate(read);
         if damage.offset + read as u64 == segment.file_length()? {
-            // A file that was cut may lack the end of the frame.
+            // A truncated file may lack the end of the frame.
             bytes.resize(read + TRAILER_LEN, 0);
         }
-        let mut ways = correction::correct_frame(&bytes, &segment.checksum, damage.offset);
-        // A seal may be intact, and not fit the frames before it any more.
-        ways.retain(|way| !bytes.starts_with(way));
+        let mut candidates = correction::correct_frame(&bytes, &segment.checksum, damage.offset);
+        // A seal may be intact but no longer match the frames before it, so drop candidates that change nothing.
+        candidates.retain(|candidate| !bytes.starts_with(candidate));
         let mut action = Action::Correct;
-        if ways.is_empty() {
-            ways.extend(
+        if candidates.is_empty() {
+            candidates.extend(
                 self.next_header(damage.segment)?.and_then(|next| {
                     seal::from_frames(&segment, damage.offset, &next).ok().flatten()
                 }),
             );
             action = Action::Seal;
         }
-        if ways.is_empty()
+        if candidates.is_empty()
             && let Some((filled, frames)) = self.fill_gap(&segment, damage.offset)?
         {
             if filled == Action::Clear {
                 self.note_loss(damage.segment, damage.offset)?;
             }
-            // Indexes know the frames that hide events.
+            // Indexes record which frames have tombstones, so they must be rebuilt.
             self.remove_derived(&path);
-            (action, ways) = (filled, vec![frames]);
+            (action, candidates) = (filled, vec![frames]);
         }
-        Ok(self.plan_correction(action, damage.segment, damage.offset, path, ways))
+        Ok(self.plan_correction(action, damage.segment, damage.offset, path, candidates))
     }
 
-    /// Tries the next way to correct bytes whose correction was wrong, because the links of their
-    /// events do not hold.
-    fn try_next_way(&mut self, damage: &Damage) -> bool {
+    /// Tries the next candidate for a correction that matched the CRCs but failed the check of the links.
+    fn try_next_candidate(&mut self, damage: &Damage) -> bool {
         let nth = self.corrected.iter().position(|one| {
             one.segment == damage.segment
                 && (one.offset..one.offset + one.length).contains(&damage.offset)
@@ -395,7 +394,7 @@ impl Plan {
         let Some(nth) = nth else { return false };
         let Some(corrected) = self.corrected.get_mut(nth) else { return false };
         let (path, offset, next) =
-            (corrected.path.clone(), corrected.offset, corrected.ways.next());
+            (corrected.path.clone(), corrected.offset, corrected.candidates.next());
         let found = next.is_some();
         edit(&mut self.changes, &path, |edit| {
             edit.pieces.remove(&offset);
@@ -407,30 +406,30 @@ impl Plan {
         found
     }
 
-    /// Drops the other ways to correct a segment, because its file is written again.
+    /// Discards a segment's alternative corrections, because the whole file is being rewritten.
     pub(super) fn discard_corrections(&mut self, segment: u64) {
         self.corrected.retain(|one| one.segment != segment);
         self.steps.retain(|step| step.segment != segment || step.action != Action::Salvage);
     }
 
-    /// Plans the first of several ways to correct bytes, and keeps the others.
+    /// Plans the first candidate correction, and keeps the others as alternatives.
     pub(super) fn plan_correction(
         &mut self,
         action: Action,
         segment: u64,
         offset: u64,
         path: PathBuf,
-        ways: Vec<Vec<u8>>,
+        candidates: Vec<Vec<u8>>,
     ) -> bool {
         let is_same = |one: &Correction| (one.segment, one.offset) == (segment, offset);
-        let mut ways = ways.into_iter();
-        let Some(first) = ways.next().filter(|_| !self.corrected.iter().any(is_same)) else {
+        let mut candidates = candidates.into_iter();
+        let Some(first) = candidates.next().filter(|_| !self.corrected.iter().any(is_same)) else {
             return false;
         };
         let length = first.len() as u64;
         self.steps.push(RepairStep { action, segment, offset, length, file: self.name_of(&path) });
         edit(&mut self.changes, &path, |edit| drop(edit.pieces.insert(offset, first)));
-        self.corrected.push(Correction { segment, offset, path, length, ways });
+        self.corrected.push(Correction { segment, offset, path, length, candidates });
         true
     }
 

@@ -9,7 +9,7 @@ use crate::log::Losses;
 /// The kind of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Changed bytes, or the first page of a segment, are put right, as checksums prove. Nothing is lost.
+    /// Corrupted bytes or a segment's header page are corrected, as proved by checksums. Nothing is lost.
     Correct,
     /// The seal of a segment is written again from its frames. Nothing is lost.
     Seal,
@@ -19,17 +19,15 @@ pub enum Action {
     Fetch,
     /// The file gets the name of the segment that it holds. Nothing is lost.
     Rename,
-    /// What hides events, and was damaged or is after a cut, is written again from its copy. Nothing
-    /// is lost.
+    /// Tombstones that were damaged or cut off are rewritten from their copy. Nothing is lost.
     Deletions,
-    /// A damaged record without events is replaced by one that does nothing. Nothing but a deletion can
-    /// be lost.
+    /// A damaged frame without events is replaced by filler. At most a deletion is lost.
     Clear,
-    /// The whole values of the state log are copied into a new one. Nothing more is lost.
+    /// The intact values of the state log are copied into a new one. Nothing more is lost.
     Copy,
     /// The segment is written again with its intact events, and with stubs for the lost ones.
     Salvage,
-    /// The log is cut and ends here from now on.
+    /// The log is cut off at this offset.
     Cut,
     /// The file is removed, because it is after the cut.
     Remove,
@@ -68,7 +66,7 @@ pub struct RepairReport {
     pub lost_whole: u64,
     /// Number of kept events whose recorded time is an estimate.
     pub estimated_times: u64,
-    /// Deletions since this time may be lost, in microseconds since 1970. Then deleted events are seen
+    /// Deletions made since this time, in microseconds since 1970, may be lost. Their events would be visible
     /// again.
     pub lost_deletions_since: Option<u64>,
     /// In a protected store, the first position whose link is replaced or cut off, even if its event was hidden. Signed
@@ -96,11 +94,11 @@ pub struct StateDamage {
 pub struct LostValue {
     /// Its kind.
     pub kind: StateKind,
-    /// Its name. `None` means others of the kind, whose names nobody knows.
+    /// Its name. `None` stands for any further values of this kind, whose names are unknown.
     pub name: Option<String>,
 }
 
-/// The state of the state log.
+/// The damage, repair steps and losses of the state log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateReport {
     /// The damage of its files.

@@ -1,5 +1,5 @@
-//! Fetches the frames of cold segments. It merges neighbours into one request, reads ahead of a caller that goes
-//! through a segment, and lets callers share a request that is under way.
+//! Fetches the compressed frames of cold segments from the bucket. Requests are slow, so it merges adjacent
+//! blocks into one request, reads ahead of sequential scans, and lets callers share a request that is in flight.
 
 use std::fmt::{self, Debug};
 use std::ops::Range;
@@ -16,37 +16,38 @@ use crate::codec::crc_of;
 use crate::error::{BucketFault, Error, Result};
 use crate::fs::block_cache::{Block, BlockCache};
 
-/// The most blocks that are read ahead of a caller who has not announced them.
+/// The maximum read-ahead, in blocks, for a caller that has not announced what it needs.
 const AHEAD_MAX: usize = 256;
-/// Blocks that nobody needs are fetched if that saves a request, up to this many in a row.
+/// Up to this many consecutive unneeded blocks are fetched if that saves a request.
 const GAP_MAX: usize = 4;
-/// This many announced blocks are requested at once. Fewer wait for their neighbours until somebody needs a block.
+/// An announcement of this many blocks is requested immediately. Shorter ones are collected, so that they can be
+/// merged, until a read needs a block.
 const LONG_RANGE: usize = 16;
 const ANNOUNCED_MAX: usize = 1024;
-/// The cache must hold what some scans have read ahead, or they would fetch it again block by block.
+/// The cache must fit the read-ahead of several scans, or they would fetch it again block by block.
 const CACHE_MIN_BYTES: u64 = 64 << 20;
 /// For this long after a failure, a caller with a time limit does not wait at all.
 const OUTAGE: Duration = Duration::from_secs(10);
 
-/// The bucket, as far as reads of cold segments need it.
+/// The bucket operations that reads of cold segments need.
 pub trait ObjectStore: Send + Sync + Debug {
-    /// Begins to read a range of an object. It must not wait, and must answer eventually.
+    /// Starts reading a range of an object. It must not block, and must eventually reply.
     fn get(&self, key: &str, range: Range<u64>, reply: Reply);
-    /// Is called when the store has closed. It fails the pending requests and all later ones.
+    /// Called when the store has closed. Fails all pending and future requests.
     fn close(&self) {}
-    /// Whether it was closed, so that nobody offloads segments either.
+    /// Whether `close` was called. If so, segments are no longer offloaded either.
     fn is_closed(&self) -> bool {
         false
     }
 }
 
-type Complete = Box<dyn FnOnce(Result<&[u8]>) + Send>;
+type ReplyCallback = Box<dyn FnOnce(Result<&[u8]>) + Send>;
 
-/// Takes the answer to a request. Dropping it fails the request.
-pub struct Reply(Option<Complete>);
+/// Receives the response to a request. Dropping it fails the request.
+pub struct Reply(Option<ReplyCallback>);
 
 impl Reply {
-    /// Passes on the bytes, or an [`Error::Bucket`].
+    /// Completes the request with the bytes, or with an [`Error::Bucket`].
     pub fn send(mut self, answer: Result<&[u8]>) {
         if let Some(complete) = self.0.take() {
             complete(answer);
@@ -79,7 +80,7 @@ struct Request {
 }
 
 impl Request {
-    /// Returns `None` if the time is over first.
+    /// Waits for the frame of a block. Returns `None` on timeout.
     fn wait(&self, block: usize, limit: Option<Duration>) -> Option<Result<Option<Block>>> {
         let mut outcome = self.outcome.lock();
         match limit {
@@ -93,7 +94,7 @@ impl Request {
 
 #[derive(Debug, Default)]
 struct Requests {
-    under_way: HashMap<(u64, usize), Arc<Request>>,
+    in_flight: HashMap<(u64, usize), Arc<Request>>,
     announced: Vec<(Weak<ColdSegment>, usize)>,
     /// When the bucket was last unreachable, unless it has answered since.
     failed_at: Option<Instant>,
@@ -101,9 +102,9 @@ struct Requests {
     lost: HashSet<u64>,
 }
 
-/// The part of a fetcher that replies refer to.
+/// The state that a fetcher shares with the callbacks of its requests.
 #[derive(Debug)]
-struct Received {
+struct FetchState {
     frames: BlockCache,
     requests: Mutex<Requests>,
 }
@@ -112,19 +113,19 @@ struct Received {
 pub(crate) struct Fetcher {
     objects: Option<Arc<dyn ObjectStore>>,
     /// Whether a missing or damaged object counts as damage of the log. Only a repair decides that.
-    gives_up: bool,
-    received: Arc<Received>,
+    reports_damage: bool,
+    received: Arc<FetchState>,
 }
 
 impl Fetcher {
     pub(crate) fn new(
         objects: Option<Arc<dyn ObjectStore>>,
         cache_bytes: u64,
-        gives_up: bool,
+        reports_damage: bool,
     ) -> Self {
         let frames = BlockCache::new(cache_bytes.max(CACHE_MIN_BYTES));
-        let received = Arc::new(Received { frames, requests: Mutex::default() });
-        Self { objects, gives_up, received }
+        let received = Arc::new(FetchState { frames, requests: Mutex::default() });
+        Self { objects, reports_damage, received }
     }
 
     pub(crate) fn clear_cache(&self) {
@@ -148,7 +149,8 @@ impl Fetcher {
         true
     }
 
-    /// Returns the frames of some blocks, which are in ascending order. `None` stands for one that is given up.
+    /// Returns the frames of `blocks`, which must be in ascending order. During a repair, a missing or damaged
+    /// frame is `None`.
     pub(super) fn frames(
         &self,
         segment: &Arc<ColdSegment>,
@@ -162,7 +164,7 @@ impl Fetcher {
         let Some((first, last)) = missing.first().zip(missing.last()) else { return Ok(found) };
         patience::check()?;
         if self.objects.is_none() {
-            let message = "These events are in a cold segment, which only the store's bucket has. Open the store with the option bucket, or with --bucket.";
+            let message = "These events are in a cold segment, which is stored only in the bucket. Open the store with the option bucket, or pass --bucket.";
             return Err(Error::bucket(BucketFault::Unconfigured, message));
         }
         if self.received.requests.lock().lost.contains(&segment.id()) {
@@ -185,8 +187,8 @@ impl Fetcher {
         self.received.frames.has((segment.id(), block))
     }
 
-    /// Extends a range by twice as many blocks as the cache has in a row on one side of it. So a caller that goes
-    /// through a segment, in either direction, gets ever larger pieces.
+    /// Extends a range by twice the number of adjacent cached blocks on its other side. A sequential scan in
+    /// either direction thus makes ever larger requests.
     fn with_read_ahead(&self, segment: &ColdSegment, blocks: Range<usize>) -> Range<usize> {
         let in_a_row = |neighbours: &mut dyn Iterator<Item = usize>| {
             let (mut found, mut gap) = (0_usize, 0);
@@ -216,7 +218,8 @@ impl Fetcher {
         }
     }
 
-    /// Also returns the request for each of some blocks. A block has none if it has arrived meanwhile.
+    /// Sends the announced requests, and returns the one that covers each of `blocks`. A block that has arrived
+    /// in the meantime has none.
     fn send_announced_for(
         &self,
         segment: &ColdSegment,
@@ -225,7 +228,7 @@ impl Fetcher {
         let mut requests = self.received.requests.lock();
         let begun = self.begin(&mut requests);
         let own =
-            blocks.iter().map(|block| requests.under_way.get(&(segment.id(), *block)).cloned());
+            blocks.iter().map(|block| requests.in_flight.get(&(segment.id(), *block)).cloned());
         let own = own.collect();
         drop(requests);
         for (segment, request) in begun {
@@ -234,14 +237,14 @@ impl Fetcher {
         own
     }
 
-    /// Makes the requests for all announced blocks that are neither cached nor under way.
+    /// Creates requests for all announced blocks that are neither cached nor in flight.
     fn begin(&self, requests: &mut Requests) -> Vec<(Arc<ColdSegment>, Arc<Request>)> {
         let announced = std::mem::take(&mut requests.announced).into_iter();
         let mut wanted: Vec<_> = announced
             .filter_map(|(segment, block)| Some((segment.upgrade()?, block)))
             .filter(|(segment, block)| {
                 !self.has(segment, *block)
-                    && !requests.under_way.contains_key(&(segment.id(), *block))
+                    && !requests.in_flight.contains_key(&(segment.id(), *block))
             })
             .collect();
         wanted.sort_unstable_by_key(|(segment, block)| (segment.id(), *block));
@@ -253,7 +256,7 @@ impl Fetcher {
             let (outcome, done) = Default::default();
             let request = Arc::new(Request { blocks: *first..last + 1, outcome, done });
             for block in request.blocks.clone() {
-                requests.under_way.insert((segment.id(), block), Arc::clone(&request));
+                requests.in_flight.insert((segment.id(), block), Arc::clone(&request));
             }
             begun.push((Arc::clone(segment), request));
         }
@@ -293,8 +296,8 @@ impl Fetcher {
         let limit = patience::check()?.map(|left| if is_down { Duration::ZERO } else { left });
         let began = Instant::now();
         let frame = match request.wait(block, limit) {
-            Some(Ok(None)) if !self.gives_up => Err(damaged(segment.key())),
-            Some(Err(Error::Bucket { fault: BucketFault::Missing, .. })) if self.gives_up => {
+            Some(Ok(None)) if !self.reports_damage => Err(damaged(segment.key())),
+            Some(Err(Error::Bucket { fault: BucketFault::Missing, .. })) if self.reports_damage => {
                 self.received.requests.lock().lost.insert(segment.id());
                 Ok(None)
             }
@@ -311,7 +314,7 @@ impl Fetcher {
     }
 }
 
-impl Received {
+impl FetchState {
     fn complete(&self, id: u64, request: &Request, frames: Result<Vec<Option<Block>>>) {
         let mut requests = self.requests.lock();
         for (block, frame) in request.blocks.clone().zip(frames.iter().flatten()) {
@@ -320,7 +323,7 @@ impl Received {
             }
         }
         for block in request.blocks.clone() {
-            requests.under_way.remove(&(id, block));
+            requests.in_flight.remove(&(id, block));
         }
         let is_down = matches!(frames, Err(Error::Bucket { fault: BucketFault::Unreachable, .. }));
         requests.failed_at = is_down.then(Instant::now);
@@ -330,7 +333,7 @@ impl Received {
     }
 }
 
-/// Takes a frame from the bytes of an object that begin at `start`, if it is intact.
+/// Extracts a frame from an object's bytes, which begin at offset `start`. Returns `None` if it is damaged.
 fn frame_in(bytes: &[u8], start: u64, row: &Row) -> Option<Block> {
     let frame = bytes.get((row.frame.start - start) as usize..(row.frame.end - start) as usize)?;
     (crc_of(frame) == row.frame_crc).then(|| Arc::new(frame.to_vec()))
@@ -338,7 +341,7 @@ fn frame_in(bytes: &[u8], start: u64, row: &Row) -> Option<Block> {
 
 fn damaged(key: &str) -> Error {
     let message = format!(
-        "The bucket has returned wrong bytes of the object {key}, which has a cold segment. If that lasts, put an intact version of the object back, or repair the store, which gives up the damaged events."
+        "The bucket returned wrong bytes for the object {key}, which holds a cold segment. If this persists, restore an intact version of the object, or repair the store, which discards the damaged events."
     );
     Error::bucket(BucketFault::Missing, message)
 }

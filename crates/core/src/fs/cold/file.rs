@@ -1,4 +1,4 @@
-//! Reads of a cold segment, with read calls on its local file or from a mapping of that.
+//! Reads a cold segment, using its local file where possible and the bucket otherwise.
 
 use std::borrow::Cow;
 use std::io;
@@ -18,7 +18,7 @@ use crate::fs::{File, Map, UNREADABLE_ERROR, is_unreadable, wait_policy};
 const ID_FLAG: u64 = 1 << 63;
 
 #[derive(Debug)]
-enum Local {
+enum LocalFile {
     File(Arc<dyn File>),
     Map(Map),
 }
@@ -26,11 +26,11 @@ enum Local {
 /// The bytes of a cold segment. Where a method returns `None`, the local file is damaged.
 #[derive(Debug)]
 pub struct ColdSegment {
-    local: Local,
+    local: LocalFile,
     /// The part of the local file after its head.
     body: Range<u64>,
     head: Head,
-    /// Derived from the object's key, so that cached blocks outlast the closing of the file.
+    /// The cache id. It is derived from the object's key, so cached blocks stay usable after the file is closed.
     id: u64,
     fetcher: Arc<Fetcher>,
     cache: Arc<BlockCache>,
@@ -70,7 +70,7 @@ impl ColdSegment {
         Ok(body.is_some_and(|body| crc_of(&body) == self.head.body_crc))
     }
 
-    /// Copies a range of the segment. It keeps the blocks that it decompresses if `caches` is set.
+    /// Copies a range of the segment. If `caches` is set, decompressed blocks are added to the cache.
     pub(crate) fn get(
         self: &Arc<Self>,
         range: Range<u64>,
@@ -126,7 +126,7 @@ impl ColdSegment {
             .announce(self, numbers.filter(|number| !self.cache.has((self.id, *number))).collect())
     }
 
-    /// The outlines of the records that begin in the block with an offset. The caller checks them.
+    /// The outlines of the records that begin in the block containing `offset`. The caller must check them.
     pub(crate) fn outlines(&self, offset: u64) -> Result<Option<Cow<'_, [u8]>>> {
         self.row((offset / BLOCK as u64) as usize)?.map_or(Ok(None), |row| self.local(row.outlines))
     }
@@ -148,8 +148,8 @@ impl ColdSegment {
         let range =
             (self.body.start + range.start) as usize..(self.body.start + range.end) as usize;
         match &self.local {
-            Local::Map(map) => map.at_hand(&range).map(|()| map.get(range).map(Cow::Borrowed)),
-            Local::File(file) => {
+            LocalFile::Map(map) => map.at_hand(&range).map(|()| map.get(range).map(Cow::Borrowed)),
+            LocalFile::File(file) => {
                 let mut bytes = vec![0; range.len()];
                 match file.read_at(&mut bytes, range.start as u64) {
                     Ok(read) => Ok((read == bytes.len()).then_some(Cow::Owned(bytes))),
@@ -166,8 +166,8 @@ impl ColdSegment {
     }
 }
 
-/// The local file of a cold segment, which reads like the segment. Damage of it counts as a sector that the device
-/// cannot read.
+/// Presents the local file of a cold segment as the segment itself. Damage to the local file is reported as an
+/// unreadable sector.
 #[derive(Debug)]
 pub(crate) struct ColdFile {
     stored: Arc<dyn File>,
@@ -190,7 +190,7 @@ impl ColdFile {
         bytes.truncate(read.min(stored_length as usize));
         let segment = Head::decode(&bytes).map(|(head, body_start)| {
             Arc::new(ColdSegment {
-                local: Local::File(Arc::clone(&stored)),
+                local: LocalFile::File(Arc::clone(&stored)),
                 body: body_start..stored_length,
                 id: u64_at(blake3::hash(head.key.as_bytes()).as_bytes(), 0) | ID_FLAG,
                 head,
@@ -242,7 +242,7 @@ impl File for ColdFile {
         };
         map.freeze(u64::MAX);
         Ok(Some(Arc::new(ColdSegment {
-            local: Local::Map(map),
+            local: LocalFile::Map(map),
             body: own.body.clone(),
             head: own.head.clone(),
             id: own.id,

@@ -1,5 +1,5 @@
-//! The local file of a cold segment: a head, a row for each block of the segment, and what is kept of each block.
-//! `docs/format.md` describes it to the byte.
+//! The local file of a cold segment: a head, one row per block of the segment, and the parts of each block that
+//! stay on the local disk. `docs/format.md` specifies every byte.
 
 use std::io;
 use std::ops::Range;
@@ -12,11 +12,11 @@ use crate::fs::{File, Map};
 const MAGIC: [u8; 8] = *b"TETRACLD";
 const VERSION: u32 = 1;
 const FLAG_ENVELOPES: u32 = 1;
-/// The most bytes of a head. Object stores limit a key to a kibibyte.
+/// The maximum length of a head. Object stores limit keys to 1 KiB.
 pub(super) const HEAD_MAX: usize = 2048;
 pub(super) const ROW_LEN: usize = 30;
 
-/// The offset at which the block with a byte of the segment begins.
+/// The start of the block that contains `offset`.
 pub(crate) fn block_start(offset: u64) -> u64 {
     offset - offset % BLOCK as u64
 }
@@ -61,13 +61,13 @@ impl Head {
     }
 }
 
-/// Says where the parts of one block are.
+/// The locations of one block's parts.
 #[derive(Debug, Clone)]
 pub(super) struct Row {
     /// The block's frame in the object.
     pub(super) frame: Range<u64>,
     pub(super) frame_crc: u32,
-    /// These two are in the local file, and count from the end of its head.
+    /// `copies` and `outlines` are ranges of the local file, relative to the end of its head.
     pub(super) copies: Range<u64>,
     pub(super) outlines: Range<u64>,
 }
@@ -119,10 +119,10 @@ pub(super) fn find_copy<'a>(copies: &'a [u8], wanted: &Range<usize>) -> Option<&
     }
 }
 
-/// What is kept of one block.
+/// The parts of one block that stay in the local file.
 #[derive(Debug, Default, Clone)]
-struct Kept {
-    /// Each with its start in the block.
+struct LocalBlock {
+    /// Copied byte ranges, each with its offset in the block.
     copies: Vec<(usize, Vec<u8>)>,
     outlines: Vec<u8>,
 }
@@ -132,7 +132,7 @@ struct Kept {
 pub(crate) struct ColdFileBuilder {
     object: Arc<InMemory>,
     table: SeekTable,
-    blocks: Vec<Kept>,
+    blocks: Vec<LocalBlock>,
     /// The end of the last copy.
     copied_end: u64,
 }
@@ -141,22 +141,23 @@ impl ColdFileBuilder {
     pub(crate) fn new(object: Vec<u8>) -> io::Result<Self> {
         let object = Arc::new(InMemory(object));
         let table = SeekTable::read(&*object)?;
-        let blocks = vec![Kept::default(); table.blocks()];
+        let blocks = vec![LocalBlock::default(); table.blocks()];
         Ok(Self { object, table, blocks, copied_end: 0 })
     }
 
-    /// Returns a file with the bytes of the segment, as the object has them.
+    /// Returns a file that reads the segment by decompressing the object.
     pub(crate) fn segment(&self) -> io::Result<impl File + use<>> {
         CompressedFile::new(Arc::clone(&self.object) as _, Arc::default())
     }
 
-    /// Keeps a copy of the bytes at an offset of the segment. No call may end before the previous one.
+    /// Keeps a local copy of the bytes at an offset of the segment. The range must not end before that of the
+    /// previous call.
     pub(crate) fn copy(&mut self, offset: u64, bytes: &[u8]) {
         let (start, end) = (offset.max(self.copied_end), offset + bytes.len() as u64);
         let mut rest = bytes.get((start - offset) as usize..).unwrap_or_default();
         self.copied_end = end;
         for (number, within) in blocks_of(start..end) {
-            let Some(Kept { copies, .. }) = self.blocks.get_mut(number) else { return };
+            let Some(LocalBlock { copies, .. }) = self.blocks.get_mut(number) else { return };
             let (piece, after) = rest.split_at(within.len());
             rest = after;
             match copies.last_mut() {
@@ -166,7 +167,7 @@ impl ColdFileBuilder {
         }
     }
 
-    /// Sets the outlines of the records that begin in the block with an offset.
+    /// Sets the outlines of the records that begin in the block containing `offset`.
     pub(crate) fn set_outlines(&mut self, offset: u64, outlines: Vec<u8>) {
         if let Some(block) = self.blocks.get_mut((offset / BLOCK as u64) as usize) {
             block.outlines = outlines;
@@ -175,7 +176,7 @@ impl ColdFileBuilder {
 
     pub(crate) fn finish(self, key: &str, has_envelopes: bool) -> Vec<u8> {
         let mut body = vec![0; self.blocks.len() * ROW_LEN];
-        for (number, Kept { copies, outlines }) in self.blocks.into_iter().enumerate() {
+        for (number, LocalBlock { copies, outlines }) in self.blocks.into_iter().enumerate() {
             let start = body.len() as u64;
             for (at, bytes) in copies {
                 body.extend([at, bytes.len()].into_iter().flat_map(|n| (n as u16).to_le_bytes()));

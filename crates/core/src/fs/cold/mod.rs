@@ -1,8 +1,9 @@
-//! Cold segments, whose bytes are in a bucket. A small local file names the object, and has copies of the bytes that
-//! must be available without the network. A read takes each piece from those copies if it can, and otherwise from the
-//! object.
+//! Cold segments, which are stored in a bucket to free local disk space. A small local file names the object,
+//! and contains copies of the bytes that must be available without the network. A read uses those copies if it
+//! can, and otherwise fetches from the object.
 //!
-//! Invariant: a failed request is an [`Error::Bucket`](crate::Error::Bucket), and never damage of the log.
+//! Invariant: a failed request is reported as an [`Error::Bucket`](crate::Error::Bucket), never as damage to the
+//! log.
 
 mod fetcher;
 mod file;

@@ -16,7 +16,7 @@ use crate::fs::{File, Map, Moment, UNREADABLE_ERROR, wait_policy};
 pub(crate) struct CompressedFile {
     stored: Arc<dyn File>,
     stored_length: u64,
-    /// Read at its first use, because it is large, and many callers need only the header page.
+    /// Loaded on first use, because it is large and many callers need only the header page.
     table: OnceLock<Arc<SeekTable>>,
     cache: Arc<BlockCache>,
 }
@@ -122,7 +122,7 @@ impl CompressedMap {
         Ok(Some(bytes))
     }
 
-    /// Like [`Map::ask_ahead`], for the frames that have a range of the segment.
+    /// Like [`Map::ask_ahead`], for the compressed frames that cover a range of the segment.
     pub(crate) fn ask_ahead(&self, range: Range<u64>, now: Moment) -> bool {
         self.map.ask_ahead(self.table.frames_of(range), now)
     }
@@ -143,7 +143,7 @@ impl CompressedMap {
 }
 
 impl Drop for CompressedMap {
-    /// The blocks may have events that a compaction has purged.
+    /// Evicts the file's blocks, which may contain events that a compaction has purged.
     fn drop(&mut self) {
         self.cache.retain(|(serial, _)| serial != self.serial);
     }

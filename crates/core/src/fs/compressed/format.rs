@@ -100,7 +100,8 @@ impl SeekTable {
         if end != table_at {
             return Ok(None);
         }
-        // The table has no checksum. The sum proves the sizes of the frames, and the last frame the size of its block.
+        // The table has no checksum. The sum checked above confirms the frame sizes, and decompressing the last
+        // frame confirms the size of its block.
         let mut table = Self { offsets, length: (count - 1) * BLOCK as u64 };
         let last = read_frame(file, table.frame(count as usize - 1))?;
         let listed = (u32_at(&rows, rows.len() - 4) as usize).min(BLOCK);
@@ -138,7 +139,7 @@ impl SeekTable {
         self.offsets.len() - 1
     }
 
-    /// The bytes of the file that have the frame of a block.
+    /// The range of the file that contains a block's frame.
     pub(crate) fn frame(&self, block: usize) -> Range<u64> {
         match self.offsets.get(block..) {
             Some([start, end, ..]) => *start..*end,
@@ -146,7 +147,7 @@ impl SeekTable {
         }
     }
 
-    /// The bytes of the file that have the frames for a range of the segment.
+    /// The range of the file that contains the frames for a range of the segment.
     pub(super) fn frames_of(&self, Range { start, end }: Range<u64>) -> Range<usize> {
         let offset = |block: u64| self.offsets.get(block as usize).or(self.offsets.last());
         let offset = |block| offset(block).map_or(0, |offset| *offset as usize);
@@ -160,7 +161,7 @@ impl SeekTable {
     }
 }
 
-/// Reads the bytes of a frame. They are fewer if the file was cut.
+/// Reads a frame. The result is shorter than the range if the file was truncated.
 pub(super) fn read_frame(file: &dyn File, range: Range<u64>) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; (range.end - range.start) as usize];
     let read = file.read_at(&mut frame, range.start)?;
@@ -178,7 +179,7 @@ pub(crate) fn blocks_of(range: Range<u64>) -> impl Iterator<Item = (usize, Range
     })
 }
 
-/// Compresses a segment piece by piece. The pieces that it returns, in their order, are the compressed file.
+/// Compresses a segment incrementally. Concatenating its outputs gives the compressed file.
 pub(crate) struct Encoder {
     zstd: Compressor<'static>,
     /// The beginning of the next block.

@@ -1,4 +1,5 @@
-//! Compressed segments: their format, and reads of them.
+//! Compressed segments. A sealed segment is compressed in small independent blocks, so that one event can be
+//! read without decompressing the whole file.
 
 mod file;
 mod format;

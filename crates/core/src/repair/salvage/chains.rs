@@ -1,5 +1,5 @@
-//! Follows the chains of entities. Each record has the distance to the previous event of its entity, so one
-//! end of that step shows the position, the entity and the version of the other.
+//! Recovers positions and names from the chain of each entity's events. A record stores the distance to its
+//! entity's previous event, so either of the two events reveals the position, entity and version of the other.
 
 use hashbrown::HashMap;
 
@@ -14,18 +14,19 @@ use crate::raw::RawStore;
 /// Names that are requested from an index at a time.
 const PAGE: usize = 4096;
 
-/// The first position whose event counts as evidence for a segment. Nothing of a legacy segment may get a MAC.
+/// The first position that is trusted as evidence for a segment. Unauthenticated data from a legacy segment must
+/// never get a MAC.
 fn trusted_from(survey: &Survey, store: &RawStore) -> u64 {
     let integrity = store.shared().integrity().filter(|_| survey.source.header.protected.is_some());
     integrity.map_or(0, |integrity| integrity.legacy.from)
 }
 
-/// Places the intact records that counting has not placed, by the events before and after them.
-pub(super) fn place_records(survey: &mut Survey, store: &RawStore) {
+/// Finds the positions that counting could not determine, from the previous and next events of the same entity.
+pub(super) fn find_positions(survey: &mut Survey, store: &RawStore) {
     let mut gaps = std::mem::take(&mut survey.gaps);
     let (source, base) = (&survey.source, survey.positions().start);
     let trusted_from = trusted_from(survey, store);
-    let mut unplaced = usize::MAX;
+    let mut without_position = usize::MAX;
     loop {
         for fragment in gaps.iter_mut().flat_map(|gap| &mut gap.fragments) {
             fragment.count_runs();
@@ -33,13 +34,13 @@ pub(super) fn place_records(survey: &mut Survey, store: &RawStore) {
         }
         let pieces = || gaps.iter().flat_map(|gap| &gap.fragments).flat_map(|one| &one.records);
         let left = pieces().filter(|piece| piece.position.is_none()).count();
-        if left == 0 || std::mem::replace(&mut unplaced, left) == left {
+        if left == 0 || std::mem::replace(&mut without_position, left) == left {
             break;
         }
         let whole = survey.positions().filter_map(|at| Some((at, survey.record(at)?)));
-        let placed = pieces().filter_map(|one| Some((one.position?, source.record(one.offset)?)));
+        let positioned = pieces().filter_map(|one| Some((one.position?, source.record(one.offset)?)));
         let mut known = HashMap::new();
-        for (position, record) in whole.chain(placed) {
+        for (position, record) in whole.chain(positioned) {
             let entity = source.entity_key(&record);
             if !record.is_lost() && record.version > 0 {
                 known.insert(
@@ -164,8 +165,8 @@ impl Salvage<'_> {
     }
 }
 
-/// Position, entity and version of the wanted events that come right before the first event of their entity in a
-/// part after `start`.
+/// Finds wanted events that directly precede their entity's first event in an index part after `start`. Returns
+/// the position, entity and version of each.
 fn previous_events(
     view: &View,
     start: u64,
@@ -178,7 +179,7 @@ fn previous_events(
             let Some(position) = entry.previous.filter(|position| is_wanted(*position)) else {
                 continue;
             };
-            // The step from a stub may pass over versions.
+            // A stub may point back across several versions.
             let first = part.posting(&entry, 0)?.map(|local| part.base() + u64::from(local));
             if !first.is_some_and(|first| view.tombstones().stubs.contains(first)) {
                 found.extend(

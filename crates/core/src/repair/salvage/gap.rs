@@ -1,7 +1,7 @@
-//! The bytes between two intact frames: finds the intact records in them, and their positions.
+//! Finds the intact records, and their positions, in the damaged range between two intact frames.
 //!
-//! A record does not store its position. It is counted from the border of its frame, or from another
-//! record of an unbroken run. The rules here are exact: a record that none of them places is not kept.
+//! A record does not store its position, so it is counted from a frame boundary or from an adjacent record.
+//! Nothing is guessed: a record whose position cannot be proved is not kept.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,17 +27,17 @@ pub(super) struct Gap {
     pub(super) fragments: Vec<Fragment>,
 }
 
-/// What is intact of a damaged frame.
+/// The intact parts of a damaged frame.
 #[derive(Debug, Default)]
 pub(super) struct Fragment {
     offset: u64,
     header: Option<FrameHeader>,
-    pub(super) records: Vec<Piece>,
+    pub(super) records: Vec<IntactRecord>,
     /// Offset of its purge stubs.
     purge_stubs: Option<u64>,
     /// Its events without a record, by position.
     pub(super) removed: BTreeMap<u64, PurgeStub>,
-    /// Whether all of those are known, so that records can be counted.
+    /// Whether `removed` is complete, which is required to count positions.
     is_countable: bool,
     /// Position and offset of its first record, which may be damaged.
     first: Option<(u64, u64)>,
@@ -45,14 +45,15 @@ pub(super) struct Fragment {
 
 /// An intact record.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Piece {
+pub(super) struct IntactRecord {
     pub(super) offset: u32,
     end: u64,
     pub(super) position: Option<u64>,
 }
 
 impl Gap {
-    /// `before` and `after` have the position and the recorded time at its ends. No position is above `most`.
+    /// Scans a damaged range. `before` and `after` are the position and recorded time at its ends, and `most` is
+    /// an upper limit for positions.
     pub(super) fn scan(
         source: &Source,
         offsets: Range<u64>,
@@ -64,7 +65,7 @@ impl Gap {
         let mut fragments = find_fragments(source, &offsets, &allowed);
         // The position at each known border of a frame.
         let mut borders = BTreeMap::from([(offsets.start, before.0)]);
-        // The end of the file is none, because it may be truncated.
+        // The end of the file is not a known boundary, because the file may be truncated.
         let next_frame = after.filter(|_| offsets.end < source.length());
         borders.extend(next_frame.map(|(position, _)| (offsets.end, position)));
         for Fragment { offset, header, .. } in &fragments {
@@ -93,7 +94,7 @@ impl Gap {
         self.positions.end = end.unwrap_or(0).clamp(self.positions.start, self.positions.end);
     }
 
-    /// Whether a frame that hides events may have been here.
+    /// Whether the gap may have contained a tombstone.
     pub(super) fn may_hide_events(&self) -> bool {
         let mut next = self.offsets.start;
         for Fragment { offset, header, .. } in &self.fragments {
@@ -118,12 +119,13 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
     let mut at = offsets.start;
     while at < offsets.end {
         let zeros = source.rest(at).iter().take_while(|byte| **byte == 0).count() as u64;
-        // Every piece has a length that is not zero in its first eight bytes.
+        // Every piece has a non-zero length field within its first eight bytes.
         at += zeros.saturating_sub(ALIGNMENT);
         if at >= offsets.end {
             break;
         }
-        // Purge stubs begin as a record does, and may parse as one. Those of a known frame are no record.
+        // A block of purge stubs starts like a record and may parse as one. If its frame is known, treat it as
+        // stubs.
         let purge_stubs = source.find_purge_stubs(at, offsets.start).map(|(frame, _)| frame);
         if at.is_multiple_of(ALIGNMENT)
             && let Some(header) = source.frame_header(at).filter(fits)
@@ -132,7 +134,7 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
         } else if purge_stubs.is_none_or(|frame| !found.contains_key(&frame))
             && let Some((frame, length)) = source.find_record(at, offsets.start)
         {
-            let piece = Piece { offset: at as u32, end: at + length, position: None };
+            let piece = IntactRecord { offset: at as u32, end: at + length, position: None };
             found.entry(frame).or_default().records.push(piece);
             at += length;
             continue;
@@ -145,7 +147,7 @@ fn find_fragments(source: &Source, offsets: &Range<u64>, allowed: &Range<u64>) -
 }
 
 impl Fragment {
-    /// Places the first and the last record, if the borders of the frame have known positions.
+    /// Assigns positions to the first and last record, if the frame's boundaries have known positions.
     fn count_from_borders(&mut self, source: &Source, borders: &BTreeMap<u64, u64>) {
         let base = borders.get(&self.offset).copied();
         let purge_stubs =
@@ -216,7 +218,7 @@ impl Fragment {
         (0..position).rev().find(|position| !self.removed.contains_key(position))
     }
 
-    /// Places the records that touch a placed one.
+    /// Assigns positions to records that are adjacent to one with a known position.
     pub(super) fn count_runs(&mut self) {
         let pairs = 1..if self.is_countable { self.records.len() } else { 0 };
         for nth in pairs.clone().chain(pairs.rev()) {
@@ -233,16 +235,16 @@ impl Fragment {
         }
     }
 
-    /// Places records by their clocks. Within a frame the store counts these up by one, so they count positions
-    /// between two placed records whose clocks are as far apart as their positions.
+    /// Assigns positions from generated clocks, which increase by one per event within a frame. This applies
+    /// only between two records with known positions whose clocks differ by exactly as much as their positions.
     pub(super) fn count_by_clocks(&mut self, source: &Source) {
-        let clock = |piece: &Piece| {
+        let clock = |piece: &IntactRecord| {
             let record = source.record(piece.offset).filter(|record| record.store_clock)?;
             Some(u64::from_be_bytes(record.clock.try_into().ok()?))
         };
-        let placed = self.records.iter().enumerate();
-        let placed = placed.filter_map(|(nth, piece)| Some((nth, piece.position?, clock(piece)?)));
-        for pair in placed.collect::<Vec<_>>().windows(2) {
+        let positioned = self.records.iter().enumerate();
+        let positioned = positioned.filter_map(|(nth, piece)| Some((nth, piece.position?, clock(piece)?)));
+        for pair in positioned.collect::<Vec<_>>().windows(2) {
             let &[(first, from, start), (last, to, end)] = pair else { continue };
             if to.checked_sub(from) != end.checked_sub(start) {
                 continue;
@@ -256,7 +258,7 @@ impl Fragment {
 
     /// Position and offset of the records that may be damaged, and whose starts are known.
     pub(super) fn damaged_records(&self) -> Vec<(u64, u64)> {
-        let after = |piece: &Piece| Some((self.at_or_after(piece.position? + 1)?, piece.end));
+        let after = |piece: &IntactRecord| Some((self.at_or_after(piece.position? + 1)?, piece.end));
         let starts = self.records.iter().skip(1).map(|piece| u64::from(piece.offset));
         let breaks =
             self.records.iter().zip(starts.chain([0])).filter(|(one, next)| one.end != *next);
@@ -264,7 +266,7 @@ impl Fragment {
         self.first.into_iter().chain(breaks).collect()
     }
 
-    /// The frame for its events from `base` on. `times` are those around the gap.
+    /// Describes the new frame for the events from `base` on. `times` are the recorded times around the gap.
     pub(super) fn start(&self, base: u64, times: (u64, u64)) -> FrameStart {
         match self.header {
             Some(header) => FrameStart {

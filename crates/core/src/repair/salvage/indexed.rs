@@ -1,5 +1,5 @@
-//! Reads from the index files of a damaged segment what its bytes have lost: the positions of records, their
-//! strings, and the entities of lost events. A damaged index answers as far as it can.
+//! Recovers lost information from a damaged segment's index files: the positions and strings of records, and the
+//! entities of lost events. A damaged index is used as far as it can be read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use super::survey::{Stub, Survey};
 use crate::error::Result;
 use crate::index::{Coordinate, IndexFile};
 
-/// Places the intact records of the gaps.
-pub(super) fn place_records(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
+/// Looks up the positions of the intact records in the gaps.
+pub(super) fn find_positions(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
     for gap in &mut survey.gaps {
         let mut positions = HashMap::new();
         for index in indexes {
@@ -32,7 +32,7 @@ pub(super) fn place_records(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
 
 /// Describes the lost events, and recovers the strings whose definitions are damaged.
 pub(super) fn describe(survey: &mut Survey, indexes: &[Arc<IndexFile>]) {
-    // One record is enough for each string, but for tags, which have to be distinguished by their order.
+    // One record per lost string is enough. Tags are told apart by their order in the record.
     let mut lacking = HashMap::new();
     for position in survey.positions() {
         let Some(record) = survey.record(position) else { continue };
@@ -93,7 +93,7 @@ fn read(index: &IndexFile, wanted: &RoaringBitmap) -> Result<BTreeMap<u32, Stub>
         }
         Ok(())
     })?;
-    // The fact comes last, because it says that the others are known.
+    // The fact is read last, because a non-empty fact signals that scope and tags are known.
     for of in [Coordinate::Tag, Coordinate::Scope, Coordinate::Fact] {
         let read = index.each_name(of, |name, events| {
             for local in events & wanted {

@@ -1,7 +1,12 @@
-//! Writes damaged segments again with every intact event, and a stub in the place of each lost one.
+//! Salvages segments whose damage cannot be corrected. Each is rewritten with all its intact events, and a stub
+//! for each lost one.
 //!
-//! Invariant: positions, versions and links of the kept events stay as they are. A string, a position or an
-//! entity is taken only from a checksum, an index, a chain or a link.
+//! An intact record may depend on damaged bytes for its position, strings or recorded time. `survey.rs` and
+//! `gap.rs` find the records, `indexed.rs`, `chains.rs` and `search.rs` recover what they lack, and `write.rs`
+//! builds the new file.
+//!
+//! Invariant: the kept events keep their positions, versions and links. A string, position or entity is accepted
+//! only on the evidence of a checksum, an index, an entity's chain or a link.
 
 mod chains;
 mod gap;
@@ -34,7 +39,7 @@ use source::{Source, references};
 use survey::{FrameStart, Limit, Slot, Survey};
 use write::{Heads, write};
 
-/// Most times that one segment is written again. Each verification may find further broken links.
+/// The maximum number of rewrites of one segment. Each verification may find further broken links.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// The damaged segments of a log, in order, and the log as it can be read.
@@ -121,7 +126,7 @@ impl Plan {
             *known = one.offset.max(*known);
         }
         let last = self.last_with_header(manifest)?.unwrap_or(0);
-        // Without the next header, zeros in the place of a frame look like the end of the log.
+        // Without the next segment's header, a zeroed frame looks like the end of the log.
         if last_damage.keys().any(|number| *number > last) {
             last_damage.insert(last, u64::MAX);
         }
@@ -141,8 +146,8 @@ impl Plan {
             let limit =
                 Limit { next, last_damage: if *number < last { u64::MAX } else { last_damage } };
             let mut survey = Survey::of(source, limit).ok_or_else(|| self.irreparable())?;
-            indexed::place_records(&mut survey, &indexes);
-            chains::place_records(&mut survey, store);
+            indexed::find_positions(&mut survey, &indexes);
+            chains::find_positions(&mut survey, store);
             survey.fill_gaps();
             indexed::describe(&mut survey, &indexes);
             surveys.push(survey);
@@ -160,7 +165,8 @@ impl Plan {
         Ok(None)
     }
 
-    /// A header for a segment of which nothing is left. The original one finds its index.
+    /// Builds a header for a segment that is lost entirely. It prefers the original from the catalog, which is
+    /// needed to open the segment's index.
     fn lost_header(
         &self,
         manifest: &Manifest,
@@ -183,7 +189,7 @@ impl Plan {
         Ok(self.catalogued(manifest, name).filter(is_original).unwrap_or(header))
     }
 
-    /// The index of a segment, or its runs. They count although the segment's bytes have changed.
+    /// Opens the index of a segment, or else its runs, even though the segment's bytes have changed.
     fn indexes_of(&self, header: &SegmentHeader, path: PathBuf) -> Vec<Arc<IndexFile>> {
         let segment = Arc::new(Segment::lazy(
             &self.fs,
@@ -207,7 +213,7 @@ impl Plan {
         std::iter::successors(run(HEADER_PAGE), next).collect()
     }
 
-    /// Puts the lost blocks that hide events back into the gaps, from their second copy.
+    /// Restores the tombstones that were lost in the gaps from their second copy.
     fn restore_blocks(&mut self, survey: &mut Survey) -> Result<()> {
         let mut starts = Vec::new();
         for gap in &survey.gaps {
@@ -260,8 +266,8 @@ impl Plan {
         self.estimated.insert(number, survey.estimated());
     }
 
-    /// Lets the log go on in a new segment after the one that was the last. `start` has its first position, its log
-    /// index and its time.
+    /// Starts a new active segment, because the salvaged last segment is sealed. `start` has the new segment's
+    /// first position, log index and time.
     fn end_after_salvage(
         &mut self,
         manifest: &Manifest,
@@ -269,7 +275,7 @@ impl Plan {
         start: (u64, u64, u64),
         damage: &[Damage],
     ) -> Result<()> {
-        // It says where the log ended before.
+        // `HEAD` still points to the old end of the log.
         self.changes.insert(self.directory.join(published::NAME), Change::Remove);
         if let Some(later) = damage.iter().find(|one| one.segment > last.number) {
             self.note_loss(later.segment, 0)?;

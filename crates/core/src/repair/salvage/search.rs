@@ -1,5 +1,5 @@
-//! Searches for lost strings and recorded times. The link of an event is a hash over them, so a candidate
-//! with which it holds is the original.
+//! Recovers lost strings and recorded times by trial. An event's link is a hash that covers them, so a candidate
+//! that reproduces the link is the original.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +15,14 @@ use crate::format::record::{Kept, Record, is_cut};
 use crate::index::Coordinate;
 use crate::log::{View, made_at_ms};
 
-/// Most links that are computed for one record. That takes a few seconds.
+/// The maximum number of hashes to try for one record, which takes a few seconds.
 const TRIES_MAX: usize = 1 << 22;
-/// Most links that are computed in vain for the strings of one segment.
+/// The maximum number of unsuccessful tries for the strings of one segment.
 const VAIN_MAX: usize = 4 * TRIES_MAX;
-/// Microseconds by which the clock that the store made can be ahead of the recorded time. It counts a
-/// nanosecond for each event.
+/// How far a generated clock can be ahead of the recorded time, in microseconds. It advances by a nanosecond for
+/// each event.
 const CLOCK_AHEAD_US: u64 = 2000;
-/// Names of a coordinate that are taken from each index, and records whose content types are.
+/// How many names of each coordinate, and how many records' content types, are sampled from each index.
 const SAMPLE: usize = 1024;
 const USUAL_TYPES: [&str; 3] = ["application/json", "text/plain", "application/octet-stream"];
 
@@ -31,7 +31,8 @@ const USUAL_TYPES: [&str; 3] = ["application/json", "text/plain", "application/o
 struct Candidates([BTreeSet<String>; 4]);
 
 impl Candidates {
-    /// Those for the n-th reference of a record. Entities are found by their chains, and have none.
+    /// The candidates for a record's n-th string reference. Entities have none, because they are recovered from
+    /// their chains.
     fn of(&self, nth: usize) -> Vec<&str> {
         let own = nth.checked_sub(1).and_then(|nth| self.0.get(nth.min(3)));
         own.into_iter().flatten().map(String::as_str).filter(|text| !text.is_empty()).collect()
@@ -44,7 +45,7 @@ impl Candidates {
         }
     }
 
-    /// Those that the rest of the log has.
+    /// Collects candidates from the rest of the log.
     fn in_log(view: &View) -> Result<Self> {
         let mut found = Self::default();
         for text in USUAL_TYPES {
@@ -65,7 +66,7 @@ impl Candidates {
     }
 }
 
-/// The recorded time and the lost strings with which the link of a record holds.
+/// The recorded time and the strings that reproduce a record's link.
 type Solution = (u64, Vec<(u32, String)>);
 
 impl Salvage<'_> {
@@ -130,7 +131,8 @@ impl Salvage<'_> {
         candidates
     }
 
-    /// The link that a record follows. `None` if its own link cannot be computed from that.
+    /// The link of the entity's previous event. Returns `None` if the record's link cannot be recomputed from
+    /// it.
     fn previous_link(&self, position: u64, record: &Record<'_>) -> Option<Hash> {
         (record.kept == Kept::All).then_some(())?;
         let previous = position.checked_sub(record.back)?;

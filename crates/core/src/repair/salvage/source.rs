@@ -1,4 +1,5 @@
-//! The bytes of a damaged segment, read piece by piece. Each piece counts if its own CRC holds, or its MAC.
+//! Reads a damaged segment piece by piece. A piece is accepted if its own CRC matches, or its MAC in a protected
+//! segment.
 
 use std::borrow::Cow;
 

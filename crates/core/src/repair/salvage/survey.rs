@@ -10,7 +10,7 @@ use crate::format::purge_stubs::PurgeStub;
 use crate::format::record::{LINK_REMAINS, Record};
 use crate::segment::HEADER_PAGE;
 
-/// Most events of a segment. More come from a hostile file, and would not fit into memory.
+/// The maximum number of events in a segment. Only a forged file claims more, and they would not fit in memory.
 const EVENTS_MAX: u64 = 1 << 27;
 
 /// What is left of an event.
@@ -55,7 +55,8 @@ pub(super) struct Stub {
     pub(super) fact: String,
     pub(super) scope: String,
     pub(super) tags: Vec<String>,
-    /// Whether it was read from a damaged record. Then it counts only if it continues its entity.
+    /// Whether it was read from a damaged record. If so, it is accepted only if it fits its entity's previous
+    /// event.
     pub(super) is_unchecked: bool,
 }
 
@@ -221,7 +222,7 @@ impl Survey {
                 taken.push(*position);
             }
         }
-        // What a damaged record says of itself must not get a MAC.
+        // The unauthenticated fields of a damaged record must never get a MAC.
         let damaged = if self.source.checksum.mac().is_some() {
             Vec::new()
         } else {
@@ -231,7 +232,7 @@ impl Survey {
             let record = Record::parse(self.source.rest(offset));
             let stub = record.and_then(|record| {
                 let stub = self.stub_of(position, &record)?;
-                // Zeros in the place of the id may begin earlier, at the scope.
+                // If the id was zeroed, the damage may have begun earlier, at the scope.
                 let has_details = record.id.iter().take(LINK_REMAINS).any(|byte| *byte != 0);
                 let fact = if has_details { stub.fact.clone() } else { String::new() };
                 Some(Stub { fact, is_unchecked: true, ..stub })

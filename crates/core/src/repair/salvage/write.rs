@@ -18,7 +18,8 @@ use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
 use crate::raw::RawStore;
 use crate::segment::SegmentHeader;
 
-/// Bytes after which a frame ends with its next append. A frame for many lost events could grow too long.
+/// A frame of this size is split at the end of the next append. Otherwise a frame that covers many lost events
+/// could exceed the limit.
 const SPLIT_BYTES: usize = 4 << 20;
 
 /// Position and version of the newest record of each entity in the segments written so far, by its hash.
@@ -26,7 +27,7 @@ pub(super) type Heads = HashMap<[u64; 2], (u64, u64)>;
 
 /// A sealed segment in memory.
 #[derive(Debug)]
-pub(super) struct Written {
+pub(super) struct WrittenSegment {
     pub(super) bytes: Vec<u8>,
     /// The log index of the next segment's first frame.
     pub(super) next_log_index: u64,
@@ -59,14 +60,15 @@ struct Writer<'a> {
     body: Body,
 }
 
-/// Writes the segment with a new header. Its frames represent all up to `next_log_index`, if that is given.
+/// Encodes the segment with a new header. If `next_log_index` is set, its frames account for all log indexes up
+/// to that one.
 pub(super) fn write(
     survey: &Survey,
     header: &SegmentHeader,
     next_log_index: Option<u64>,
     store: &RawStore,
     heads: &mut Heads,
-) -> Result<Written> {
+) -> Result<WrittenSegment> {
     let bytes = header.encode();
     let mut writer = Writer {
         survey,
@@ -94,10 +96,10 @@ pub(super) fn write(
         Seal { events: end - header.base_position, next_position: end, frames, hash: running.0 };
     let head = FrameHeader::without_events(FrameKind::SEAL, end, recorded_us);
     bytes.extend(build_plain(head, &seal.encode_body(), &checksum, bytes.len() as u64));
-    Ok(Written { bytes, next_log_index: header.base_log_index + frames + 1, recorded_us })
+    Ok(WrittenSegment { bytes, next_log_index: header.base_log_index + frames + 1, recorded_us })
 }
 
-/// A segment has one name for each entity: a placeholder only if no record has the real one.
+/// Chooses one name for each entity in the segment. A placeholder is used only if no record has the real name.
 fn entity_names(survey: &Survey) -> HashMap<[u64; 2], &str> {
     let records = survey.positions().filter_map(|position| survey.record(position));
     let mut names: HashMap<[u64; 2], &str> = HashMap::new();
@@ -231,7 +233,7 @@ impl<'a> Writer<'a> {
         self.body.records.get_mut(start..).unwrap_or_default()
     }
 
-    /// The reference to an entity, whose newest event this is.
+    /// Records an entity's newest event, and returns the reference to its name.
     fn entity(&mut self, name: &'a str, position: u64, version: u64) -> u32 {
         let hash = name_hash(self.survey.source.header.store_id, name.as_bytes());
         self.heads.insert(hash, (position, version));
@@ -252,13 +254,14 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Writes the frame under construction. It represents so many frames of the log.
+    /// Writes the frame under construction, which represents `frames` original frames.
     fn flush(&mut self, start: &FrameStart, frames: u64) -> Result<()> {
         let Body { definitions, records, links, purged, count } = std::mem::take(&mut self.body);
         let is_plain =
             frames == 1 && purged.is_empty() && (count > 0 || !start.tombstone.is_empty());
         let purge_stubs = if is_plain { Vec::new() } else { purge_stubs::encode(frames, &purged) };
-        // Times never go back, but that of a record is covered by its link.
+        // Recorded times must not decrease, but the time of a real record cannot change, because its link covers
+        // it.
         let has_own_time = start.is_whole || links.iter().any(|(_, link)| *link != LOST_LINK);
         self.recorded_us =
             if has_own_time { start.recorded_us } else { start.recorded_us.max(self.recorded_us) };
