@@ -134,7 +134,7 @@ impl StoreDirectory {
         check_identity((&self.folder, name), identity, &last)
     }
 
-    /// Like [`StoreDirectory::look`], and checks another file too. After a failure, nothing is
+    /// Like [`StoreDirectory::check_unmoved`], and checks another file too. After a failure, nothing is
     /// written to the store's files until a later check succeeds.
     pub(super) fn check(&self, name: &Path, identity: Identity) -> io::Result<()> {
         let found = self.check_unmoved().and_then(|()| self.check_file(name, identity));
