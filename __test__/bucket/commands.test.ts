@@ -71,7 +71,7 @@ test('a server whose bucket was taken over is not ready, and closes without wait
 })
 
 test.each([
-  [['restore', 'file:none', 's3://acme/shop'], 2, /give it as --to-bucket/],
+  [['restore', 'file:none', 's3://acme/shop'], 2, /pass it as --to-bucket/],
   [['restore', 'file:none'], 2, /one of DIR/],
   [['restore', 'backups', 'data'], 1, /tetralog: URL must be s3:/],
   [['restore', 's3://key:hunter2@acme/shop', 'data'], 1, /^(?!.*hunter2).*must not contain cred/],

@@ -460,9 +460,13 @@ describe('a mistake', () => {
     [[], 2, /^$/],
     [['raed', 'data'], 2, /^tetralog: there is no command 'raed'; did you mean 'read'\?\n/],
     [['read'], 2, /^tetralog: DIR is missing\n/],
-    [['read', 'a', 'b'], 2, /'b' is one word too many\n/],
+    [['read', 'a', 'b'], 2, /'b' is one argument too many\n/],
     [['read', 'a', '--fcat', 'b'], 2, /no option '--fcat'; did you mean '--fact'\?\n/],
-    [['read', 'a', '-x'], 2, /no option '-x'; a word that begins with '-' must come after '--'\n/],
+    [
+      ['read', 'a', '-x'],
+      2,
+      /no option '-x'; an argument that begins with '-' must come after '--'\n/,
+    ],
     [['read', 'a', '--fact'], 2, /the value of --fact is missing\n/],
     [
       ['read', 'a', '--fact', '--last', '2'],

@@ -1,4 +1,4 @@
-// The programs of docs/guides/multi-tenancy.md and docs/client.md, with a real browser on another origin.
+// The programs of docs/guides/multi-tenancy.md and docs/guides/browser-client.md, with a real browser on another origin.
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'

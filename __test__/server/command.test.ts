@@ -80,7 +80,7 @@ test.each([
     2,
     'give --tls-cert, --tls-key and --tokens too, or --insecure',
   ],
-  [['--create', '--port', '0', '--tls-cert', 'cert.pem'], 2, 'give both'],
+  [['--create', '--port', '0', '--tls-cert', 'cert.pem'], 2, 'pass both'],
   [['--create', '--port', '70000'], 2, '--port must be an integer from 0 to 65535'],
 ])('serve %j is refused, and makes no store', async (words, code, problem) => {
   const data = join(temporaryFolder(), 'data')

@@ -54,7 +54,7 @@ test('two servers with one journal are a cluster, and commands go to the one tha
       ['append', path('one'), 'a', 'b'],
       'does not run, and changes go through the journal: start it',
     ],
-    [['serve', path('one'), '--port', '0'], 'give its --journal'],
+    [['serve', path('one'), '--port', '0'], 'pass its --journal'],
   ] as const) {
     expect(await startCommand(command).ended).toMatchObject({
       code: 1,
@@ -97,9 +97,9 @@ test.each([
   [['--journal', SECRET, '--journal-name', 'a b'], '--journal-name must be'],
   [['--journal', 'nats://me:hush/x@127.0.0.1:1', '--journal-name', 'a'], '--journal must be a URL'],
   [['--journal', 'host=db password=hush'], '--journal is neither a file'],
-  [['--journal-name', 'shop'], 'give --journal URL'],
-  [['--node-url', 'http://127.0.0.1:1'], 'give --journal too'],
-  [[SECRET], 'one word too many'],
+  [['--journal-name', 'shop'], 'pass --journal URL'],
+  [['--node-url', 'http://127.0.0.1:1'], 'pass --journal too'],
+  [[SECRET], 'one argument too many'],
   [['--port', `--journal=${SECRET}`], 'the value of --port is missing'],
   [['--max-payload-bytes', '0'], '--max-payload-bytes must be a whole number'],
   ...[

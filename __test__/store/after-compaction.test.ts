@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, Store, uuidFrom } from '../../index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
-import { watched } from '../../src/native/progress.js'
+import { runWithProgress } from '../../src/native/progress.js'
 import { contextOf } from '../../src/store.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
 
@@ -97,7 +97,7 @@ describe('the only snapshot of a fold with facts', () => {
     const { session, state } = contextOf(store, 'test')
     await new ExpiredSpace(session, state).reclaim()
     // Rules leave the newest file alone, so the engine is told to write it again.
-    await watched(
+    await runWithProgress(
       { signal: undefined, onProgress: undefined },
       (opening) => session.addon.compact('all', session.addon.deletionEpoch, false, opening),
       async () => {},

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { clock, manualTime, Store } from '../../index.js'
-import { movedTime } from '../../src/native/manual-time.js'
+import { simulatedTimeOf } from '../../src/native/manual-time.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 
 const START = new Date('2026-01-01T00:00:00Z')
@@ -162,7 +162,7 @@ describe('time that a test moves', () => {
 
   test('calls back what falls due in order, each at its time, also what was set meanwhile', () => {
     const time = manualTime(START)
-    const moved = movedTime(time, 'time')
+    const moved = simulatedTimeOf(time, 'time')
     const called: [string, number][] = []
     const call = (name: string) => () => called.push([name, moved.now() - START.getTime()])
     moved.after(30, call('third'))

@@ -9,7 +9,7 @@ import type { Session } from '../../src/log/read/session.js'
 import { encodeRecord } from '../../src/log/state/records.js'
 import type { StateLog } from '../../src/log/state/state-log.js'
 import type { Effect, NewValue } from '../../src/log/writer.js'
-import { MovedTime } from '../../src/native/manual-time.js'
+import { SimulatedTime } from '../../src/native/manual-time.js'
 
 const readers: ExpiryGuard = { hide: async () => 1 }
 
@@ -68,7 +68,7 @@ test('a rule is applied each minute while files are compacted, however long that
       yield [{ name: 'short', value }]
     },
   }
-  const time = new MovedTime(0)
+  const time = new SimulatedTime(0)
   const rules = new RetentionRules(
     { native, addon: native } as unknown as Session,
     state as unknown as StateLog,

@@ -1,7 +1,7 @@
 import { emitWarning } from './platform.js'
 import { printableLines } from './printable.js'
 
-/** Emits a process warning. docs/troubleshooting.md lists the codes. */
+/** Emits a process warning. docs/reference/errors.md lists the codes. */
 export function warn(code: `TETRALOG_${string}`, message: string, detail?: string): void {
   emitWarning(printableLines(message), {
     type: 'TetralogWarning',

@@ -1,7 +1,7 @@
 // Uploads the files that a manifest lists. It remembers what the bucket already has, even after a failure, and sends
 // only the rest.
 import { bucketError } from '../base/errors.js'
-import type { NativeRange } from '../native/pin.js'
+import type { NativeRange } from '../native/binding.js'
 import type { BucketReason } from '../types/index.js'
 import type { Bucket } from './backends/bucket.js'
 import { lengthOf, type NamedRange, type StoredFile, type StoredRange } from './format.js'

@@ -1,7 +1,6 @@
 // The backup's view of the store: a consistent set of files at one moment.
 import { dateNow } from '../base/platform.js'
-import type { NativeStore } from '../native/binding.js'
-import type { NativePin } from '../native/pin.js'
+import type { NativePin, NativeStore } from '../native/binding.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'
 

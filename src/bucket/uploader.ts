@@ -8,7 +8,7 @@
 import { type ErrorData, toData } from '../base/error-data.js'
 import { bucketError, bucketReason, closed, fromNative, hasCode } from '../base/errors.js'
 import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
-import type { NativeProblem } from '../native/pin.js'
+import type { NativeProblem } from '../native/binding.js'
 import type { Bucket } from './backends/bucket.js'
 import { type Holder, LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'

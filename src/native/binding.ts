@@ -69,35 +69,3 @@ export interface NativeOptions
   /** Not read when opening: it is passed to each call of `compressNext()`. */
   readonly compressAfterBytes?: number | undefined
 }
-
-export function openNative(
-  path: string,
-  options: NativeOptions,
-  opening: NativeOpening,
-  onOutcomes: OnOutcomes,
-  node?: { readonly origin?: generated.NativeOrigin | undefined },
-  objects?: NativeObjects,
-): Promise<generated.NativeStore> {
-  const positional = nativeStore as unknown as {
-    open(...args: unknown[]): Promise<generated.NativeStore>
-  }
-  return positional.open(
-    path,
-    options.durability,
-    options.readOnly,
-    options.create,
-    options.fsyncIntervalMs,
-    options.fsyncEventCount,
-    options.maxInFlightBytes,
-    options.maxPayloadBytes,
-    options.segmentMaxBytes,
-    options.networkFileSystem,
-    opening,
-    onOutcomes,
-    node !== undefined,
-    node?.origin,
-    options.integrity,
-    options.cacheBytes,
-    objects,
-  )
-}

@@ -4,7 +4,7 @@
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import type { Time, Timer } from '../base/loop/time.js'
-import { answering } from '../base/loop/turn-budget.js'
+import { resultBudget } from '../base/loop/turn-budget.js'
 import { dateNow, now, setImmediate } from '../base/platform.js'
 import { refuseExtraArguments, strictMethods } from '../base/validate/arity.js'
 import { isDateValue, MAX_MS, nsOfMs } from '../base/validate/clock.js'
@@ -26,7 +26,7 @@ const TIMEOUT_MS = 5000
 const MAINTENANCE_TIMEOUT_MS = 100
 
 /** The implementation behind a `ManualTime`, which stores use as their `Time`. */
-export class MovedTime implements Time {
+export class SimulatedTime implements Time {
   /** The engine's clock, from which events get their recorded times and clocks. It never goes back. */
   readonly native = new NativeTime()
   /** The time that the test has advanced to. */
@@ -117,7 +117,7 @@ export class MovedTime implements Time {
       await new Promise<void>((resolve) => setImmediate(resolve))
       const timeoutMs = this.#next()?.kind === 'maintenance' ? MAINTENANCE_TIMEOUT_MS : TIMEOUT_MS
       if (now() - startedAt > timeoutMs) return
-      if (this.#pendingWork > 0 || answering.isAwaited) turns = -1
+      if (this.#pendingWork > 0 || resultBudget.isAwaited) turns = -1
     }
   }
 
@@ -154,7 +154,7 @@ function isBefore(one: PendingTimer, other: PendingTimer): boolean {
   return one.kind === other.kind ? one.dueAt < other.dueAt : one.kind === undefined
 }
 
-const simulatedTimes = new WeakMap<object, MovedTime>()
+const simulatedTimes = new WeakMap<object, SimulatedTime>()
 
 /**
  * Creates a fake clock for in-memory stores, so that a test does not have to wait for real time to pass. Pass it to
@@ -179,7 +179,7 @@ export function manualTime(...args: [Date?]): ManualTime {
   refuseExtraArguments('manualTime', args, 1)
   const [start] = args
   const startMs = start === undefined ? dateNow() : msOf(start)
-  const simulated = new MovedTime(startMs)
+  const simulated = new SimulatedTime(startMs)
   const time: ManualTime = Object.freeze(
     strictMethods({
       get now() {
@@ -204,7 +204,7 @@ function msOf(start: unknown): number {
 }
 
 /** Returns the implementation behind a result of {@link manualTime}, and throws for any other value. */
-export function movedTime(value: unknown, argument: string): MovedTime {
+export function simulatedTimeOf(value: unknown, argument: string): SimulatedTime {
   const simulated =
     typeof value === 'object' && value !== null ? simulatedTimes.get(value) : undefined
   if (simulated !== undefined) return simulated

@@ -1,7 +1,7 @@
 // Wraps the addon's objects, so that a manual time knows when the engine is busy and can wait for it.
 
 import { isThenable } from '../base/thenable.js'
-import type { MovedTime } from './manual-time.js'
+import type { SimulatedTime } from './manual-time.js'
 
 type Method = (...args: readonly unknown[]) => unknown
 
@@ -11,7 +11,7 @@ const originals = new WeakMap<object, object>()
 /**
  * Returns a proxy that reports each pending call and append to `time`. Addon objects in its results are wrapped too.
  */
-export function observed<T>(object: T, time: MovedTime): T {
+export function observed<T>(object: T, time: SimulatedTime): T {
   if (!isAddonObject(object)) return object
   const observer = new Proxy(object, {
     get(target, name) {

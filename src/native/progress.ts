@@ -22,7 +22,7 @@ const LOCK_POLL_MS = 20
  * Runs a long operation of the engine, and reports its progress every 100 ms. An abort, or an error thrown by the
  * listener, cancels it. If the operation completes anyway, `discard` gets its result to clean up.
  */
-export async function watched<T>(
+export async function runWithProgress<T>(
   { signal, onProgress, lockTimeoutMs = 0 }: ProgressOptions,
   open: (opening: NativeOpening) => Promise<T>,
   discard: (opened: T) => Promise<void>,

@@ -12,7 +12,7 @@ import { itemKeysOf } from '../cluster/item-macs.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { ClusterChange, Progress } from '../types/index.js'
-import { cloneInto, type Source } from './clone.js'
+import { type CloneSource, cloneInto } from './clone.js'
 import type { OpenOptions } from './options.js'
 import { fillForOpening, isUnfinishedClone, isVacant } from './staging.js'
 
@@ -62,7 +62,7 @@ async function clonePeer(
     onProgress:
       onProgress && ((step: Progress) => onProgress({ ...step, events: step.events ?? 0 })),
   }
-  async function* sources(): AsyncGenerator<Source> {
+  async function* sources(): AsyncGenerator<CloneSource> {
     for (const deadline = now() + timeoutMs; ; await wait(ROUND_MS)) {
       for await (const { node, url } of cloneSources(keyed, link.url)) {
         clusterChanges.publish({ path, change: 'cloning', node } satisfies ClusterChange)

@@ -26,12 +26,12 @@ export interface CloneOptions extends CopyOptions {
 }
 
 /** Writes a backup of a node to a folder, and syncs its files. */
-export type Source = (folder: string) => Promise<void>
+export type CloneSource = (folder: string) => Promise<void>
 
 /** Tries the sources in order, and installs the first copy that passes verification. */
 export function cloneInto(
   directory: string,
-  sources: Iterable<Source> | AsyncIterable<Source>,
+  sources: Iterable<CloneSource> | AsyncIterable<CloneSource>,
   options: CloneOptions,
 ): Promise<CloneResult> {
   const advice =
@@ -41,7 +41,7 @@ export function cloneInto(
 
 async function cloneFirst(
   directory: string,
-  sources: Iterable<Source> | AsyncIterable<Source>,
+  sources: Iterable<CloneSource> | AsyncIterable<CloneSource>,
   options: CloneOptions,
 ): Promise<CloneResult> {
   const problems = new Set<string>()

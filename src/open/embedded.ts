@@ -35,10 +35,10 @@ import {
   nativeStore,
   type OnOutcomes,
 } from '../native/binding.js'
-import type { MovedTime } from '../native/manual-time.js'
+import type { SimulatedTime } from '../native/manual-time.js'
 import { observed } from '../native/observed-engine.js'
 import type { ProgressOptions } from '../native/progress.js'
-import { watched } from '../native/progress.js'
+import { runWithProgress } from '../native/progress.js'
 import { beginBackup } from './bucket/backup.js'
 import { openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
@@ -93,7 +93,7 @@ export async function becomeNode(
 }
 
 export function openMemory(
-  options: EngineOptions & { readonly time: MovedTime | undefined },
+  options: EngineOptions & { readonly time: SimulatedTime | undefined },
 ): Promise<EmbeddedContext> {
   const { time, maxPayloadBytes, segmentMaxBytes, integrity } = options
   return openOwn(options, undefined, NO_PROGRESS, time ?? systemTime, async (_, onOutcomes) => {
@@ -113,7 +113,7 @@ export function openEngine(
   progressOptions: ProgressOptions,
   open: (opening: NativeOpening) => Promise<NativeStore>,
 ): Promise<NativeStore> {
-  return watched(progressOptions, open, async (native) => void (await native.close()))
+  return runWithProgress(progressOptions, open, async (native) => void (await native.close()))
 }
 
 /** Creates the members that every kind of context starts with. */

@@ -28,7 +28,7 @@ import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeNode, NativeOpening, NativeStore, OnOutcomes } from '../native/binding.js'
-import { type ProgressOptions, watched } from '../native/progress.js'
+import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
 import { type DirectoryOptions, openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
@@ -218,7 +218,7 @@ async function withNode<T>(
   work: (native: NativeNode, store: string) => Promise<T>,
 ): Promise<T> {
   const options = { ...settings({}), create: false, integrity }
-  const engine = await watched(
+  const engine = await runWithProgress(
     { signal: undefined, onProgress: undefined },
     (opening) => openFiles(path, options, opening, () => {}, {}),
     async () => {},

@@ -17,7 +17,7 @@ import { PayloadSchemas } from '../log/append/payload-schemas.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeOptions } from '../native/binding.js'
 import { DURABILITY } from '../native/layouts.js'
-import { type MovedTime, movedTime } from '../native/manual-time.js'
+import { type SimulatedTime, simulatedTimeOf } from '../native/manual-time.js'
 import type { ProgressOptions } from '../native/progress.js'
 import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
 import { type BucketSettings, bucketSettings } from './bucket/options.js'
@@ -111,11 +111,11 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
 
 export function memoryOptions(
   options: MemoryOptions<unknown> | undefined,
-): EngineOptions & { readonly time: MovedTime | undefined } {
+): EngineOptions & { readonly time: SimulatedTime | undefined } {
   const { time, ...sizes } = readFields(options ?? {}, 'options', [...MEMORY_KEYS, 'time'])
   return {
     ...settings(sizes),
-    time: time === undefined ? undefined : movedTime(time, 'options.time'),
+    time: time === undefined ? undefined : simulatedTimeOf(time, 'options.time'),
   }
 }
 

@@ -13,7 +13,7 @@ process
   })
 
 /** Resolves at the parent's first message, which asks this thread to end. Until then the thread stays alive. */
-export const toldToEnd: Promise<void> = new Promise((resolve) => {
+export const endRequested: Promise<void> = new Promise((resolve) => {
   parent.once('message', () => {
     // This listener keeps the thread alive while it closes, because what closing waits for does not.
     parent.on('message', () => {})

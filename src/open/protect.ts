@@ -18,7 +18,7 @@ import { explainClosing } from '../log/closing.js'
 import type { StoreContext } from '../log/context.js'
 import { compareSince } from '../log/proofs/since.js'
 import { protect as nativeProtect } from '../native/binding.js'
-import { watched } from '../native/progress.js'
+import { runWithProgress } from '../native/progress.js'
 import type { OpenProgress, Protected } from '../types/index.js'
 
 interface KeyOptions {
@@ -78,7 +78,7 @@ export async function protect(directory: string, options: unknown): Promise<Prot
   )
   // An abort undoes nothing. The next call continues where this one stopped.
   const from = await explainClosing(directory, () =>
-    watched(
+    runWithProgress(
       { signal, onProgress },
       (opening) => nativeProtect(directory, keys, history, opening),
       async () => {},

@@ -7,7 +7,7 @@ import { parseJson } from '../base/platform.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
 import { type NativeObjects, repair as nativeRepair } from '../native/binding.js'
-import { type ProgressOptions, watched } from '../native/progress.js'
+import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
 import { withObjects } from './bucket/cold.js'
 import { type RepairRun, refuseOtherPrefix, repairFromBucket } from './bucket/repair.js'
@@ -54,7 +54,7 @@ async function repairFiles(
 ): Promise<RepairReport> {
   // An abort undoes nothing. The completed part of the repair loses no more than the plan says.
   const text = await explainClosing(directory, () =>
-    watched(
+    runWithProgress(
       progressOptions,
       (opening) => nativeRepair(directory, dryRun, cut, copies, integrity, objects, opening),
       async () => {},

@@ -21,7 +21,7 @@ import { startThread } from './threads.js'
 /**
  * The data that a server's thread starts with. It either opens a shared directory again, or attaches to this engine.
  */
-export type Served = {
+export type ServerThreadData = {
   readonly settings: ListenSettings
   readonly logLevel: LogLevel | undefined
   /** The facts that are declared as personal, for which the server refuses plaintext. */
@@ -31,15 +31,15 @@ export type Served = {
       readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
       readonly node: ProxiedSettings | undefined
     }
-  | Attached
+  | AttachedEngine
 )
 
-export interface Attached extends Pick<StoreContext, 'path' | 'integrity'> {
+export interface AttachedEngine extends Pick<StoreContext, 'path' | 'integrity'> {
   readonly key: string
   readonly port: MessagePort
 }
 
-export interface ServerNews {
+export interface ServerMessage {
   readonly listening?: Omit<Serving, 'close'>
   readonly error?: ErrorData
   readonly logLine?: string
@@ -129,7 +129,7 @@ function startServer(
   const node = own && proxyJournal(own)
   const logLevel = logger?.level
   const personal = session.personal?.facts
-  const served: Served =
+  const served: ServerThreadData =
     shared === undefined
       ? { settings, logLevel, personal, key: session.addon.key(), path, integrity, port }
       : { settings, logLevel, personal, shared: options as typeof shared, node }
@@ -157,7 +157,7 @@ function startServer(
     .then(() => connection?.close())
     .then(() => reason)
   const listening = new Promise<Omit<Serving, 'close'>>((resolve, reject) => {
-    worker.on('message', ({ listening, error, logLine }: ServerNews) => {
+    worker.on('message', ({ listening, error, logLine }: ServerMessage) => {
       if (logLine !== undefined) logger?.write(logLine)
       if (listening !== undefined) resolve(listening)
       if (error !== undefined) reason = fromData(error)

@@ -13,9 +13,9 @@ import { Session } from '../log/read/session.js'
 import { SharedLocks } from '../log/shared-lock.js'
 import type { Writer } from '../log/writer.js'
 import { attach } from '../native/binding.js'
-import { end, parent, toldToEnd } from '../open/parent-thread.js'
+import { end, endRequested, parent } from '../open/parent-thread.js'
 import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from '../open/remote.js'
-import type { Attached, Served, ServerNews } from '../open/serve.js'
+import type { AttachedEngine, ServerMessage, ServerThreadData } from '../open/serve.js'
 import { openShared } from '../open/shared/open.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { RpcClient } from '../rpc/client.js'
@@ -38,7 +38,7 @@ const PROGRAM = singleConnection({
 
 /** Attaches to the program's engine for reads and appends. All other changes are sent to the program's thread. */
 async function attachTo(
-  { key, path, integrity, port }: Attached,
+  { key, path, integrity, port }: AttachedEngine,
   schemas: PayloadSchemas | undefined,
 ): Promise<StoreContext> {
   const queue = new AppendQueue(Number.NaN, path, schemas)
@@ -75,7 +75,10 @@ async function attachTo(
   return { ...context, integrity }
 }
 
-function open(served: Served, schemas: PayloadSchemas | undefined): Promise<StoreContext> {
+function open(
+  served: ServerThreadData,
+  schemas: PayloadSchemas | undefined,
+): Promise<StoreContext> {
   if (!('shared' in served)) return attachTo(served, schemas)
   const { directory, ...options } = served.shared
   const none = { upcast: undefined, signal: undefined, onProgress: undefined }
@@ -88,11 +91,11 @@ function open(served: Served, schemas: PayloadSchemas | undefined): Promise<Stor
   })
 }
 
-async function run(served: Served): Promise<ServerNews> {
+async function run(served: ServerThreadData): Promise<ServerMessage> {
   const { settings, logLevel } = served
   const logger =
     logLevel &&
-    new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerNews))
+    new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerMessage))
   const payloadSchemas = await loadSchemas(settings.schemas, served.personal)
   if (settings.schemas !== undefined) surviveRejections()
   const context = await open(served, payloadSchemas)
@@ -100,8 +103,8 @@ async function run(served: Served): Promise<ServerNews> {
   const store = storeOf(context)
   try {
     const { close, ...listening } = await listen(store, { ...settings, logger, payloadSchemas })
-    parent.postMessage({ listening } satisfies ServerNews)
-    await toldToEnd
+    parent.postMessage({ listening } satisfies ServerMessage)
+    await endRequested
     await close()
     return {}
   } finally {
@@ -110,4 +113,4 @@ async function run(served: Served): Promise<ServerNews> {
   }
 }
 
-end(await run(workerData as Served).catch((error: unknown) => ({ error: toData(error) })))
+end(await run(workerData as ServerThreadData).catch((error: unknown) => ({ error: toData(error) })))

@@ -78,7 +78,7 @@ export function driverFor(database: unknown): () => Driver<unknown> {
   const given = has('connect', 'query') ? 'a single client' : describe(database)
   throw invalidArgument(
     'database',
-    `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter, not ${given}. For a query builder, write an adapter with transaction() and query(), as docs/sql.md shows`,
+    `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter, not ${given}. For a query builder, write an adapter with transaction() and query(), as docs/guides/sql.md shows`,
   )
 }
 

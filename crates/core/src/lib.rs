@@ -74,7 +74,7 @@ pub use chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash,
 pub use change::{Extent, FencingToken, values_of_change};
 pub use codec::used_length;
 pub use compact::{Compacted, Compaction};
-pub use deletion::{Age, AtRisk, Expiry, Found, NeededEvents, Retention, StateNeeds};
+pub use deletion::{Age, AtRisk, EventRef, Expiry, NeededEvents, Retention, StateNeeds};
 pub use derived_id::derive_ids;
 pub use error::{
     Argument, BucketFault, Damage, Error, EventField, Expected, FilterField, JournalFault,
@@ -82,20 +82,20 @@ pub use error::{
 };
 pub use event::NewEvent;
 pub use filter::{ClockRange, Filter, Glob, Pattern, Restriction};
-pub use follow::{Followers, Woken};
+pub use follow::{Followers, WokenFollowers};
 pub use format::state::{StateKind, StateValue};
 pub use format::tombstone::{Field, Removal};
 pub use host::{Host, ManualHost, SystemHost};
 pub use index::{Coordinate, IndexDefinition, IndexStatus};
 pub use integrity::{Integrity, Key, KeyId, KeyRing, keyed_hash};
 pub use json::JsonMatch;
-pub use log::{Appended, Identity, Known, Losses, Offloading};
+pub use log::{Identity, IdentityMatch, Losses, Offloading, StoredAppend};
 pub use options::{Durability, StoreOptions};
 pub use outcome::{Outcome, OutcomeSink, Receipt};
 pub use progress::{OpenProgress, Progress, Unobserved};
 pub use query::{
-    Batch, BatchEvent, Checkpoint, Entities, Explanation, ListedName, Order, Put, Read, ReadSpec,
-    Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
+    Batch, BatchEvent, Checkpoint, Entities, Explanation, ListedName, Order, PutResult, Read,
+    ReadSpec, Source, Subject, Verification, VerifyProgress, VerifyReport, unpack_names,
 };
 pub use raw::StoreStats;
 pub use recovery::Recovery;

@@ -3,15 +3,15 @@
 
 mod builder;
 mod costly;
-mod lending;
+mod forwarding;
 mod restricted;
 mod restricted_keys;
 
 pub use builder::SubmissionBuilder;
 pub use costly::CostlyCondition;
 pub(crate) use costly::costly_conditions;
-pub(crate) use lending::{RetryContext, as_repeated, is_repeated, lend};
-use restricted::Restricted;
+pub(crate) use forwarding::{RetryContext, as_repeated, is_repeated, pack_for_forwarding};
+use restricted::AppendRestriction;
 pub(crate) use restricted_keys::KeySpace;
 
 use crate::chain::MetadataKind;
@@ -190,7 +190,7 @@ impl<'a> Append<'a> {
             });
         }
         let expected = expected_from(kind, version, || Argument::Expect { entity: None })?;
-        let restricted = if by_entity > 0 { Restricted::read(&mut reader)? } else { None };
+        let restricted = if by_entity > 0 { AppendRestriction::read(&mut reader)? } else { None };
         let by_entity = by_entity - usize::from(restricted.is_some());
         let Some(expected_by_entity) = read_map(&mut reader, by_entity)? else {
             return Ok(None);

@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::manifest::Manifest;
-use crate::format::published::{Published, PublishedPage};
+use crate::format::published::{HeadContents, PublishedPage};
 use crate::fs::{Moment, OpenMode, residency, wait_policy};
-use crate::index::{IndexFile, Part, Scanned, Tail, follow_frames};
+use crate::index::{FrameScanResult, IndexFile, Part, Tail, follow_frames};
 use crate::limits::POSITION_MAX;
 use crate::log::{
-    End, FrameAddress, Layout, Reached, Refresh, Shared, TombstoneSet, hide_removed,
+    End, FrameAddress, Layout, LogPoint, Refresh, Shared, TombstoneSet, hide_removed,
     restore_deletions,
 };
 use crate::maintenance::{load_key_index, take_joined, take_rewritten};
@@ -34,7 +34,7 @@ struct TailerState {
     /// CRC that ends there. It shows whether the log still goes on from there.
     last_crc: Option<u32>,
     /// Content of HEAD when the tailer last read up to it.
-    last_published: Option<Published>,
+    last_published: Option<HeadContents>,
     /// Generation of the manifest by which segments were last opened.
     manifest_generation: u64,
     /// Generation of the manifest when all index files were last adopted.
@@ -74,7 +74,7 @@ impl Tailer {
         manifest_generation: u64,
         end: End,
     ) -> Self {
-        let knows_residency = residency::is_told(&end.segment().path);
+        let knows_residency = residency::is_reported(&end.segment().path);
         let state = TailerState {
             last_crc: end.segment().crc_before(end.offset()).ok().flatten(),
             last_published: None,
@@ -96,7 +96,7 @@ impl Tailer {
     }
 
     /// The point up to which the log was read.
-    pub(crate) fn reached(&self) -> Reached {
+    pub(crate) fn reached(&self) -> LogPoint {
         self.state.lock().end.reached()
     }
 
@@ -202,7 +202,7 @@ impl Tailer {
     pub(crate) fn wait_for_news(
         &self,
         shared: &Shared,
-        told: &mut Option<Published>,
+        told: &mut Option<HeadContents>,
         is_given_up: &dyn Fn() -> bool,
     ) {
         let [first, longest] = WAITS;
@@ -241,7 +241,7 @@ impl Tailer {
 }
 
 impl TailerState {
-    fn published(&mut self, shared: &Shared) -> Option<Published> {
+    fn published(&mut self, shared: &Shared) -> Option<HeadContents> {
         if self.page.is_none() {
             self.page = PublishedPage::open(&*shared.fs, &shared.directory).map(Arc::new);
         }
@@ -366,7 +366,7 @@ impl TailerState {
 
     /// Fails if the log does not continue what was read of it, because somebody has copied a backup
     /// over the files.
-    fn check_continues(&self, shared: &Shared, published: &Published) -> Result<()> {
+    fn check_continues(&self, shared: &Shared, published: &HeadContents) -> Result<()> {
         // HEAD is compared too: the backup may lack the segment that was read last, and leave its
         // file unchanged.
         let is_behind =
@@ -378,14 +378,14 @@ impl TailerState {
     }
 
     /// Whether few bytes have to be read to reach the published end.
-    fn is_near(&self, published: &Published) -> bool {
+    fn is_near(&self, published: &HeadContents) -> bool {
         let is_same_segment = published.segment == self.end.segment().header.number;
         is_same_segment && published.offset <= self.end.offset() + NEAR_BYTES
     }
 
     /// Reads the frames up to the published end, in tails of a run's size. They end where the
     /// writer's runs do, as far as both began at the same offset.
-    fn read_up_to(&mut self, shared: &Shared, published: &Published) -> Result<()> {
+    fn read_up_to(&mut self, shared: &Shared, published: &HeadContents) -> Result<()> {
         let published = &mut { *published };
         while published.segment >= self.end.segment().header.number {
             let live = published.segment == self.end.segment().header.number;
@@ -409,7 +409,7 @@ impl TailerState {
             if self.end.offset() >= limit {
                 break;
             }
-            self.end.segment().look_for_copy(&shared.fs, self.end.offset())?;
+            self.end.segment().remap_if_stale(&shared.fs, self.end.offset())?;
             let scanned = self.index_up_to(limit)?;
             self.report(shared, &scanned.damage)?;
             if let Some(reason) = scanned.stop {
@@ -432,7 +432,7 @@ impl TailerState {
 
     /// Adds the frames up to a limit to the tail, until the tail is large enough for a run. After
     /// an error the tail keeps the frames read so far, and the next call continues after them.
-    fn index_up_to(&mut self, limit: u64) -> Result<Scanned> {
+    fn index_up_to(&mut self, limit: u64) -> Result<FrameScanResult> {
         let end = &mut self.end;
         let (before, mut frames) = (end.offset(), end.frames());
         let scanned = follow_frames(end.segment(), end.tail(), before, limit, &mut frames);
@@ -451,13 +451,13 @@ impl TailerState {
     }
 
     /// Positions that are published but were not read.
-    fn unread_positions(&self, published: &Published) -> Option<(u64, u64)> {
+    fn unread_positions(&self, published: &HeadContents) -> Option<(u64, u64)> {
         (published.next_position > self.end.next_position())
             .then(|| (self.end.next_position(), published.next_position - 1))
     }
 
     /// Stops before a segment that cannot be read, and reports the damage.
-    fn stop(&mut self, shared: &Shared, segment: u64, reason: &str, published: &Published) {
+    fn stop(&mut self, shared: &Shared, segment: u64, reason: &str, published: &HeadContents) {
         self.is_stopped = true;
         shared.report(&[Damage {
             segment,
@@ -470,7 +470,7 @@ impl TailerState {
     }
 
     /// Continues in the next segment, which the writer has started.
-    fn next_segment(&mut self, shared: &Shared, published: &Published) -> Result<()> {
+    fn next_segment(&mut self, shared: &Shared, published: &HeadContents) -> Result<()> {
         let own = self.end.segment().header.number;
         // A compaction may have written it again by now, and may do so once more.
         let (mut number, mut generation) = listed_after(shared, own)?;

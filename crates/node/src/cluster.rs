@@ -212,7 +212,7 @@ impl NativeNode {
     /// Packs the waiting appends, to forward them to another node. `take_back()` must follow.
     #[napi(catch_unwind)]
     pub fn lend(&self) -> Result<Uint8Array> {
-        self.now(|node| node.lend().into())
+        self.now(|node| node.forward().into())
     }
 
     /// Delivers the outcomes that the other node returned. Appends without an outcome wait again.

@@ -8,8 +8,8 @@ use napi_derive::napi;
 use parking_lot::Mutex;
 use serde_json::json;
 use tetralog_core::{
-    Age, Argument, AtRisk, Deleted, Error, Expiry, Field, Found, NeededEvents, ReadSpec, Removal,
-    Retention, StateNeeds, Store, Subject, format_uuid,
+    Age, Argument, AtRisk, Deleted, Error, EventRef, Expiry, Field, NeededEvents, ReadSpec,
+    Removal, Retention, StateNeeds, Store, Subject, format_uuid,
 };
 
 use crate::convert::to_js;
@@ -104,8 +104,8 @@ pub struct NativeFound {
     pub version: f64,
 }
 
-impl From<Found> for NativeFound {
-    fn from(Found { position, entity, version }: Found) -> Self {
+impl From<EventRef> for NativeFound {
+    fn from(EventRef { position, entity, version }: EventRef) -> Self {
         Self { position: position as f64, entity, version: version as f64 }
     }
 }
@@ -160,7 +160,7 @@ impl NativeExpiry {
 
     /// Returns the newest candidate that matches a packed query.
     #[napi(catch_unwind)]
-    pub fn newest(&self, query: &[u8]) -> AsyncWork<Option<Found>, Option<NativeFound>> {
+    pub fn newest(&self, query: &[u8]) -> AsyncWork<Option<EventRef>, Option<NativeFound>> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::once(
             self.has_cold,
@@ -275,7 +275,7 @@ impl NativeStore {
     /// Returns the newest event that was lost to damage and matches a packed query. Its entity is empty if
     /// unknown.
     #[napi(catch_unwind)]
-    pub fn newest_lost(&self, query: &[u8]) -> AsyncWork<Option<Found>, Option<NativeFound>> {
+    pub fn newest_lost(&self, query: &[u8]) -> AsyncWork<Option<EventRef>, Option<NativeFound>> {
         let (store, query) = (self.engine(), ReadSpec::decode(query));
         Work::repeatable(move || store?.newest_lost(&query?), |found| found.map(NativeFound::from))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use napi::Result;
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
-use tetralog_core::{Error, ReadSpec, Woken};
+use tetralog_core::{Error, ReadSpec, WokenFollowers};
 
 use crate::convert::to_js;
 use crate::store::NativeStore;
@@ -17,7 +17,7 @@ fn before(next: u64) -> f64 {
 }
 
 /// Encodes the result of `woken_now()`. Usually no follower is woken, and a number is cheaper than an array.
-fn numbers(woken: Woken) -> Either<f64, Vec<f64>> {
+fn numbers(woken: WokenFollowers) -> Either<f64, Vec<f64>> {
     let upto = before(woken.next);
     if woken.ids.is_empty() {
         return Either::A(upto);
@@ -90,7 +90,7 @@ impl NativeStore {
 
     /// The asynchronous form of `woken_now()`.
     #[napi(catch_unwind)]
-    pub fn woken(&self) -> AsyncWork<Woken, Either<f64, Vec<f64>>> {
+    pub fn woken(&self) -> AsyncWork<WokenFollowers, Either<f64, Vec<f64>>> {
         let followers = self.followers();
         Work::start(move || followers?.woken()?.ok_or(Error::WouldWait), numbers)
     }

@@ -2,7 +2,7 @@
 
 use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
-use tetralog_core::{Identity, Known};
+use tetralog_core::{Identity, IdentityMatch};
 
 use crate::store::NativeStore;
 use crate::work::{AsyncWork, Work};
@@ -35,10 +35,10 @@ impl NativeStore {
         let store = self.engine();
         let events: Vec<Identity> = events.into_iter().map(Identity::from).collect();
         let number = |known| match known {
-            Known::No => 0,
-            Known::Seen => 1,
-            Known::Hidden => 2,
-            Known::Other => 3,
+            IdentityMatch::No => 0,
+            IdentityMatch::Seen => 1,
+            IdentityMatch::Hidden => 2,
+            IdentityMatch::Other => 3,
         };
         let look = move || Ok(store?.identify(&events)?.into_iter().map(number).collect());
         Work::repeatable(look, Uint8Array::from)

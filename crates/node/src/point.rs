@@ -13,7 +13,7 @@ use napi::bindgen_prelude::Object;
 use napi::{Env, Result, sys};
 use napi_derive::napi;
 use tetralog_core::limits::ENTITY_MAX_BYTES;
-use tetralog_core::{Error, Put, Store};
+use tetralog_core::{Error, PutResult, Store};
 
 use crate::convert::to_js;
 use crate::direct::{self, bytes_from, number_of};
@@ -96,12 +96,12 @@ unsafe extern "C" fn version_now(
     })
 }
 
-fn encode_put(put: Option<Put>) -> f64 {
+fn encode_put(put: Option<PutResult>) -> f64 {
     match put {
         None => WOULD_WAIT.into(),
-        Some(Put::Nothing) => 0.0,
-        Some(Put::Row(row)) => row as f64,
-        Some(Put::NoRoom(bytes)) => -(bytes as f64),
+        Some(PutResult::Nothing) => 0.0,
+        Some(PutResult::Row(row)) => row as f64,
+        Some(PutResult::NoRoom(bytes)) => -(bytes as f64),
     }
 }
 

@@ -9,8 +9,8 @@ use tetralog_core::{
 
 use crate::disk::Image;
 use crate::history::{History, SubmittedEvent};
-use crate::rng::Rng;
 use crate::promise::Promises;
+use crate::rng::Rng;
 
 /// The first position of each append in a store, by the append's number.
 pub type AppendPositions = BTreeMap<u64, u64>;
@@ -66,7 +66,11 @@ pub fn verify(store: &Store) -> Result<VerifyReport> {
 
 /// Checks that every event was submitted, that every append is complete and contiguous, and that
 /// positions and versions have no gaps.
-fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promises) -> Verdict<AppendPositions> {
+fn whole_appends(
+    events: &[BatchEvent],
+    history: &History,
+    promised: &Promises,
+) -> Verdict<AppendPositions> {
     let mut found = AppendPositions::new();
     let mut versions: BTreeMap<&str, u64> = BTreeMap::new();
     let mut at = 0;
@@ -81,7 +85,9 @@ fn whole_appends(events: &[BatchEvent], history: &History, promised: &Promises) 
         })?;
         for own in &append.events {
             let event = events.get(at).ok_or_else(|| format!("append {number} is not whole"))?;
-            ensure(is_same_event(event, own), || format!("append {number} is mixed with something else"))?;
+            ensure(is_same_event(event, own), || {
+                format!("append {number} is mixed with something else")
+            })?;
             ensure(event.position == at as u64, || format!("position {at} is {}", event.position))?;
             let next = versions.entry(&event.entity).or_default();
             ensure(event.version == *next, || format!("{} skips version {next}", event.entity))?;

@@ -15,9 +15,9 @@ use tetralog_core::{
 use crate::check::{read, verify};
 use crate::disk::{Content, Disk};
 use crate::fate::Effort;
-use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
 use crate::promise::{Promise, Promises, Witness};
+use crate::rng::Rng;
 use crate::values::states;
 use crate::workload::{Activity, Machine, Workload, root};
 
@@ -62,7 +62,9 @@ pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: 
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         has_ending(path, "seg") && name.contains('.')
     };
-    if workload.activity == Activity::Compacts && !disk.visible().files().any(|(path, _)| is_rewritten(path)) {
+    if workload.activity == Activity::Compacts
+        && !disk.visible().files().any(|(path, _)| is_rewritten(path))
+    {
         let message = "no segment was rewritten".to_owned();
         return report.violations.push(violation("no cut".into(), message, &disk));
     }
@@ -221,7 +223,10 @@ fn check_read_only(
 }
 
 /// Opens the store after a cut, checks what it shows, and deletes more.
-fn check_and_delete(open: &dyn Fn() -> Result<Store>, possible: &[VisibleEvents]) -> std::result::Result<(), String> {
+fn check_and_delete(
+    open: &dyn Fn() -> Result<Store>,
+    possible: &[VisibleEvents],
+) -> std::result::Result<(), String> {
     let store = stringify(open())?;
     check(&store, possible)?;
     stringify(delete(&store, "a", &Removal::Delete))?;

@@ -82,12 +82,7 @@ impl<'a> States<'a> {
     }
 
     /// Calls `visit` with as many states as the effort allows, each with a description.
-    pub fn visit(
-        &mut self,
-        effort: Effort,
-        rng: &mut Rng,
-        visit: &mut dyn FnMut(Image, &str),
-    ) {
+    pub fn visit(&mut self, effort: Effort, rng: &mut Rng, visit: &mut dyn FnMut(Image, &str)) {
         let mut chosen = if self.complete && effort.exhaustive {
             let mut subsets = self.subsets(rng);
             subsets.extend(self.tears(rng));

@@ -185,12 +185,7 @@ impl History {
     }
 
     /// Plans several appends, some of which are refused because of others.
-    fn plan_submission(
-        &mut self,
-        styles: &[(Style, u64)],
-        seed: u64,
-        rng: &mut Rng,
-    ) -> Range<u64> {
+    fn plan_submission(&mut self, styles: &[(Style, u64)], seed: u64, rng: &mut Rng) -> Range<u64> {
         let first = self.next_number();
         for _ in 0..=rng.below(3) {
             let number = self.plan_append(styles, seed, rng);
@@ -201,12 +196,7 @@ impl History {
         first..self.next_number()
     }
 
-    pub(crate) fn plan_append(
-        &mut self,
-        styles: &[(Style, u64)],
-        seed: u64,
-        rng: &mut Rng,
-    ) -> u64 {
+    pub(crate) fn plan_append(&mut self, styles: &[(Style, u64)], seed: u64, rng: &mut Rng) -> u64 {
         let number = self.next_number();
         let mut pick = rng.below(styles.iter().map(|(_, weight)| weight).sum());
         let style = styles.iter().find(|(_, weight)| {

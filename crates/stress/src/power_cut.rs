@@ -12,9 +12,9 @@ use crate::deletions;
 use crate::disk::{Cut, Disk, Effect, Image, Moment, Recording, SyncState};
 use crate::fate::{Effort, States};
 use crate::history::{History, Style};
-use crate::rng::Rng;
 use crate::promise::{Promise, Promises, Witness};
 use crate::protecting;
+use crate::rng::Rng;
 use crate::segment_forms;
 use crate::values;
 use crate::workload::{Activity, Machine, Scale, Session, Workload};
@@ -32,15 +32,24 @@ pub const WORKLOADS: [Workload; 20] = [
         failing_sync: true,
         ..workload("sync, a sync fails", Durability::Sync, LARGE, (3, 3))
     },
-    Workload { activity: Activity::SetsValues, ..workload("values", Durability::None, SMALL, (2, 6)) },
-    Workload { activity: Activity::Deletes, ..workload("deletions", Durability::Sync, SMALL, (3, 8)) },
+    Workload {
+        activity: Activity::SetsValues,
+        ..workload("values", Durability::None, SMALL, (2, 6))
+    },
+    Workload {
+        activity: Activity::Deletes,
+        ..workload("deletions", Durability::Sync, SMALL, (3, 8))
+    },
     // Each state is compacted and opened several times.
     Workload {
         activity: Activity::Compacts,
         scale: Scale { moments_percent: 40, states_max: 64 },
         ..workload("compactions", Durability::Sync, SMALL, (2, 7))
     },
-    Workload { activity: Activity::BacksUp, ..workload("backups", Durability::Sync, SMALL, (4, 5)) },
+    Workload {
+        activity: Activity::BacksUp,
+        ..workload("backups", Durability::Sync, SMALL, (4, 5))
+    },
     protected(workload("protected, small appends", Durability::Sync, SMALL, (2, 8))),
     protected(workload("protected, rotation", Durability::None, LARGE, (2, 3))),
     Workload {

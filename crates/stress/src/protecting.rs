@@ -14,9 +14,9 @@ use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::disk::Disk;
 use crate::fate::Effort;
-use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
 use crate::promise::{Promise, Promises, Witness};
+use crate::rng::Rng;
 use crate::values::states;
 use crate::workload::{Machine, Workload, ring, root};
 

@@ -17,9 +17,9 @@ use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::disk::{Disk, Image};
 use crate::fate::Effort;
-use crate::rng::Rng;
 use crate::power_cut::{Report, Violation};
 use crate::promise::Promises;
+use crate::rng::Rng;
 use crate::values::states;
 use crate::workload::{Activity, Machine, Workload, root};
 

@@ -11,9 +11,9 @@ use tetralog_core::{
 
 use crate::disk::{Cut, Disk, Image, Moment};
 use crate::fate::{Effort, States};
-use crate::rng::Rng;
 use crate::power_cut::{Report, Violation, after_failed_writeback, after_kill};
 use crate::promise::{Promise, Promises, Witness};
+use crate::rng::Rng;
 use crate::workload::{Machine, Workload, root};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -59,8 +59,8 @@ pub fn simulate(workload: &'static Workload, seed: u64, effort: Effort, report: 
                 check(&store, &cut.promised.values, &last)?;
                 set(&store, "a", u64::MAX, false).map_err(|error| message_of(&error))?;
                 // The next cut leaves only what is certainly durable.
-                let next =
-                    open(&Disk::from_image(durable(&disk)), boot + 1).map_err(|error| message_of(&error))?;
+                let next = open(&Disk::from_image(durable(&disk)), boot + 1)
+                    .map_err(|error| message_of(&error))?;
                 let mut newest = cut.promised.values.clone();
                 newest.insert("a".to_owned(), u64::MAX);
                 let mut last = last.clone();
@@ -132,9 +132,14 @@ fn message_of(error: &Error) -> String {
 }
 
 /// Checks that each value is the one that was set last, or one that was being set.
-fn check(store: &Store, set_before: &NumbersByName, last: &NumbersByName) -> std::result::Result<(), String> {
+fn check(
+    store: &Store,
+    set_before: &NumbersByName,
+    last: &NumbersByName,
+) -> std::result::Result<(), String> {
     for name in NAMES {
-        let found = store.state().get(StateKind::Consumer, name).map_err(|error| message_of(&error))?;
+        let found =
+            store.state().get(StateKind::Consumer, name).map_err(|error| message_of(&error))?;
         let found = found.and_then(|value| value.first_chunk().copied().map(u64::from_le_bytes));
         let (lowest, highest) = (set_before.get(name).copied(), last.get(name).copied());
         if found < lowest || found > highest {

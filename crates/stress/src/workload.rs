@@ -14,8 +14,8 @@ use tetralog_core::{
 
 use crate::disk::Disk;
 use crate::history::{Append, History, Step, Style, id_of};
-use crate::rng::Rng;
 use crate::promise::{Promise, Witness};
+use crate::rng::Rng;
 
 /// A machine whose clock and randomness come from a seed.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 import { hasCode } from '../../base/errors.js'
 import { CopyError, fetchCopy } from '../../cluster/fetch-copy.js'
-import { cloneInto, type Source } from '../../open/clone.js'
+import { type CloneSource, cloneInto } from '../../open/clone.js'
 import { isServerUrl } from '../../rpc/address.js'
 import type { Store } from '../../store.js'
 import { savedIndexOf } from '../cluster/status.js'
@@ -56,13 +56,13 @@ it.`,
           `${source} is not a cluster node or a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
-      const backUp: Source = async (folder) => void (await store.backup(folder, watch))
+      const backUp: CloneSource = async (folder) => void (await store.backup(folder, watch))
       return cloneInto(directory, [backUp], options).catch(explain)
     }
     const fromServers = async () => {
       const { urls, ...credentials } = await serversOf(call)
       const sources = urls.map(
-        (url): Source =>
+        (url): CloneSource =>
           (folder) =>
             fetchCopy({ url, ...credentials }, folder, watch, CREDENTIALS),
       )

@@ -14,7 +14,7 @@ import { reportProgress, withProgress } from '../../log/progress-call.js'
 import type { Session } from '../../log/read/session.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
-import { watched } from '../../native/progress.js'
+import { runWithProgress } from '../../native/progress.js'
 import type { Compacted, Progress } from '../../types/index.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
 import type { DeletionContext } from './context.js'
@@ -142,7 +142,7 @@ async function compactFiles(
     session.renewSource()
     onProgress?.({ bytes, share })
   }
-  const text = await watched(
+  const text = await runWithProgress(
     { signal, onProgress: report },
     (opening) => session.addon.compact(what, deletionEpoch, dryRun, opening),
     async () => {},

@@ -6,7 +6,7 @@ import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
-import { watched } from '../../native/progress.js'
+import { runWithProgress } from '../../native/progress.js'
 import type { Backup } from '../../types/index.js'
 import { SAVE_CONSUMERS } from '../consumers/calls.js'
 import type { CheckedBackup } from './options.js'
@@ -41,7 +41,7 @@ async function copy(
   await unlessAborted(earlier, signal)
   const appliedIndex = info.isNode ? await writer.call(SAVED_INDEX, undefined) : undefined
   // An abort undoes nothing, because the next backup reuses what was copied.
-  const text = await watched(
+  const text = await runWithProgress(
     { signal, onProgress: onProgress && (({ bytes, share }) => onProgress({ bytes, share })) },
     (opening) => addon.backup(target, opening),
     async () => {},

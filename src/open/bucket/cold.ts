@@ -6,8 +6,8 @@ import {
   type NativeOptions,
   type NativeOrigin,
   type NativeStore,
+  nativeStore,
   type OnOutcomes,
-  openNative,
 } from '../../native/binding.js'
 import type { BucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
@@ -47,10 +47,13 @@ export async function openFiles(
   node?: { readonly origin?: NativeOrigin | undefined },
 ): Promise<NativeStore> {
   const { bucket } = options
-  if (bucket === undefined) return openNative(path, options, opening, onOutcomes, node)
+  const [isNode, origin] = [node !== undefined, node?.origin]
+  const open = (objects?: NativeObjects): Promise<NativeStore> =>
+    nativeStore.open({ ...options, path, isNode, origin, objects, opening, onOutcomes })
+  if (bucket === undefined) return open()
   const { objects, start } = objectsIn(bucket.location)
   try {
-    const engine = await openNative(path, options, opening, onOutcomes, node, objects)
+    const engine = await open(objects)
     // Start the thread now, so that the first cold read does not wait for it. appendSync() blocks this thread, and
     // would prevent a later start.
     if (engine.hasCold || bucket.localBytes !== undefined) start()

@@ -4,7 +4,7 @@ import { workerData } from 'node:worker_threads'
 import { toData } from '../../base/error-data.js'
 import { APPEND_CALL } from '../../log/calls.js'
 import type { RpcClient } from '../../rpc/client.js'
-import { end, toldToEnd } from '../parent-thread.js'
+import { end, endRequested } from '../parent-thread.js'
 import type { BlockingCall, BlockingReply, BlockingThreadData } from './blocking.js'
 import { joinDirectory } from './joining.js'
 
@@ -33,6 +33,6 @@ port.on('message', async (call: BlockingCall) => {
   Atomics.notify(answered, 0)
 })
 
-await toldToEnd
+await endRequested
 await rpc?.close()
 end({})

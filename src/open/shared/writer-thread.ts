@@ -7,10 +7,10 @@ import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
 import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
 import type { NativeStore } from '../../native/binding.js'
-import { watched } from '../../native/progress.js'
+import { runWithProgress } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
 import { openFiles } from '../bucket/cold.js'
-import { end, parent, toldToEnd } from '../parent-thread.js'
+import { end, endRequested, parent } from '../parent-thread.js'
 import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
 
@@ -37,7 +37,7 @@ const node = proxied && journalFromProxy(proxied)
 const post = (message: WriterMessage): void => parent.postMessage(message)
 
 const stop = new AbortController()
-void toldToEnd.then(() => stop.abort())
+void endRequested.then(() => stop.abort())
 let announced: Promise<void> | undefined
 
 /** Announces to the parent and to other processes that this thread holds the lock. */
@@ -53,7 +53,7 @@ function open(): Promise<NativeStore> {
     void announce()
     post({ is: 'progress', progress })
   }
-  return watched(
+  return runWithProgress(
     { signal: stop.signal, onProgress },
     async (opening) => {
       if (node === undefined) return openFiles(directory, options, opening, () => {})
@@ -88,7 +88,7 @@ async function write(): Promise<WriterMessage> {
       native,
       directory,
       { ...options, node },
-      toldToEnd,
+      endRequested,
       stop.signal,
     )
     return { is: hasResigned ? 'resigned' : 'ended' }

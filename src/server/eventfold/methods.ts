@@ -1,5 +1,5 @@
 // Serves EventfoldDB's gRPC protocol, so that programs written for it can use a Tetralog store. Its streams are the entities
-// whose names are UUIDs. docs/eventfold.md says what callers see.
+// whose names are UUIDs. docs/reference/eventfold.md says what callers see.
 import type { MethodTable } from '../grpc/methods.js'
 import { append } from './append.js'
 import { listStreams, readAll, readStream } from './reads.js'

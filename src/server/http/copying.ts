@@ -7,7 +7,7 @@ import { hostname, tmpdir } from 'node:os'
 import { join, sep } from 'node:path'
 import { clearInterval, isAlive, pid, setInterval, stringifyJson } from '../../base/platform.js'
 import { COPY_TYPE, type CopyLine, isCopied } from '../../cluster/copy-stream.js'
-import { watched } from '../../native/progress.js'
+import { runWithProgress } from '../../native/progress.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import { HttpError } from '../core/problem.js'
@@ -87,7 +87,7 @@ async function prepare(store: Store, folder: string, exchange: Exchange): Promis
       preparing = { bytes, share }
     }
     await store.head()
-    await watched(
+    await runWithProgress(
       { signal: exchange.signal, onProgress },
       (opening) => session.addon.backup(folder, opening),
       async () => {},

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::manifest::{COLD, COMPRESSED, Manifest, NEXT_STATE};
 use crate::fs::Fs;
-use crate::log::{Reached, back_up_deletions};
+use crate::log::{LogPoint, back_up_deletions};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::recovery::remove_aside;
@@ -168,7 +168,7 @@ fn parts(SyncedLog { layout, end, .. }: &SyncedLog, target: &Target) -> Result<V
 }
 
 /// The newest segment up to a point of the log.
-fn newest(end: &Reached, target: &Target) -> Result<Part> {
+fn newest(end: &LogPoint, target: &Target) -> Result<Part> {
     let offset = end_before_seal(end)?;
     let part = |generation: u64| Part {
         source: Arc::clone(&end.segment),
@@ -185,7 +185,7 @@ fn newest(end: &Reached, target: &Target) -> Result<Part> {
 
 /// The offset of `end`, excluding a seal that ends there. A seal means nothing without a next
 /// segment, and it covers the header page, which the copy may change.
-fn end_before_seal(end: &Reached) -> Result<u64> {
+fn end_before_seal(end: &LogPoint) -> Result<u64> {
     let seal = end.offset.saturating_sub(end.segment.checksum.seal_len());
     let is_sealed = seal >= HEADER_PAGE && end.segment.has_seal_at(seal)?;
     Ok(if is_sealed { seal } else { end.offset })

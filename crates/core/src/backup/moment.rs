@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
-use crate::log::{Layout, Reached};
+use crate::log::{Layout, LogPoint};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::state::{Current, StateLog, StateStore};
@@ -16,13 +16,13 @@ use crate::state::{Current, StateLog, StateStore};
 #[derive(Debug)]
 pub(super) struct SyncedLog {
     pub(super) layout: Arc<Layout>,
-    pub(super) end: Reached,
+    pub(super) end: LogPoint,
     /// It has at least the features that the log had then.
     pub(super) manifest: Manifest,
 }
 
 impl SyncedLog {
-    fn new(store: &RawStore, (layout, end): (Arc<Layout>, Reached)) -> Result<Self> {
+    fn new(store: &RawStore, (layout, end): (Arc<Layout>, LogPoint)) -> Result<Self> {
         let manifest = Manifest::read(store.fs(), store.directory())?
             .ok_or_else(|| Error::copied_over(store.directory()))?;
         Ok(Self { layout, end, manifest })
@@ -36,7 +36,7 @@ impl SyncedLog {
 }
 
 /// The segments of a log, and its synced end among them.
-fn end_of(store: &RawStore) -> Result<(Arc<Layout>, Reached)> {
+fn end_of(store: &RawStore) -> Result<(Arc<Layout>, LogPoint)> {
     loop {
         let before = store.shared().layout();
         let end = store.synced_end()?;

@@ -9,14 +9,14 @@ use super::files::{copy_index, copy_segment, is_copy, is_intact};
 use crate::error::{Argument, AtPath, Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::{self, Manifest};
-use crate::format::published::{self, Published, PublishedPage};
+use crate::format::published::{self, HeadContents, PublishedPage};
 use crate::format::record::{LINK_REMAINS, Record};
 use crate::fs::{Fs, OpenMode};
 use crate::log::Shared;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::recovery::{self, Lock, UNFINISHED, find_foreign};
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, file_name, parse_file_name};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, file_name, parse_file_name};
 
 /// The target directory, which is locked for the duration of the backup.
 #[derive(Debug)]
@@ -189,12 +189,12 @@ impl Target {
     /// End of the last frame of a segment here.
     fn end_of(&self, own: &Arc<Segment>) -> Result<u64> {
         let page = PublishedPage::open(&*self.fs, &self.directory);
-        let is_end = |head: &Published| head.clean && head.segment == own.header.number;
+        let is_end = |head: &HeadContents| head.clean && head.segment == own.header.number;
         if let Some(head) = page.and_then(|page| page.read()).filter(is_end) {
             return Ok(head.offset);
         }
         let mut scanner = Scanner::new(own, HEADER_PAGE, own.file_length()?);
-        while let Found::Frame(_) = scanner.next()? {}
+        while let ScanStep::Frame(_) = scanner.next()? {}
         Ok(scanner.offset())
     }
 
@@ -274,7 +274,7 @@ pub(super) fn publish(
     next_position: u64,
 ) -> Result<()> {
     let page = PublishedPage::create(fs, directory)?;
-    page.store(&Published {
+    page.store(&HeadContents {
         store_id: manifest.store_id,
         boot_id: [0; 16],
         in_place: Some(true),
@@ -297,7 +297,7 @@ fn end_of_whole(segment: &Arc<Segment>) -> Result<u64> {
     let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
     let mut end = HEADER_PAGE;
     loop {
-        while let Found::Frame(frame) = scanner.next()? {
+        while let ScanStep::Frame(frame) = scanner.next()? {
             end = frame.end();
         }
         if !scanner.resync()? {
@@ -311,7 +311,7 @@ fn first_among(segment: &Arc<Segment>, positions: &Positions) -> Result<Option<u
     let is_event = |bytes: &[u8]| Record::parse(bytes).is_some_and(|record| !record.is_removed());
     let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
     loop {
-        while let Found::Frame(frame) = scanner.next()? {
+        while let ScanStep::Frame(frame) = scanner.next()? {
             let mut events = frame.events().filter(|(position, ..)| positions.contains(*position));
             if let Some((position, ..)) = events.find(|(.., bytes)| is_event(bytes)) {
                 return Ok(Some(position));
@@ -332,7 +332,7 @@ fn last_event(
 ) -> Result<Option<(u64, [u8; LINK_REMAINS])>> {
     let mut last = None;
     let mut scanner = Scanner::new(segment, HEADER_PAGE, end);
-    while let Found::Frame(frame) = scanner.next()? {
+    while let ScanStep::Frame(frame) = scanner.next()? {
         if frame.header.kind != FrameKind::EVENTS {
             continue;
         }

@@ -45,7 +45,7 @@ impl Extent {
 
 /// A validated event with its final id and clock.
 #[derive(Debug)]
-pub(crate) struct Decided<'a> {
+pub(crate) struct ValidatedEvent<'a> {
     pub(crate) event: NewEvent<'a>,
     pub(crate) given_id: bool,
     pub(crate) store_clock: bool,
@@ -74,7 +74,7 @@ pub(crate) struct Commit<'a> {
     pub(crate) start: Extent,
     pub(crate) recorded_us: u64,
     pub(crate) links: Links,
-    pub(crate) events: Vec<Decided<'a>>,
+    pub(crate) events: Vec<ValidatedEvent<'a>>,
     pub(crate) tombstone: Option<Tombstone>,
     /// Deduplication tokens of retried appends that were refused. Another node may still have the original, and must
     /// not store it.
@@ -182,8 +182,8 @@ fn read_value<'a>(reader: &mut Reader<'a>) -> Option<StateValue<'a>> {
     Some(StateValue { kind, name, value: is_set.then_some(value), depends_on })
 }
 
-fn put_event(out: &mut Vec<u8>, one: &Decided<'_>, strings: &mut NameMap<()>) {
-    let Decided { event, given_id, store_clock, ends_append } = one;
+fn put_event(out: &mut Vec<u8>, one: &ValidatedEvent<'_>, strings: &mut NameMap<()>) {
+    let ValidatedEvent { event, given_id, store_clock, ends_append } = one;
     let flags = [(ends_append, ENDS_APPEND), (given_id, GIVEN_ID), (store_clock, STORE_CLOCK)];
     let flags: u8 = flags.iter().filter(|(is_set, _)| **is_set).map(|(_, flag)| flag).sum();
     out.push(flags | event.metadata_kind.number() << METADATA_SHIFT);
@@ -199,7 +199,7 @@ fn put_event(out: &mut Vec<u8>, one: &Decided<'_>, strings: &mut NameMap<()>) {
     }
 }
 
-fn read_event<'a>(reader: &mut Reader<'a>, strings: &[&'a str]) -> Option<Decided<'a>> {
+fn read_event<'a>(reader: &mut Reader<'a>, strings: &[&'a str]) -> Option<ValidatedEvent<'a>> {
     let (flags, tags) = (reader.u8()?, reader.u8()?);
     let mut text = || strings.get(usize::try_from(reader.varint()?).ok()?).copied();
     let (entity, fact, scope, content_type) = (text()?, text()?, text()?, text()?);
@@ -218,7 +218,7 @@ fn read_event<'a>(reader: &mut Reader<'a>, strings: &[&'a str]) -> Option<Decide
     };
     event.check(0, PAYLOAD_HARD_MAX_BYTES).ok()?;
     let has = |flag| flags & flag != 0;
-    Some(Decided {
+    Some(ValidatedEvent {
         event,
         given_id: has(GIVEN_ID),
         store_clock: has(STORE_CLOCK),

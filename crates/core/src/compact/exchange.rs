@@ -202,7 +202,7 @@ fn is_up_to_date(source: &RemovalPlan, view: &View, fresh: &View) -> Result<bool
     // newly purged ones.
     let newly_removed = &source.removed - part.removed()?;
     if !newly_removed.is_subset(&fresh.hidden_in(&part, &(0..part.count())))
-        || !redacted.all(|position| before.leaves_the_same(after, position))
+        || !redacted.all(|position| before.has_same_removals(after, position))
     {
         return Ok(false);
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::Compacted;
 use super::exchange;
 use super::rewrite::rewrite;
-use super::segments::{LaterSegments, plan_merge, index_of, positions_of};
+use super::segments::{LaterSegments, index_of, plan_merge, positions_of};
 use crate::error::Result;
 use crate::log::{Layout, View};
 use crate::maintenance;

@@ -122,8 +122,12 @@ fn compact_log(
 
 /// Rewrites the legacy segments with MACs, newest first.
 pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Result<()> {
-    let task =
-        Task { what: Compaction::All, finals: None, deletion_epoch: 0, renewed: MacRenewal::Legacy };
+    let task = Task {
+        what: Compaction::All,
+        finals: None,
+        deletion_epoch: 0,
+        renewed: MacRenewal::Legacy,
+    };
     compact_log(store, task, false, watch)?;
     remove_replaced(store.shared()).map(drop)
 }

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::format::checksum::Checksum;
 use crate::format::events::FrameParts;
 use crate::format::frame::put_definition;
-use crate::index::{is_stand_in, name_hash, stand_in};
+use crate::index::{is_placeholder, name_hash, placeholder};
 use crate::segment::Segment;
 
 /// Maximum number of strings to deduplicate across the source segments. Further strings may be
@@ -41,7 +41,7 @@ impl Names {
         for source in sources {
             source.index.each_history(|name, _, locals, _| {
                 let hash = name_hash(store_id, name);
-                if is_stand_in(name) {
+                if is_placeholder(name) {
                     nameless.insert(hash);
                 } else if locals.iter().any(|local| !source.removed.contains(*local)) {
                     named.insert(hash);
@@ -54,7 +54,7 @@ impl Names {
         for source in sources.iter().filter(|_| !nameless.is_empty()) {
             source.index.each_history(|name, _, _, _| {
                 let hash = name_hash(store_id, name);
-                if nameless.contains(&hash) && !is_stand_in(name) {
+                if nameless.contains(&hash) && !is_placeholder(name) {
                     found.insert(hash, String::from_utf8_lossy(name).into_owned());
                 }
                 Ok(())
@@ -100,9 +100,9 @@ impl Names {
         let name = segment.string(reference)?;
         let hash = name_hash(self.store_id, name.as_bytes());
         let own = if !self.named.contains(&hash) {
-            self.unnamed.extend((!is_stand_in(name.as_bytes())).then_some(reference));
-            stand_in(self.store_id, &name)
-        } else if is_stand_in(name.as_bytes()) {
+            self.unnamed.extend((!is_placeholder(name.as_bytes())).then_some(reference));
+            placeholder(self.store_id, &name)
+        } else if is_placeholder(name.as_bytes()) {
             self.found.get(&hash).cloned().unwrap_or_else(|| name.into_owned())
         } else {
             name.into_owned()
@@ -134,7 +134,7 @@ impl Names {
     fn define(&mut self, text: &str, definitions: &mut Vec<u8>, frame: u64) -> u32 {
         let hash = name_hash(self.store_id, text.as_bytes());
         // A placeholder for a name has the hash of that name.
-        let is_plain = !is_stand_in(text.as_bytes());
+        let is_plain = !is_placeholder(text.as_bytes());
         if let Some(known) = self.known.get(&hash).filter(|_| is_plain) {
             return *known;
         }

@@ -14,7 +14,7 @@ use crate::format::mac::MAC_LEN;
 use crate::format::purge_stubs::{self, PurgeStub};
 use crate::fs::{File, Fs, OpenMode};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader};
 
 /// Number of bytes to buffer before a write.
 const PIECE: usize = 1 << 20;
@@ -122,7 +122,9 @@ impl Output {
 
     /// Writes the pending purge stubs as a frame of their own.
     pub(super) fn flush(&mut self) -> Result<()> {
-        let PendingStubs { base: Some(base), recorded_us, .. } = self.waiting else { return Ok(()) };
+        let PendingStubs { base: Some(base), recorded_us, .. } = self.waiting else {
+            return Ok(());
+        };
         let count = self.waiting.count();
         self.push(count, base, recorded_us, 0, &[], None)
     }
@@ -247,7 +249,7 @@ pub(crate) fn check_room_for_macs(segment: &Arc<Segment>) -> Result<()> {
     }
     let (number, mut total) = (segment.header.number, HEADER_PAGE);
     let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.end());
-    while let Found::Frame(frame) = scanner.next()? {
+    while let ScanStep::Frame(frame) = scanner.next()? {
         let records = u64::from(frame.header.records());
         // Each of a record's four references may take a byte more.
         let macs = (frame.definition_count(&segment.checksum) + records + 3) * MAC_LEN as u64;

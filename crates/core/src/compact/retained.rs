@@ -52,7 +52,7 @@ impl LaterRecords {
     /// Adds the retained records of a segment.
     pub(super) fn add(&mut self, view: &View, index: &Arc<IndexFile>) -> Result<()> {
         let (part, tombstones) = (Part::File(Arc::clone(index)), view.tombstones());
-        for local in part.places()? {
+        for local in part.retained_records()? {
             let position = index.base() + u64::from(local);
             let rule = tombstones.expired_by().find(|(_, events)| events.contains(position));
             let Some((rule, _)) = rule.filter(|_| tombstones.is_expired(position)) else {
@@ -155,7 +155,7 @@ impl<'a> Groups<'a> {
             return Ok(());
         }
         let (index, store_id) = (self.index, self.index.segment().header.store_id);
-        let retained = part.places()?;
+        let retained = part.retained_records()?;
         index.each_name(Coordinate::Fact, |fact, own| {
             let hidden = HiddenBy::expired(store_id, rule, fact);
             self.divide(&(own & (events - &retained)), |_| hidden)

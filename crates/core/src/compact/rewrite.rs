@@ -12,14 +12,14 @@ use crate::chain::{Hash, MetadataKind};
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{Frame, FrameKind};
 use crate::format::purge_stubs::{PurgeStub, RemovedId};
-use crate::format::record::{self, Kept, LINK_REMAINS, NewRecord, Record};
+use crate::format::record::{self, KeptContent, LINK_REMAINS, NewRecord, Record};
 use crate::fs::OpenMode;
 use crate::index::{IndexFile, id_remains};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Shared, View};
 use crate::progress::WorkCounter;
 use crate::query::redacted;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader, file_name};
 
 /// Upper bound on the bytes that pending purge stubs add to a frame.
 const WAITING_BYTES: u64 = 1 << 20;
@@ -156,14 +156,14 @@ impl<'a> Rewrite<'a> {
         loop {
             let offset = scanner.offset();
             let reason = match scanner.next()? {
-                Found::Frame(frame) if frame.header.kind == FrameKind::SEAL => {
+                ScanStep::Frame(frame) if frame.header.kind == FrameKind::SEAL => {
                     return if is_last {
                         self.out.seal(&frame.header, frame.header.base - self.base)
                     } else {
                         self.out.wait(&frame.header, 1, &[])
                     };
                 }
-                Found::Frame(frame) => {
+                ScanStep::Frame(frame) => {
                     if frame.header.kind == FrameKind::EVENTS {
                         self.events(source, &frame)?;
                     } else {
@@ -172,8 +172,8 @@ impl<'a> Rewrite<'a> {
                     watch.advance(frame.header.count.into(), frame.header.length.into())?;
                     continue;
                 }
-                Found::Damaged(reason) => reason,
-                Found::Zeros | Found::Limit => "the segment has a successor but no seal",
+                ScanStep::Damaged(reason) => reason,
+                ScanStep::Zeros | ScanStep::Limit => "the segment has a successor but no seal",
             };
             return Err(old.damaged(offset, 0, reason));
         }
@@ -193,9 +193,9 @@ impl<'a> Rewrite<'a> {
         let before = self.out.waiting().count();
         if let Some((_, purge_stubs)) = frame.purge_stubs() {
             purge_stubs.each(|event| {
-                let position = header.base + u64::from(event.place);
+                let position = header.base + u64::from(event.index);
                 let link = self.link_left(position, &event.link);
-                body.purged.push(PurgeStub { place: before + event.place, link, ..event });
+                body.purged.push(PurgeStub { index: before + event.index, link, ..event });
             });
         }
         let has_purge_stubs = !body.purged.is_empty();
@@ -216,12 +216,12 @@ impl<'a> Rewrite<'a> {
             } else if keeps_all || source.retained.contains(local) {
                 self.retained_record(old, position, &record, &mut body)?;
             } else {
-                let place = before + (position - header.base) as u32;
-                body.purged.push(self.purge_stub(old, position, place, &record)?);
+                let index = before + (position - header.base) as u32;
+                body.purged.push(self.purge_stub(old, position, index, &record)?);
             }
         }
         if has_purge_stubs {
-            body.purged.sort_unstable_by_key(|event| event.place);
+            body.purged.sort_unstable_by_key(|event| event.index);
         }
         let frames = frame.stands_for();
         if body.records.is_empty() && !keeps_all {
@@ -319,12 +319,12 @@ impl<'a> Rewrite<'a> {
         &self,
         old: &Segment,
         position: u64,
-        place: u32,
+        index: u32,
         record: &Record<'_>,
     ) -> Result<PurgeStub> {
         let id = || Ok(RemovedId { version: record.version, hashes: removed_id(old, record)? });
         Ok(PurgeStub {
-            place,
+            index,
             ends_append: record.ends_append,
             link: self.link_left(position, record.link),
             id: record.given_id.then(id).transpose()?,
@@ -343,7 +343,7 @@ impl<'a> Rewrite<'a> {
 
 /// The hashes that replace a purged event's id, or zeros if the store generated the id.
 fn removed_id(old: &Segment, record: &Record<'_>) -> Result<[u8; 16]> {
-    Ok(if record.kept == Kept::Place {
+    Ok(if record.kept == KeptContent::RetainedRecord {
         *record.id
     } else if record.given_id {
         id_remains(old.header.store_id, &old.string(record.entity)?, record.id)

@@ -156,8 +156,8 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<PurgeableEvents> {
     let before = part.removed()?;
     let left = u64::from(all.end) - before.len();
     let removed = purged_in(view, part, task)? - &before;
-    let is_old =
-        !part.segment().header.is_thinned && before.len() * OLD_RECORDS_RATIO >= u64::from(all.end).max(1);
+    let is_old = !part.segment().header.is_thinned
+        && before.len() * OLD_RECORDS_RATIO >= u64::from(all.end).max(1);
     if task.what == Compaction::Expired {
         let is_worth_it = !removed.is_empty() && removed.len() * 2 >= left || is_old;
         let found = PurgeableEvents {
@@ -187,7 +187,7 @@ fn revealing_records(view: &View, part: &Part) -> Result<RoaringBitmap> {
     let erased =
         view.tombstones().erased.locals(&(part.base()..part.base() + u64::from(part.count())));
     let mut found = RoaringBitmap::new();
-    for local in if erased.is_empty() { erased } else { erased & part.places()? } {
+    for local in if erased.is_empty() { erased } else { erased & part.retained_records()? } {
         let record = record_of(part, local)?;
         if record.parse()?.fact != 0 || is_stub(record.bytes()) {
             found.insert(local);
@@ -333,7 +333,7 @@ fn add_unlinked(
         return Ok(());
     }
     let part = Part::File(Arc::clone(index));
-    let retained = part.places()?;
+    let retained = part.retained_records()?;
     let position = |local: u32| index.base() + u64::from(local);
     index.each_history(|_, previous, locals, versions| {
         let mut before = previous;

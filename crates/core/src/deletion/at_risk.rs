@@ -9,9 +9,9 @@ use hashbrown::HashMap;
 use super::{CANCEL_CHECK_EVENTS, CancelCheck};
 use crate::error::Result;
 use crate::filter::Pattern;
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::format::tombstone::Tombstone;
-use crate::index::is_stand_in;
+use crate::index::is_placeholder;
 use crate::log::{TombstoneSet, View};
 use crate::positions::Positions;
 use crate::query::Subject;
@@ -33,7 +33,7 @@ pub struct AtRisk {
 /// decision applied.
 pub(crate) fn changed_by(view: &View, after: &TombstoneSet, decision: &Tombstone) -> Positions {
     let before = view.tombstones();
-    let changed = decision.positions.iter().filter(|at| !after.leaves_the_same(before, *at));
+    let changed = decision.positions.iter().filter(|at| !after.has_same_removals(before, *at));
     Positions::from_sorted(changed)
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn at_risk(
         }
         // Compaction retains enough records of purged events to identify their entities.
         let known = view.with_record_left(position, |segment, record| {
-            let is_removed = record.kept == Kept::Place;
+            let is_removed = record.kept == KeptContent::RetainedRecord;
             let fact =
                 if is_removed { String::new() } else { segment.string(record.fact)?.into_owned() };
             Ok((segment.string(record.entity)?.into_owned(), fact, record.version))
@@ -62,7 +62,7 @@ pub(crate) fn at_risk(
         let Some((name, fact, version)) = known else { continue };
         let (known, oldest) = found.entry(view.name_hash(&name)).or_default();
         oldest.entry(fact).or_insert(version);
-        if known.is_none() && !is_stand_in(name.as_bytes()) {
+        if known.is_none() && !is_placeholder(name.as_bytes()) {
             *known = Some(name);
         }
     }

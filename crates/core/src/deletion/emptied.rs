@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{CancelCheck, each_entity};
 use crate::error::{Error, Result};
 use crate::fs::wait_policy;
-use crate::index::is_stand_in;
+use crate::index::is_placeholder;
 use crate::log::{TombstoneSet, View};
 use crate::positions::Positions;
 
@@ -76,7 +76,7 @@ fn find(view: &View) -> Result<Positions> {
             // The newest event of an entity always has a record.
             let Some(name) = name else { continue };
             of_names.push(*position);
-            names.push(if is_stand_in(name.as_bytes()) {
+            names.push(if is_placeholder(name.as_bytes()) {
                 let recent = recent.get_or_insert_with(|| view.recent_names());
                 recent.get(&view.name_hash(&name)).cloned().unwrap_or(name)
             } else {

@@ -23,7 +23,8 @@ pub(crate) fn newest_needed(
     needs: &StateNeeds,
 ) -> Result<Option<u64>> {
     let tombstones = view.tombstones();
-    let rules = tombstones.expired_by().filter(|(rule, _)| needs.may_need(&ExpiryRule::parse(rule)));
+    let rules =
+        tombstones.expired_by().filter(|(rule, _)| needs.may_need(&ExpiryRule::parse(rule)));
     let stubs = Some(&tombstones.lost).filter(|lost| !lost.is_empty());
     let sets: Vec<&Positions> = rules.map(|(_, events)| events).chain(stubs).collect();
     if sets.is_empty() {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
-use super::expiry_rule::{ExpiryRule, StateNeeds, ExpiredFacts};
+use super::expiry_rule::{ExpiredFacts, ExpiryRule, StateNeeds};
 use crate::change::Precondition;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
@@ -59,7 +59,7 @@ pub struct Retention {
 
 /// Identifies an event that is about to expire, or was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct EventRef {
     /// Its position.
     pub position: u64,
     /// Its entity.
@@ -202,17 +202,18 @@ impl Expiry {
         if self.next < self.end {
             self.scan_step()?;
         }
-        let is_enough = self.next >= self.end || self.candidates.len() + STEP_EVENTS > COMMIT_EVENTS;
+        let is_enough =
+            self.next >= self.end || self.candidates.len() + STEP_EVENTS > COMMIT_EVENTS;
         Ok(is_enough.then_some(self.candidates.len() as u64))
     }
 
     /// The newest candidate that matches `query`.
-    pub fn newest(&self, query: &ReadSpec) -> Result<Option<Found>> {
+    pub fn newest(&self, query: &ReadSpec) -> Result<Option<EventRef>> {
         let Some(position) = self.matching(query)?.iter().last() else { return Ok(None) };
         self.store.with_view(|view| {
             view.with_record(position, |segment, record| {
                 let entity = segment.string(record.entity)?.into_owned();
-                Ok(Some(Found { position, entity, version: record.version }))
+                Ok(Some(EventRef { position, entity, version: record.version }))
             })
         })
     }
@@ -260,7 +261,8 @@ impl Expiry {
     fn needed(&self, NeededEvents { entity, versions, needs }: &NeededEvents) -> Result<Vec<u64>> {
         let own = self.store.read(ReadSpec::new(Subject::Stream(entity.clone())))?;
         let own = own.visible_positions()?.into_iter();
-        let waiting = Positions::from_sorted(own.filter(|at| self.candidates.binary_search(at).is_ok()));
+        let waiting =
+            Positions::from_sorted(own.filter(|at| self.candidates.binary_search(at).is_ok()));
         let is_needed = |view: &View, position: u64| {
             view.with_record_left(position, |segment, record| {
                 let fact = segment.string(record.fact)?;
@@ -285,7 +287,8 @@ impl Expiry {
     fn matching(&self, query: &ReadSpec) -> Result<Positions> {
         let Subject::Query(filters) = &query.subject else { return Ok(Positions::default()) };
         let Range { start, end } = query.positions();
-        let within = self.candidates.iter().copied().filter(|position| (start..end).contains(position));
+        let within =
+            self.candidates.iter().copied().filter(|position| (start..end).contains(position));
         let within = Positions::from_sorted(within);
         self.store.with_view(|view| matching(view, filters, &within))
     }
@@ -334,7 +337,11 @@ impl Expiry {
 
     fn expiry_rule(&self, expired_facts: ExpiredFacts) -> ExpiryRule<'_> {
         let Retention { name, behind_snapshot, .. } = &self.rule;
-        ExpiryRule { name, expired_facts: Some(expired_facts), snapshot: behind_snapshot.as_deref() }
+        ExpiryRule {
+            name,
+            expired_facts: Some(expired_facts),
+            snapshot: behind_snapshot.as_deref(),
+        }
     }
 
     /// Selects the events that exceed the rule's limits.

@@ -126,12 +126,14 @@ mod tests {
 
     #[test]
     fn a_rule_reads_back_as_written() {
-        let facts =
-            |facts: &[&str]| ExpiredFacts::Facts(facts.iter().copied().map(str::to_owned).collect());
+        let facts = |facts: &[&str]| {
+            ExpiredFacts::Facts(facts.iter().copied().map(str::to_owned).collect())
+        };
         for name in ["old", "a\0b", "a\0facts", ""] {
             for expired_facts in [facts(&[]), facts(&["went", "came ="]), ExpiredFacts::Histories] {
                 for snapshot in [None, Some(""), Some("order"), Some("=")] {
-                    let expiry_rule = ExpiryRule { name, expired_facts: Some(expired_facts.clone()), snapshot };
+                    let expiry_rule =
+                        ExpiryRule { name, expired_facts: Some(expired_facts.clone()), snapshot };
                     assert_eq!(ExpiryRule::parse(&expiry_rule.text()), expiry_rule);
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::Found;
+use super::EventRef;
 use crate::error::Result;
 use crate::filter::{Filter, admits};
 use crate::log::View;
@@ -53,7 +53,7 @@ pub(crate) fn newest_lost(
     view: &View,
     filters: &[Filter],
     range: &Range<u64>,
-) -> Result<Option<Found>> {
+) -> Result<Option<EventRef>> {
     let lost = view.lost();
     let in_range =
         lost.iter().filter(|position| range.contains(position) && *position < view.end());
@@ -70,7 +70,7 @@ pub(crate) fn newest_lost(
         })?;
         let stub = stub.unwrap_or_default();
         if filters.is_empty() || filters.iter().any(|filter| stub.matches(filter)) {
-            return Ok(Some(Found { position, entity: stub.entity, version: stub.version }));
+            return Ok(Some(EventRef { position, entity: stub.entity, version: stub.version }));
         }
     }
     Ok(None)

@@ -23,7 +23,7 @@ use roaring::RoaringBitmap;
 
 use crate::error::{Argument, Error, Result};
 use crate::filter::{Filter, Pattern};
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
@@ -35,7 +35,7 @@ pub use at_risk::AtRisk;
 pub(crate) use at_risk::{at_risk, changed_by};
 pub(crate) use emptied::EmptyEntities;
 pub(crate) use expired::newest_needed;
-pub use expiry::{Age, Expiry, Found, NeededEvents, Retention};
+pub use expiry::{Age, EventRef, Expiry, NeededEvents, Retention};
 use expiry_rule::ExpiryRule;
 pub use expiry_rule::StateNeeds;
 pub(crate) use lost::newest_lost;
@@ -135,7 +135,7 @@ fn having(
         }
         let is_expired = view.tombstones().is_expired(position);
         let has_any = view.with_record(position, |segment, record| {
-            let may_have = is_expired && record.kept == Kept::Place;
+            let may_have = is_expired && record.kept == KeptContent::RetainedRecord;
             let is_whole = fields.is_empty();
             Ok(may_have
                 || is_whole && has_content(record)
@@ -192,7 +192,12 @@ fn still_having(
 /// Computes the tombstone that undoes the removal `id`. Its events are restored, except for those
 /// that another removal of the same kind covers. The first `finals` tombstones are final and cannot
 /// be undone.
-pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, cancel_check: CancelCheck<'_>) -> Result<Tombstone> {
+pub(crate) fn undo(
+    view: &View,
+    id: [u8; 16],
+    finals: usize,
+    cancel_check: CancelCheck<'_>,
+) -> Result<Tombstone> {
     let mut own = None;
     let mut undone = HashSet::new();
     let mut others = Vec::new();
@@ -203,9 +208,8 @@ pub(crate) fn undo(view: &View, id: [u8; 16], finals: usize, cancel_check: Cance
             undone.insert(block.id);
         } else if let (true, Removal::Expire(rule)) = (block.id == id, &block.removal) {
             let rule = ExpiryRule::parse(rule).name;
-            let reason = format!(
-                "names an expiry by the retention rule '{rule}', which cannot be undone"
-            );
+            let reason =
+                format!("names an expiry by the retention rule '{rule}', which cannot be undone");
             return Err(Error::invalid(Argument::DeletionId, reason));
         } else if block.id == id && !undone.contains(&id) {
             if nth < finals {
@@ -285,7 +289,7 @@ pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> R
     for address in newer {
         after.apply(&view.tombstone_at(*address)?.1, *address);
     }
-    Ok(events.iter().any(|position| !after.leaves_the_same(&before, position)))
+    Ok(events.iter().any(|position| !after.has_same_removals(&before, position)))
 }
 
 /// Calls `each` once for every entity of these events.

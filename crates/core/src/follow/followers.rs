@@ -16,7 +16,7 @@ use crate::tailer::Tailer;
 
 /// Followers whose wait has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Woken {
+pub struct WokenFollowers {
     /// The ids of the followers that should read again.
     pub ids: Vec<u32>,
     /// No event before this position matches a follower that is still waiting.
@@ -50,8 +50,13 @@ impl Followers {
         let added = wait_policy::without_waiting(|| {
             with_present_view(&self.shared, |view| {
                 let mut interests = self.interests.lock();
-                let waits =
-                    interests.add(id, spec.start(), filters, view, &self.listener.awaited)?;
+                let waits = interests.add(
+                    id,
+                    spec.start(),
+                    filters,
+                    view,
+                    &self.listener.waiting_followers,
+                )?;
                 Ok(waits.then_some(view.end()))
             })
         });
@@ -63,16 +68,17 @@ impl Followers {
 
     /// Ends a follower's wait.
     pub fn stop_waiting(&self, id: u32) {
-        self.interests.lock().remove(id, &self.listener.awaited);
+        self.interests.lock().remove(id, &self.listener.waiting_followers);
     }
 
     /// Unregisters and returns the followers that have new events. Returns `None` if that would block a
     /// thread that must not wait, in which case the caller retries on another thread.
-    pub fn woken(&self) -> Result<Option<Woken>> {
-        let awaited = &self.listener.awaited;
+    pub fn woken(&self) -> Result<Option<WokenFollowers>> {
+        let waiting_followers = &self.listener.waiting_followers;
         loop {
-            match with_present_view(&self.shared, |view| self.interests.lock().check_new_events(view, awaited))
-            {
+            match with_present_view(&self.shared, |view| {
+                self.interests.lock().check_new_events(view, waiting_followers)
+            }) {
                 Ok(false) => {}
                 Err(Error::WouldWait) => return Ok(None),
                 Err(Error::Closed) => return Err(Error::Closed),
@@ -80,20 +86,22 @@ impl Followers {
                     let mut interests = self.interests.lock();
                     if result.is_err() {
                         // Each follower then gets the error from its own read.
-                        interests.wake_all(awaited);
+                        interests.wake_all(waiting_followers);
                     }
                     let (next, ids) = interests.take_woken();
-                    return Ok(Some(Woken { ids, next }));
+                    return Ok(Some(WokenFollowers { ids, next }));
                 }
             }
         }
     }
 
     /// Like [`Followers::woken`], on a thread that must neither wait for the disk nor work for long.
-    pub fn woken_now(&self) -> Result<Option<Woken>> {
+    pub fn woken_now(&self) -> Result<Option<WokenFollowers>> {
         let next = self.shared.watermark();
-        if self.tailer.is_none() && self.interests.lock().skip_unwanted(next, &self.listener.awaited) {
-            return Ok(Some(Woken { ids: Vec::new(), next }));
+        if self.tailer.is_none()
+            && self.interests.lock().skip_unwanted(next, &self.listener.waiting_followers)
+        {
+            return Ok(Some(WokenFollowers { ids: Vec::new(), next }));
         }
         wait_policy::without_waiting(|| self.woken())
     }
@@ -105,11 +113,11 @@ impl Followers {
         if let Some(tailer) = &self.tailer {
             return self.watch.notify_once(&self.shared, tailer, sink);
         }
-        self.listener.ask(sink);
+        self.listener.request_notification(sink);
         if self.shared.listeners.are_several()
             && self.interests.lock().is_behind(self.shared.watermark())
         {
-            self.listener.tell();
+            self.listener.notify();
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use crate::error::Result;
 use crate::filter::Filter;
 use crate::index::keys_of;
-use crate::log::{Awaited, Ids, View};
+use crate::log::{FollowerIds, View, WaitingFollowers};
 use crate::query::matches_at;
 
 /// Maximum number of records to check before releasing the lock for other threads.
@@ -40,7 +40,7 @@ impl Interests {
         next: u64,
         filters: &[Filter],
         view: &View,
-        awaited: &Awaited,
+        waiting_followers: &WaitingFollowers,
     ) -> Result<bool> {
         for position in next..view.end() {
             if matches_at(view, position, filters)? {
@@ -55,21 +55,21 @@ impl Interests {
         if self.waiting.is_empty() {
             self.next = view.end();
         }
-        awaited.add(id, filters);
+        waiting_followers.add(id, filters);
         self.waiting.insert(id, Interest { next: view.end(), filters: filters.to_vec() });
         Ok(true)
     }
 
-    pub(crate) fn remove(&mut self, id: u32, awaited: &Awaited) {
+    pub(crate) fn remove(&mut self, id: u32, waiting_followers: &WaitingFollowers) {
         if let Some(interest) = self.waiting.remove(&id) {
-            awaited.remove(id, &interest.filters, self.waiting.is_empty());
+            waiting_followers.remove(id, &interest.filters, self.waiting.is_empty());
         }
     }
 
     /// Skips all events before `end` if no follower is interested in any of them, and returns whether it
     /// did. This is the common case, and it does not read the log.
-    pub(crate) fn skip_unwanted(&mut self, end: u64, awaited: &Awaited) -> bool {
-        let passes = self.woken.is_empty() && awaited.has_none(&(self.next..end));
+    pub(crate) fn skip_unwanted(&mut self, end: u64, waiting_followers: &WaitingFollowers) -> bool {
+        let passes = self.woken.is_empty() && waiting_followers.has_none(&(self.next..end));
         if passes {
             self.next = self.next.max(end);
         }
@@ -78,10 +78,14 @@ impl Interests {
 
     /// Checks new events against the waiting followers. Returns false if it stopped early and must be
     /// called again.
-    pub(crate) fn check_new_events(&mut self, view: &View, awaited: &Awaited) -> Result<bool> {
+    pub(crate) fn check_new_events(
+        &mut self,
+        view: &View,
+        waiting_followers: &WaitingFollowers,
+    ) -> Result<bool> {
         let mut read = 0;
         while !self.waiting.is_empty() {
-            let (position, found) = awaited.next_from(self.next);
+            let (position, found) = waiting_followers.next_from(self.next);
             if position >= view.end() {
                 break;
             }
@@ -92,14 +96,14 @@ impl Interests {
             read += 1;
             let candidates = match found {
                 Some(ids) => ids,
-                None => wanted_by(view, position, awaited)?,
+                None => wanted_by(view, position, waiting_followers)?,
             };
             for id in candidates {
                 if let Some(interest) = self.waiting.get(&id)
                     && interest.next <= position
                     && matches_at(view, position, &interest.filters)?
                 {
-                    self.remove(id, awaited);
+                    self.remove(id, waiting_followers);
                     self.woken.push(id);
                 }
             }
@@ -115,10 +119,10 @@ impl Interests {
     }
 
     /// Wakes all followers. Used when the new events cannot be checked.
-    pub(crate) fn wake_all(&mut self, awaited: &Awaited) {
+    pub(crate) fn wake_all(&mut self, waiting_followers: &WaitingFollowers) {
         let ids: Vec<u32> = self.waiting.keys().copied().collect();
         for id in ids {
-            self.remove(id, awaited);
+            self.remove(id, waiting_followers);
             self.woken.push(id);
         }
     }
@@ -131,10 +135,16 @@ impl Interests {
 }
 
 /// Reads an event's record, and returns the followers that it may match.
-fn wanted_by(view: &View, position: u64, awaited: &Awaited) -> Result<Ids> {
-    let mut ids = Ids::new();
+fn wanted_by(
+    view: &View,
+    position: u64,
+    waiting_followers: &WaitingFollowers,
+) -> Result<FollowerIds> {
+    let mut ids = FollowerIds::new();
     let Some(found) = view.record_left(position)? else { return Ok(ids) };
-    keys_of(found.segment, &found.parse()?, position, |event| ids = awaited.wanted_by(event))?;
+    keys_of(found.segment, &found.parse()?, position, |event| {
+        ids = waiting_followers.wanted_by(event);
+    })?;
     Ok(ids)
 }
 
@@ -154,22 +164,23 @@ mod tests {
     fn a_follower_that_comes_late_misses_nothing_that_was_looked_at_meanwhile() {
         let store = Store::memory(StoreOptions::default()).unwrap();
         let listener = store.raw.shared().listeners.add();
-        let (awaited, mut interests) = (&listener.awaited, Interests::default());
+        let (waiting_followers, mut interests) =
+            (&listener.waiting_followers, Interests::default());
         let wanted = [Filter { entity: Some(vec![Pattern::entity("b")]), ..Filter::default() }];
         for others_wait in [true, false] {
             let before = append(&store, "a");
-            assert!(interests.add(1, before.end(), &[], &before, awaited).unwrap());
+            assert!(interests.add(1, before.end(), &[], &before, waiting_followers).unwrap());
             let after = append(&store, "b");
-            assert!(interests.check_new_events(&after, awaited).unwrap());
+            assert!(interests.check_new_events(&after, waiting_followers).unwrap());
             assert_eq!(interests.take_woken(), (after.end(), vec![1]));
             if others_wait {
-                assert!(interests.add(1, after.end(), &[], &after, awaited).unwrap());
+                assert!(interests.add(1, after.end(), &[], &after, waiting_followers).unwrap());
             }
             // The second follower registers with a view taken before its event was appended.
-            assert!(!interests.add(2, before.end(), &wanted, &before, awaited).unwrap());
-            assert!(interests.check_new_events(&before, awaited).unwrap());
+            assert!(!interests.add(2, before.end(), &wanted, &before, waiting_followers).unwrap());
+            assert!(interests.check_new_events(&before, waiting_followers).unwrap());
             assert_eq!(interests.take_woken(), (after.end(), vec![]));
-            interests.remove(1, awaited);
+            interests.remove(1, waiting_followers);
         }
     }
 }

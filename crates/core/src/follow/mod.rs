@@ -9,4 +9,4 @@ mod followers;
 mod interests;
 mod watch;
 
-pub use followers::{Followers, Woken};
+pub use followers::{Followers, WokenFollowers};

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::mac::{MAC_LEN, Mac, Of};
+use super::mac::{MAC_LEN, Mac, MacDomain};
 use crate::codec::{patch, u32_at};
 use crate::integrity::FileKey;
 
@@ -61,7 +61,7 @@ impl Checksum {
     }
 
     /// Fills in the MAC and the CRC of a piece that has its final offset.
-    pub(crate) fn finish(&self, of: Of, offset: u64, piece: &mut [u8]) {
+    pub(crate) fn finish(&self, of: MacDomain, offset: u64, piece: &mut [u8]) {
         if let Some(mac) = self.mac()
             && let Some((rest, tag)) = piece.split_last_chunk_mut()
         {
@@ -80,7 +80,7 @@ impl Checksum {
 
     /// Whether a piece is intact. If MACs are checked, the MAC alone decides.
     #[inline]
-    pub(crate) fn holds(&self, of: Of, offset: u64, piece: &[u8]) -> bool {
+    pub(crate) fn holds(&self, of: MacDomain, offset: u64, piece: &[u8]) -> bool {
         let Some(mac) = self.mac() else { return self.matches_crc(offset, piece) };
         let parts = piece.get(CRC_LEN..).and_then(<[u8]>::split_last_chunk::<MAC_LEN>);
         parts.is_some_and(|(bytes, tag)| mac.holds(of, offset, bytes, tag))

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use crate::codec::{Reader, put_u32, put_u64, u16_at, u32_at};
 use crate::format::checksum::{CRC_LEN, Checksum};
-use crate::format::mac::{MAC_LEN, Mac, Of, Tag};
+use crate::format::mac::{MAC_LEN, Mac, MacDomain, Tag};
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, Record};
 use crate::format::tombstone::Tombstone;
@@ -130,7 +130,7 @@ impl FrameHeader {
         put_u32(out, if self.has_purge_stubs() { self.purged } else { self.durable_upto });
         put_u64(out, self.recorded_us);
         let fields = out.get(start..).unwrap_or_default();
-        let tag = checksum.mac().map(|mac| mac.of(Of::FrameHeader, offset, fields));
+        let tag = checksum.mac().map(|mac| mac.of(MacDomain::FrameHeader, offset, fields));
         let crc = checksum.of(offset, fields);
         put_u32(out, crc);
         out.extend(tag.iter().flatten());
@@ -235,7 +235,7 @@ impl FrameHeader {
 fn has_header_mac(bytes: &[u8], mac: &Mac, offset: u64) -> bool {
     let fields = bytes.get(..HEADER_LEN - CRC_LEN).unwrap_or_default();
     let tag = bytes.get(HEADER_LEN..HEADER_LEN + MAC_LEN).unwrap_or_default();
-    mac.holds(Of::FrameHeader, offset, fields, tag)
+    mac.holds(MacDomain::FrameHeader, offset, fields, tag)
 }
 
 /// The layout of a frame that has passed all its checks.
@@ -303,8 +303,12 @@ impl CheckedFrame {
             (left, checked) = (left - 1, checked.saturating_sub(1));
             holds
         };
-        mac.holds(Of::Frame, self.offset, &covered, trailer.get(..MAC_LEN).unwrap_or_default())
-            && has_header_mac(bytes, mac, self.offset)
+        mac.holds(
+            MacDomain::Frame,
+            self.offset,
+            &covered,
+            trailer.get(..MAC_LEN).unwrap_or_default(),
+        ) && has_header_mac(bytes, mac, self.offset)
             && self.over(bytes).records().all(is_authentic)
     }
 
@@ -337,7 +341,7 @@ fn mac_input(frame: &[u8], records: Range<usize>) -> Vec<u8> {
 
 /// Computes a frame's MAC from the bytes before it. `records` is the range that the records occupy.
 pub(super) fn mac_of(frame: &[u8], records: Range<usize>, mac: &Mac, offset: u64) -> Tag {
-    mac.of(Of::Frame, offset, &mac_input(frame, records))
+    mac.of(MacDomain::Frame, offset, &mac_input(frame, records))
 }
 
 /// Offset of the records, if they can fit into the frame.
@@ -583,7 +587,7 @@ pub(crate) fn build_plain(
     out.extend_from_slice(body);
     if let Some(mac) = checksum.mac() {
         out.resize(length as usize - checksum.trailer_len(), 0);
-        let tag = mac.of(Of::Frame, offset, &out);
+        let tag = mac.of(MacDomain::Frame, offset, &out);
         out.extend_from_slice(&tag);
     }
     out.resize(length as usize - TRAILER_LEN, 0);
@@ -600,7 +604,7 @@ pub(crate) fn put_definition(out: &mut Vec<u8>, text: &str, checksum: &Checksum,
     out.extend_from_slice(&(text.len() as u16).to_le_bytes());
     out.extend_from_slice(text.as_bytes());
     out.resize(out.len() + checksum.mac_len(), 0);
-    checksum.finish(Of::Definition, offset, out.get_mut(start..).unwrap_or_default());
+    checksum.finish(MacDomain::Definition, offset, out.get_mut(start..).unwrap_or_default());
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub(crate) type Tag = [u8; MAC_LEN];
 /// The kind of structure that a MAC covers. The number is part of the MAC's input, so one kind of structure
 /// cannot be substituted for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Of {
+pub(crate) enum MacDomain {
     HeaderPage = 0,
     FrameHeader = 1,
     Definition = 2,
@@ -58,7 +58,7 @@ impl Mac {
 
     /// The MAC of a structure at an offset of the file.
     #[inline]
-    pub(crate) fn of(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
+    pub(crate) fn of(&self, of: MacDomain, offset: u64, bytes: &[u8]) -> Tag {
         let mut tags = [self.begin(of, offset, bytes)];
         self.finish(&mut tags);
         let [tag] = tags;
@@ -67,7 +67,7 @@ impl Mac {
 
     /// The hashing step of [`Mac::of`]. The result is not yet a MAC, and must stay secret.
     #[inline]
-    pub(crate) fn begin(&self, of: Of, offset: u64, bytes: &[u8]) -> Tag {
+    pub(crate) fn begin(&self, of: MacDomain, offset: u64, bytes: &[u8]) -> Tag {
         let location = (u128::from(offset) | (of as u128) << 64).to_le_bytes();
         let bits = (8 * (location.len() + bytes.len()) as u128).to_le_bytes();
         let (blocks, partial) = bytes.as_chunks();
@@ -84,7 +84,7 @@ impl Mac {
 
     /// Whether a structure has this MAC.
     #[inline]
-    pub(crate) fn holds(&self, of: Of, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
+    pub(crate) fn holds(&self, of: MacDomain, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
         is_same(self.of(of, offset, bytes), tag)
     }
 
@@ -135,13 +135,13 @@ impl DerivedMacs {
 
     /// The MAC of bytes at an offset, under the first key.
     pub(crate) fn of(&self, offset: u64, bytes: &[u8]) -> Tag {
-        self.first.of(Of::Derived, offset, bytes)
+        self.first.of(MacDomain::Derived, offset, bytes)
     }
 
     /// Whether bytes at an offset have this MAC under any key.
     pub(crate) fn holds(&self, offset: u64, bytes: &[u8], tag: &[u8]) -> bool {
         let mut macs = std::iter::once(&self.first).chain(&self.older);
-        macs.any(|mac| mac.holds(Of::Derived, offset, bytes, tag))
+        macs.any(|mac| mac.holds(MacDomain::Derived, offset, bytes, tag))
     }
 }
 
@@ -191,10 +191,10 @@ mod tests {
                 .encrypt_inout_detached(&nonce.into(), &data, (&mut [0_u8; 0][..]).into())
                 .unwrap();
             let mac = Mac::new(&FileKey(key), salt);
-            prop_assert!(mac.holds(Of::Record, offset, &bytes, &theirs));
-            prop_assert!(!mac.holds(Of::Frame, offset, &bytes, &theirs));
-            prop_assert!(!mac.holds(Of::Record, offset ^ 8, &bytes, &theirs));
-            prop_assert!(!mac.holds(Of::Record, offset, &bytes, &theirs[..15]));
+            prop_assert!(mac.holds(MacDomain::Record, offset, &bytes, &theirs));
+            prop_assert!(!mac.holds(MacDomain::Frame, offset, &bytes, &theirs));
+            prop_assert!(!mac.holds(MacDomain::Record, offset ^ 8, &bytes, &theirs));
+            prop_assert!(!mac.holds(MacDomain::Record, offset, &bytes, &theirs[..15]));
         }
     }
 }

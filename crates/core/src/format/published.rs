@@ -30,7 +30,7 @@ const READ_TRIES: usize = 1000;
 
 /// The contents of HEAD.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Published {
+pub(crate) struct HeadContents {
     pub(crate) store_id: [u8; 16],
     /// Identifies the machine boot during which the page was written.
     pub(crate) boot_id: [u8; 16],
@@ -56,7 +56,7 @@ pub(crate) struct Published {
     pub(crate) replaced: bool,
 }
 
-impl Published {
+impl HeadContents {
     /// Whether the process that wrote the page may still be running. This is so in the same boot,
     /// unless the page is in a copy of the file.
     pub(crate) fn is_live(&self, boot: [u8; 16]) -> bool {
@@ -209,18 +209,18 @@ impl PublishedPage {
     }
 
     /// Reads the page; `None` if it does not match its CRC.
-    pub(crate) fn read(&self) -> Option<Published> {
+    pub(crate) fn read(&self) -> Option<HeadContents> {
         self.read_with_crc().map(|(published, _)| published)
     }
 
     /// Reads the page and its CRC. The CRC changes with the page, so readers pass it to `wait`.
-    pub(crate) fn read_with_crc(&self) -> Option<(Published, u32)> {
+    pub(crate) fn read_with_crc(&self) -> Option<(HeadContents, u32)> {
         let mut bytes = [0; LEN];
         for _ in 0..READ_TRIES {
             if self.file.read_at(&mut bytes, 0).ok()? < LEN {
                 return None;
             }
-            if let Some(published) = Published::decode(&bytes, self.marks) {
+            if let Some(published) = HeadContents::decode(&bytes, self.marks) {
                 return Some((published, u32_at(&bytes, CRC_AT)));
             }
             std::hint::spin_loop();
@@ -243,7 +243,7 @@ impl PublishedPage {
     ///
     /// It uses one write call, because a copy into a mapping can stop half-way if the process is interrupted or
     /// exits.
-    pub(crate) fn store(&self, published: &Published) -> Result<()> {
+    pub(crate) fn store(&self, published: &HeadContents) -> Result<()> {
         let mut stored = self.stored.lock();
         self.check(stored.as_deref())?;
         let bytes = published.encode(self.marks);
@@ -283,7 +283,7 @@ impl PublishedPage {
 /// as replaced. The new page is written in advance, so that publishing the notice needs no disk space.
 #[derive(Debug)]
 pub(crate) struct Notice {
-    published: Published,
+    published: HeadContents,
     temporary: PathBuf,
 }
 
@@ -318,7 +318,7 @@ impl Notice {
             // The old page is hard-linked into another store, which must not be affected.
             return Ok(());
         }
-        let replaced = Published { replaced: true, ..self.published };
+        let replaced = HeadContents { replaced: true, ..self.published };
         PublishedPage::new(held, path).store(&replaced)
     }
 }
@@ -329,8 +329,8 @@ mod tests {
 
     const MARKS: Marks = Marks { file: 9, mount: 6 };
 
-    fn published() -> Published {
-        Published {
+    fn published() -> HeadContents {
+        HeadContents {
             store_id: [1; 16],
             boot_id: [2; 16],
             in_place: Some(true),
@@ -346,32 +346,32 @@ mod tests {
         }
     }
 
-    fn encoded(published: &Published) -> [u8; LEN] {
+    fn encoded(published: &HeadContents) -> [u8; LEN] {
         published.encode(MARKS).try_into().unwrap()
     }
 
     #[test]
     fn the_page_reads_back_as_written_and_any_flipped_bit_is_noticed() {
         let bytes = encoded(&published());
-        assert_eq!(Published::decode(&bytes, MARKS), Some(published()));
+        assert_eq!(HeadContents::decode(&bytes, MARKS), Some(published()));
         for at in 0..LEN {
             let mut flipped = bytes;
             flipped[at] ^= 0x10;
-            assert_eq!(Published::decode(&flipped, MARKS), None, "byte {at}");
+            assert_eq!(HeadContents::decode(&flipped, MARKS), None, "byte {at}");
         }
     }
 
     #[test]
     fn a_copy_and_a_snapshot_in_the_place_of_the_volume_are_told_from_the_page() {
-        let other = |marks| Published::decode(&encoded(&published()), marks);
-        let copied = Published { in_place: Some(false), ..published() };
+        let other = |marks| HeadContents::decode(&encoded(&published()), marks);
+        let copied = HeadContents { in_place: Some(false), ..published() };
         assert_eq!(other(Marks { file: 8, ..MARKS }), Some(copied));
-        let mounted_since = Published { still_mounted: Some(false), ..published() };
+        let mounted_since = HeadContents { still_mounted: Some(false), ..published() };
         assert_eq!(other(Marks { mount: 4, ..MARKS }), Some(mounted_since));
-        let unknown = Published { in_place: None, still_mounted: None, ..published() };
+        let unknown = HeadContents { in_place: None, still_mounted: None, ..published() };
         assert_eq!(other(Marks { file: 0, mount: 0 }), Some(unknown));
         for one in [copied, mounted_since] {
-            assert_eq!(Published::decode(&encoded(&one), MARKS), Some(one), "written again");
+            assert_eq!(HeadContents::decode(&encoded(&one), MARKS), Some(one), "written again");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use crate::chain::{GENESIS, Hash};
 use crate::codec::{Reader, patch, put_varint, u32_at};
 use crate::format::checksum::Checksum;
-use crate::format::mac::Of;
+use crate::format::mac::MacDomain;
 use crate::format::record::{LINK_REMAINS, is_cut};
 
 /// Offset of the length of the whole block, which follows a CRC of everything after it.
@@ -26,7 +26,7 @@ const HASH: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PurgeStub {
     /// The event's position, relative to the frame's base.
-    pub(crate) place: u32,
+    pub(crate) index: u32,
     pub(crate) ends_append: bool,
     /// The event's link. It is truncated unless a surviving event is chained to it.
     pub(crate) link: Hash,
@@ -102,7 +102,7 @@ pub(crate) fn encode(frames: u64, events: &[PurgeStub]) -> Vec<u8> {
 /// Fills in distance, MAC and CRC of a block that has its final offset, and room for its MAC after it.
 pub(crate) fn finish(block: &mut [u8], checksum: &Checksum, frame_offset: u64, offset: u64) {
     patch(block, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
-    checksum.finish(Of::PurgeStubs, offset, block);
+    checksum.finish(MacDomain::PurgeStubs, offset, block);
 }
 
 /// Returns the block at the start of `bytes`, or `None` if its length field does not fit.
@@ -125,7 +125,7 @@ pub(crate) fn distance(bytes: &[u8]) -> u32 {
 pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
     let block = bounded(bytes)?;
     let piece = bytes.get(..block.len() + checksum.mac_len())?;
-    checksum.holds(Of::PurgeStubs, offset, piece).then_some(block)
+    checksum.holds(MacDomain::PurgeStubs, offset, piece).then_some(block)
 }
 
 impl<'a> PurgeStubs<'a> {
@@ -137,7 +137,8 @@ impl<'a> PurgeStubs<'a> {
             [(); 5].map(|()| IndexSet::read(&mut reader, count));
         let (purged, ends, linked) = (purged?, ends?, linked?);
         let (named, derived) = (named?, derived?);
-        let mut array = |indexes: &IndexSet<'_>, length| reader.take(indexes.count as usize * length);
+        let mut array =
+            |indexes: &IndexSet<'_>, length| reader.take(indexes.count as usize * length);
         let links = array(&purged, LINK_REMAINS)?;
         let rests = array(&linked, REST)?;
         let (hashes, derived_hashes) = (array(&named, HASH)?, array(&derived, HASH)?);
@@ -164,10 +165,11 @@ impl<'a> PurgeStubs<'a> {
     }
 
     /// The indexes of the purged events whose id has this hash.
-    pub(crate) fn places_with(&self, hash: u64) -> Vec<u32> {
+    pub(crate) fn indexes_with(&self, hash: u64) -> Vec<u32> {
         let hash = hash.to_le_bytes();
         let mut found = Vec::new();
-        for (hashes, indexes) in [(self.hashes, &self.named), (self.derived_hashes, &self.derived)] {
+        for (hashes, indexes) in [(self.hashes, &self.named), (self.derived_hashes, &self.derived)]
+        {
             let same = hashes.chunks_exact(HASH).enumerate().filter(|(_, own)| *own == hash);
             found.extend(same.filter_map(|(nth, _)| indexes.rows().flatten().nth(nth)));
         }
@@ -185,29 +187,29 @@ impl<'a> PurgeStubs<'a> {
     }
 
     /// The stub of the event at an index, or `None` if the event has a record.
-    pub(crate) fn at(&self, place: u32) -> Option<PurgeStub> {
-        let nth = self.purged.rank(place)?;
+    pub(crate) fn at(&self, index: u32) -> Option<PurgeStub> {
+        let nth = self.purged.rank(index)?;
         let mut link = GENESIS;
         patch(&mut link, 0, row(self.links, nth, LINK_REMAINS));
-        if let Some(nth) = self.linked.rank(place) {
+        if let Some(nth) = self.linked.rank(index) {
             patch(&mut link, LINK_REMAINS, row(self.rests, nth, REST));
         }
-        let id = self.named.rank(place).map(|nth| {
+        let id = self.named.rank(index).map(|nth| {
             let mut hashes = [0; 2 * HASH];
             patch(&mut hashes, 0, row(self.hashes, nth, HASH));
-            if let Some(nth) = self.derived.rank(place) {
+            if let Some(nth) = self.derived.rank(index) {
                 patch(&mut hashes, HASH, row(self.derived_hashes, nth, HASH));
             }
             let mut versions = Reader::new(self.versions);
             let version = (0..=nth).map_while(|_| versions.varint()).last().unwrap_or_default();
             RemovedId { version, hashes }
         });
-        Some(PurgeStub { place, ends_append: self.ends.rank(place).is_some(), link, id })
+        Some(PurgeStub { index, ends_append: self.ends.rank(index).is_some(), link, id })
     }
 
     /// Whether the event at an index ends an append, or `None` if the event has a record.
-    pub(crate) fn ends_append(&self, place: u32) -> Option<bool> {
-        self.purged.rank(place).map(|_| self.ends.rank(place).is_some())
+    pub(crate) fn ends_append(&self, index: u32) -> Option<bool> {
+        self.purged.rank(index).map(|_| self.ends.rank(index).is_some())
     }
 
     /// Calls `each` with all events without a record, in order.
@@ -219,21 +221,21 @@ impl<'a> PurgeStubs<'a> {
         let (mut hashes, mut derived_hashes) =
             (self.hashes.chunks_exact(HASH), self.derived_hashes.chunks_exact(HASH));
         let mut versions = Reader::new(self.versions);
-        for place in self.purged.rows().flatten() {
+        for index in self.purged.rows().flatten() {
             let mut link = GENESIS;
             patch(&mut link, 0, links.next().unwrap_or_default());
-            if linked.contains(place) {
+            if linked.contains(index) {
                 patch(&mut link, LINK_REMAINS, rests.next().unwrap_or_default());
             }
-            let id = named.contains(place).then(|| {
+            let id = named.contains(index).then(|| {
                 let mut own = [0; 2 * HASH];
                 patch(&mut own, 0, hashes.next().unwrap_or_default());
-                if derived.contains(place) {
+                if derived.contains(index) {
                     patch(&mut own, HASH, derived_hashes.next().unwrap_or_default());
                 }
                 RemovedId { version: versions.varint().unwrap_or_default(), hashes: own }
             });
-            each(PurgeStub { place, ends_append: ends.contains(place), link, id });
+            each(PurgeStub { index, ends_append: ends.contains(index), link, id });
         }
     }
 }
@@ -254,10 +256,10 @@ struct IndexSet<'a> {
 
 fn put_indexes<'e>(out: &mut Vec<u8>, events: impl Iterator<Item = &'e PurgeStub>) {
     let mut rows: Vec<Range<u32>> = Vec::new();
-    for PurgeStub { place, .. } in events {
+    for PurgeStub { index, .. } in events {
         match rows.last_mut() {
-            Some(row) if row.end == *place => row.end += 1,
-            _ => rows.push(*place..place + 1),
+            Some(row) if row.end == *index => row.end += 1,
+            _ => rows.push(*index..index + 1),
         }
     }
     put_varint(out, rows.len() as u64);
@@ -297,11 +299,11 @@ impl<'a> IndexSet<'a> {
     }
 
     /// The number of smaller indexes in the set, or `None` if `index` is not a member.
-    fn rank(&self, place: u32) -> Option<u32> {
+    fn rank(&self, index: u32) -> Option<u32> {
         let mut before = 0;
         for row in self.rows() {
-            if place < row.end {
-                return Some(before + place.checked_sub(row.start)?);
+            if index < row.end {
+                return Some(before + index.checked_sub(row.start)?);
             }
             before += row.end - row.start;
         }
@@ -322,11 +324,11 @@ struct Cursor<R> {
 
 impl<R: Iterator<Item = Range<u32>>> Cursor<R> {
     /// Whether the set contains `index`, which must be greater than in the previous call.
-    fn contains(&mut self, place: u32) -> bool {
-        while self.row.as_ref().is_some_and(|row| row.end <= place) {
+    fn contains(&mut self, index: u32) -> bool {
+        while self.row.as_ref().is_some_and(|row| row.end <= index) {
             self.row = self.rows.next();
         }
-        self.row.as_ref().is_some_and(|row| row.contains(&place))
+        self.row.as_ref().is_some_and(|row| row.contains(&index))
     }
 }
 
@@ -344,16 +346,16 @@ mod tests {
             let mut next = 0;
             let event =
                 |(step, ends_append, is_linked, id, version): (u32, bool, bool, u8, u64)| {
-                    let place = next + step - 1;
-                    next = place + 1;
-                    let mut link = [place as u8 + 1; 32];
+                    let index = next + step - 1;
+                    next = index + 1;
+                    let mut link = [index as u8 + 1; 32];
                     if !is_linked {
                         link[LINK_REMAINS..].fill(0);
                     }
                     let mut hashes = [7; 16];
                     hashes[HASH..].fill(u8::from(id == 2));
                     let id = (id > 0).then_some(RemovedId { version, hashes });
-                    PurgeStub { place, ends_append, link, id }
+                    PurgeStub { index, ends_append, link, id }
                 };
             steps.into_iter().map(event).collect()
         })
@@ -370,17 +372,17 @@ mod tests {
             prop_assert!(checked(&block, &checksum, 4096).is_some());
             prop_assert!(checked(&block, &checksum, 4104).is_none());
             prop_assert_eq!(bounded(&block), Some(&block[..]));
-            let end = events.last().map_or(0, |last| last.place + 1);
+            let end = events.last().map_or(0, |last| last.index + 1);
             let purge_stubs = PurgeStubs::parse(&block, end).unwrap();
             prop_assert_eq!((purge_stubs.distance, purge_stubs.frames), (96, 3));
             prop_assert_eq!(purge_stubs.count() as usize, events.len());
             let mut read = Vec::new();
             purge_stubs.each(|event| read.push(event));
             prop_assert_eq!(&read, &events);
-            for place in 0..end {
-                let own = events.iter().find(|event| event.place == place).copied();
-                prop_assert_eq!(purge_stubs.at(place), own);
-                prop_assert_eq!(purge_stubs.ends_append(place), own.map(|own| own.ends_append));
+            for index in 0..end {
+                let own = events.iter().find(|event| event.index == index).copied();
+                prop_assert_eq!(purge_stubs.at(index), own);
+                prop_assert_eq!(purge_stubs.ends_append(index), own.map(|own| own.ends_append));
             }
             prop_assert!(end == 0 || PurgeStubs::parse(&block, end - 1).is_none());
         }
@@ -390,7 +392,7 @@ mod tests {
             let _ = bounded(&bytes);
             if let Some(purge_stubs) = PurgeStubs::parse(&bytes, 1000) {
                 purge_stubs.each(|_| {});
-                (0..1000).for_each(|place| _ = purge_stubs.at(place));
+                (0..1000).for_each(|index| _ = purge_stubs.at(index));
             }
         }
     }

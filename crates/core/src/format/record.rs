@@ -4,7 +4,7 @@
 use crate::chain::{Hash, MetadataKind};
 use crate::codec::{Reader, patch, put_varint, u32_at};
 use crate::format::checksum::Checksum;
-use crate::format::mac::{self, MAC_LEN, Mac, Of, Tag};
+use crate::format::mac::{self, MAC_LEN, Mac, MacDomain, Tag};
 use crate::limits::CLOCK_MAX_BYTES;
 
 // The layout of a record's fixed part:
@@ -65,14 +65,14 @@ const FLAG_REDACTED: u8 = 0x40;
 const FLAG_REMOVED: u8 = 0x80;
 
 /// How much of an event compaction has left in the file. The event's link can be checked only with
-/// [`Kept::All`].
+/// [`KeptContent::All`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum KeptContent {
     All,
     /// The redacted parts were removed, and the rest remains.
-    Rest,
+    Redacted,
     /// The event was purged. Only a minimal record remains, which keeps the entity's history connected.
-    Place,
+    RetainedRecord,
 }
 
 /// A parsed record. References to strings are offsets of their definitions in the same segment; 0
@@ -85,7 +85,7 @@ pub(crate) struct Record<'a> {
     pub(crate) ends_append: bool,
     pub(crate) given_id: bool,
     pub(crate) store_clock: bool,
-    pub(crate) kept: Kept,
+    pub(crate) kept: KeptContent,
     pub(crate) entity: u32,
     pub(crate) fact: u32,
     pub(crate) scope: u32,
@@ -161,7 +161,8 @@ pub(crate) fn piece<'a>(bytes: &'a [u8], checksum: &Checksum) -> Option<&'a [u8]
 /// Returns the record at the start of `bytes`, without its MAC, if it is intact for this offset.
 #[inline]
 pub(crate) fn checked<'a>(bytes: &'a [u8], checksum: &Checksum, offset: u64) -> Option<&'a [u8]> {
-    let piece = piece(bytes, checksum).filter(|piece| checksum.holds(Of::Record, offset, piece))?;
+    let piece =
+        piece(bytes, checksum).filter(|piece| checksum.holds(MacDomain::Record, offset, piece))?;
     piece.get(..piece.len() - checksum.mac_len())
 }
 
@@ -193,7 +194,7 @@ fn count_authentic(bytes: &[u8], mac: &Mac, offset: u64, most: u64) -> usize {
 /// Begins the MAC of a record that has its link and its distance.
 #[inline]
 pub(crate) fn begin_mac(record: &[u8], mac: &Mac, offset: u64) -> Tag {
-    mac.begin(Of::Record, offset, record.get(LENGTH_AT..).unwrap_or_default())
+    mac.begin(MacDomain::Record, offset, record.get(LENGTH_AT..).unwrap_or_default())
 }
 
 impl<'a> Record<'a> {
@@ -240,9 +241,9 @@ impl<'a> Record<'a> {
             given_id: flags & FLAG_GIVEN_ID != 0,
             store_clock: flags & FLAG_STORE_CLOCK != 0,
             kept: match (flags & FLAG_REMOVED != 0, flags & FLAG_REDACTED != 0) {
-                (true, _) => Kept::Place,
-                (false, true) => Kept::Rest,
-                (false, false) => Kept::All,
+                (true, _) => KeptContent::RetainedRecord,
+                (false, true) => KeptContent::Redacted,
+                (false, false) => KeptContent::All,
             },
             entity,
             fact,
@@ -263,7 +264,7 @@ impl<'a> Record<'a> {
 
     /// Whether this is the retained record of a purged event.
     pub(crate) fn is_removed(&self) -> bool {
-        self.kept == Kept::Place
+        self.kept == KeptContent::RetainedRecord
     }
 
     /// Whether this is the stub of an event that was lost to damage.
@@ -402,7 +403,7 @@ fn mark(record: &mut [u8], flag: u8) {
 }
 
 /// Copies link, distance and the mark of an append's end from another record of the same event.
-pub(crate) fn copy_place(record: &mut [u8], original: &[u8]) {
+pub(crate) fn copy_link_and_distance(record: &mut [u8], original: &[u8]) {
     patch(record, LINK_AT, original.get(LINK_AT..FLAGS_AT).unwrap_or_default());
     if original.get(FLAGS_AT).is_some_and(|flags| flags & FLAG_END != 0) {
         mark_end(record);
@@ -411,7 +412,12 @@ pub(crate) fn copy_place(record: &mut [u8], original: &[u8]) {
 
 /// Fills in link and distance of an encoded record that has its final offset.
 #[inline]
-pub(crate) fn set_link_and_distance(record: &mut [u8], link: &Hash, frame_offset: u64, offset: u64) {
+pub(crate) fn set_link_and_distance(
+    record: &mut [u8],
+    link: &Hash,
+    frame_offset: u64,
+    offset: u64,
+) {
     patch(record, LINK_AT, link);
     patch(record, DISTANCE_AT, &((offset - frame_offset) as u32).to_le_bytes());
 }
@@ -464,7 +470,7 @@ mod tests {
                 }
                 let checksum = Checksum::new([9; 8]);
                 set_link_and_distance(&mut out, &[5; 32], 4096, 5000);
-    checksum.finish(Of::Record, 5000, &mut out);
+    checksum.finish(MacDomain::Record, 5000, &mut out);
                 prop_assert!(checked(&out, &checksum, 5000).is_some());
                 prop_assert!(checked(&out, &checksum, 5008).is_none());
                 prop_assert_eq!(bounded(&out).map(<[u8]>::len), Some(out.len()));

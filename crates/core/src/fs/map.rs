@@ -67,11 +67,11 @@ impl Map {
     /// Fails with `WouldWait` if this thread must not wait and the range may be missing from
     /// memory.
     #[inline]
-    pub(crate) fn at_hand(&self, range: &Range<usize>) -> Result<()> {
+    pub(crate) fn check_resident(&self, range: &Range<usize>) -> Result<()> {
         self.for_work(range, 0)
     }
 
-    /// Like [`Map::at_hand`], and counts the whole range as work of the current step.
+    /// Like [`Map::check_resident`], and counts the whole range as work of the current step.
     #[inline]
     pub(crate) fn ready(&self, range: &Range<usize>) -> Result<()> {
         self.for_work(range, range.len())

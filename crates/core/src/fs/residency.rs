@@ -41,7 +41,7 @@ impl Moment {
     }
 }
 
-pub(crate) use super::system::reports_residency as is_told;
+pub(crate) use super::system::reports_residency as is_reported;
 
 /// The kernel's answer for a window of pages.
 #[derive(Debug, Default)]

@@ -211,6 +211,8 @@ mod tests {
         fs::rename(root.path().join("next"), root.path().join(NAME)).unwrap();
         let foreign = fs::File::open(root.path().join(NAME)).unwrap();
         directory.hold(Path::new(NAME), &foreign).unwrap();
-        assert!(directory.check_unmoved().unwrap_err().to_string().contains("MANIFEST was renamed"));
+        assert!(
+            directory.check_unmoved().unwrap_err().to_string().contains("MANIFEST was renamed")
+        );
     }
 }

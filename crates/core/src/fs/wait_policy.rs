@@ -1,7 +1,7 @@
 //! Decides whether the current thread may wait for the disk, and how long it may work.
 //!
 //! A thread with other duties, such as the one that runs JavaScript, runs a step inside
-//! [`without_waiting`]. Every access to mapped bytes first calls [`super::Map::at_hand`], which
+//! [`without_waiting`]. Every access to mapped bytes first calls [`super::Map::check_resident`], which
 //! fails with [`Error::WouldWait`] if the bytes are not in memory or the step has used up its
 //! allowance. The step then ends, and a thread that may wait repeats it. All other threads pay for
 //! one read of a thread-local.

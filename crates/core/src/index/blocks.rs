@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::codec::{Reader, put_u32, put_u64, u32_at, u64_at};
 use crate::error::{AtPath, Error, Result};
 use crate::format::checksum::Checksum;
-use crate::format::mac::{MAC_LEN, Mac, Of, Tag};
+use crate::format::mac::{MAC_LEN, Mac, MacDomain, Tag};
 use crate::fs::{File, Fs, Map, Moment, OpenMode, read_all, read_exact_at, wait_policy};
 use crate::integrity::FileKey;
 use crate::random;
@@ -61,9 +61,9 @@ enum Bytes {
 impl Bytes {
     /// Fails if this thread must not wait and touching the range could make it wait.
     #[inline]
-    fn at_hand(&self, range: &Range<usize>) -> Result<()> {
+    fn check_resident(&self, range: &Range<usize>) -> Result<()> {
         match self {
-            Self::Mapped(map) => map.at_hand(range),
+            Self::Mapped(map) => map.check_resident(range),
             Self::Owned(_) => Ok(()),
         }
     }
@@ -166,8 +166,9 @@ impl Blocks {
             let (own, tag) = bytes.get(at..at + SALT_LEN + MAC_LEN)?.split_first_chunk()?;
             let own: [u8; SALT_LEN] = *own;
             let covered = [page, &own].concat();
-            let holds =
-                |key: &&FileKey| Mac::new(key, salt.bytes).holds(Of::Derived, 0, &covered, tag);
+            let holds = |key: &&FileKey| {
+                Mac::new(key, salt.bytes).holds(MacDomain::Derived, 0, &covered, tag)
+            };
             let key = salt.keys.iter().find(holds)?;
             Some((Box::new(Mac::new(key, own)), end))
         };
@@ -194,7 +195,7 @@ impl Blocks {
             return Ok(&[]);
         }
         let in_file = BLOCK + range.start..BLOCK + range.end;
-        self.bytes.at_hand(&in_file)?;
+        self.bytes.check_resident(&in_file)?;
         let blocks = range.start / BLOCK..=(range.end - 1) / BLOCK;
         if !blocks.clone().all(|block| self.is_checked(block)) {
             self.check_all(blocks, &in_file)?;
@@ -245,9 +246,9 @@ impl Blocks {
     fn check(&self, block: usize) -> Result<()> {
         let holds = if let Some((mac, start)) = &self.mac {
             let range = start + block * MAC_LEN..start + (block + 1) * MAC_LEN;
-            self.bytes.at_hand(&range)?;
+            self.bytes.check_resident(&range)?;
             let tag = self.bytes.get(range).unwrap_or_default();
-            mac.holds(Of::Derived, ((1 + block) * BLOCK) as u64, self.block(1 + block)?, tag)
+            mac.holds(MacDomain::Derived, ((1 + block) * BLOCK) as u64, self.block(1 + block)?, tag)
         } else {
             self.stored_crc(block)? == self.crc_of(1 + block, self.block(1 + block)?)
         };
@@ -276,7 +277,7 @@ impl Blocks {
     /// Returns a block by its number in the file, unchecked.
     fn block(&self, nth: usize) -> Result<&[u8]> {
         let range = nth * BLOCK..(nth + 1) * BLOCK;
-        self.bytes.at_hand(&range)?;
+        self.bytes.check_resident(&range)?;
         wait_policy::spend(BLOCK)?;
         self.bytes.get(range).ok_or_else(|| self.damaged())
     }
@@ -423,7 +424,7 @@ impl<'a> BlockWriter<'a> {
         let Some(Macs { of_body, tags, .. }) = &self.macs else { return Ok(()) };
         let holds = |(block, nth): (&[u8], usize)| {
             tags.get(nth).is_some_and(|tag| {
-                of_body.holds(Of::Derived, ((1 + nth) * BLOCK) as u64, block, tag)
+                of_body.holds(MacDomain::Derived, ((1 + nth) * BLOCK) as u64, block, tag)
             })
         };
         if buffer.chunks(BLOCK).zip(at / BLOCK..).all(holds) {
@@ -442,7 +443,7 @@ impl<'a> BlockWriter<'a> {
             let offset = (at + nth * BLOCK) as u64;
             self.crcs.push(self.checksum.of(offset, block));
             if let Some(Macs { of_body, tags, .. }) = &mut self.macs {
-                tags.push(of_body.of(Of::Derived, offset, block));
+                tags.push(of_body.of(MacDomain::Derived, offset, block));
             }
         }
         self.file.write_at(ready, at as u64).at(&self.temporary)?;
@@ -474,7 +475,7 @@ impl<'a> BlockWriter<'a> {
         header.extend_from_slice(fields);
         let header = self.put_sealed(header, 0)?;
         if let Some(Macs { of_header, salt, tags, .. }) = &self.macs {
-            let tag = of_header.of(Of::Derived, 0, &[&header[..], salt].concat());
+            let tag = of_header.of(MacDomain::Derived, 0, &[&header[..], salt].concat());
             let macs = [tags.as_flattened(), salt, &tag].concat();
             self.file.write_at(&macs, at as u64).at(&self.temporary)?;
         }

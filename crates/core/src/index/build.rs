@@ -11,11 +11,11 @@ use crate::format::frame::{Frame, FrameKind};
 use crate::format::record::{LINK_REMAINS, MIN_LEN, Record};
 use crate::fs::borrowing;
 use crate::progress::WorkCounter;
-use crate::segment::{Found, Scanner, Segment};
+use crate::segment::{ScanStep, Scanner, Segment};
 
 /// The result of a scan over frames.
 #[derive(Debug)]
-pub(crate) struct Scanned {
+pub(crate) struct FrameScanResult {
     /// End of the last intact frame, or of the seal.
     pub(crate) end: u64,
     /// Position of the next event.
@@ -51,9 +51,9 @@ pub(crate) struct FrameScan<'a> {
 
 /// The result of [`index_runs`], including the final, partly filled tail.
 #[derive(Debug)]
-pub(crate) struct Indexed {
+pub(crate) struct IndexedFrames {
     pub(crate) tail: Arc<Tail>,
-    pub(crate) scanned: Scanned,
+    pub(crate) scanned: FrameScanResult,
     /// Totals over all frames so far.
     pub(crate) totals: FrameTotals,
 }
@@ -66,7 +66,7 @@ pub(crate) fn follow_frames(
     start: u64,
     limit: u64,
     frames: &mut FrameTotals,
-) -> Result<Scanned> {
+) -> Result<FrameScanResult> {
     let room = RUN_MAX_BYTES.saturating_sub(start - tail.extent().start);
     add_frames(segment, tail, start..limit, false, frames, (RUN_MAX_EVENTS, room))
 }
@@ -78,7 +78,7 @@ pub(crate) fn index_past_damage(
     tail: &Tail,
     start: u64,
     limit: u64,
-) -> Result<Scanned> {
+) -> Result<FrameScanResult> {
     let mut frames = FrameTotals { recorded_us: 0, frames: 0, running: segment.first_hash()? };
     add_frames(segment, tail, start..limit, true, &mut frames, (u32::MAX, u64::MAX))
 }
@@ -90,7 +90,7 @@ fn add_frames(
     past_damage: bool,
     frames: &mut FrameTotals,
     (max_events, max_bytes): (u32, u64),
-) -> Result<Scanned> {
+) -> Result<FrameScanResult> {
     let Range { start, end: limit } = offsets;
     let before = *frames;
     let base = tail.base() + u64::from(tail.count());
@@ -104,9 +104,9 @@ fn add_frames(
 pub(crate) fn index_runs(
     scan: &FrameScan<'_>,
     full: &mut dyn FnMut(Arc<Tail>, u64),
-) -> Result<Indexed> {
+) -> Result<IndexedFrames> {
     let mut totals = scan.before;
-    let mut sum = Scanned::none(scan.start, scan.base);
+    let mut sum = FrameScanResult::none(scan.start, scan.base);
     loop {
         let tail = Arc::new(Tail::new(scan.segment, sum.next_position, sum.end));
         let (events, bytes) = (RUN_MAX_EVENTS, RUN_MAX_BYTES);
@@ -114,14 +114,14 @@ pub(crate) fn index_runs(
         let complete = run.full;
         sum.add(run);
         if !complete {
-            return Ok(Indexed { tail, scanned: sum, totals });
+            return Ok(IndexedFrames { tail, scanned: sum, totals });
         }
         tail.finish(totals);
         full(tail, sum.durable_upto);
     }
 }
 
-impl Scanned {
+impl FrameScanResult {
     fn none(end: u64, next_position: u64) -> Self {
         Self {
             end,
@@ -151,11 +151,11 @@ impl FrameScan<'_> {
         frames: &mut FrameTotals,
         max_events: u32,
         max_bytes: u64,
-    ) -> Result<Scanned> {
+    ) -> Result<FrameScanResult> {
         let segment = self.segment;
-        segment.look_for_cut()?;
+        segment.check_truncation()?;
         let mut scanner = Scanner::new(segment, start, self.limit);
-        let mut sum = Scanned::none(start, tail.base() + u64::from(tail.count()));
+        let mut sum = FrameScanResult::none(start, tail.base() + u64::from(tail.count()));
         loop {
             if tail.count() >= max_events || sum.end - start >= max_bytes && tail.count() > 0 {
                 sum.full = true;
@@ -163,7 +163,7 @@ impl FrameScan<'_> {
             }
             let (before, position) = (sum.end, sum.next_position);
             let reason = match scanner.next()? {
-                Found::Frame(frame) => match add_frame(segment, tail, &frame, &mut sum)? {
+                ScanStep::Frame(frame) => match add_frame(segment, tail, &frame, &mut sum)? {
                     Ok(()) => {
                         frames.recorded_us = frames.recorded_us.max(frame.header.recorded_us);
                         if !sum.sealed {
@@ -178,9 +178,9 @@ impl FrameScan<'_> {
                     }
                     Err(reason) => reason,
                 },
-                Found::Zeros => "zeros where a frame is expected",
-                Found::Damaged(reason) => reason,
-                Found::Limit => return Ok(sum),
+                ScanStep::Zeros => "zeros where a frame is expected",
+                ScanStep::Damaged(reason) => reason,
+                ScanStep::Limit => return Ok(sum),
             };
             sum.stop = Some(reason);
             if !self.past_damage {
@@ -201,14 +201,14 @@ fn skip_damage(
     segment: &Segment,
     tail: &Tail,
     scanner: &mut Scanner,
-    sum: &mut Scanned,
+    sum: &mut FrameScanResult,
     from: u64,
     reason: &str,
 ) -> Result<()> {
     let to = scanner.offset();
     let next = sum.next_position;
     let base = match scanner.next()? {
-        Found::Frame(frame) => frame.header.base,
+        ScanStep::Frame(frame) => frame.header.base,
         _ => next,
     };
     scanner.seek(to);
@@ -240,7 +240,7 @@ fn add_frame(
     segment: &Segment,
     tail: &Tail,
     frame: &Frame<'_>,
-    sum: &mut Scanned,
+    sum: &mut FrameScanResult,
 ) -> Result<std::result::Result<(), &'static str>> {
     let header = &frame.header;
     if let Some(reason) = header.unknown() {

@@ -33,14 +33,14 @@ const HALF_DIGITS: usize = 16;
 /// The placeholder that replaces an entity's name in a segment from which all its events were purged.
 /// It has the same [`name_hash`] as the name, and reveals nothing else. It cannot collide with a real
 /// name, because names cannot end in `*`.
-pub(crate) fn stand_in(store_id: [u8; 16], name: &str) -> String {
+pub(crate) fn placeholder(store_id: [u8; 16], name: &str) -> String {
     let [high, low] = name_hash(store_id, name.as_bytes());
     format!("{PLACEHOLDER_START}{high:016x}{low:016x}*")
 }
 
 /// Whether a name is a placeholder for a purged entity name.
 #[inline]
-pub(crate) fn is_stand_in(name: &[u8]) -> bool {
+pub(crate) fn is_placeholder(name: &[u8]) -> bool {
     name.last() == Some(&b'*') && hash_in_placeholder(name).is_some()
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn is_stand_in(name: &[u8]) -> bool {
 #[inline]
 pub(crate) fn is_same_entity(store_id: [u8; 16], one: &str, other: &str) -> bool {
     let hash = |name: &str| name_hash(store_id, name.as_bytes());
-    let is_known = !is_stand_in(one.as_bytes()) && !is_stand_in(other.as_bytes());
+    let is_known = !is_placeholder(one.as_bytes()) && !is_placeholder(other.as_bytes());
     if is_known { one == other } else { hash(one) == hash(other) }
 }
 

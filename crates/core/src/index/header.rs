@@ -70,8 +70,13 @@ pub(super) struct Sections {
 impl Sections {
     /// All ranges, in the order of the header's fields.
     fn ranges(&mut self) -> impl Iterator<Item = &mut Range<usize>> {
-        let tables =
-            [&mut self.entities, &mut self.facts, &mut self.scopes, &mut self.tags, &mut self.outliers_by_clock];
+        let tables = [
+            &mut self.entities,
+            &mut self.facts,
+            &mut self.scopes,
+            &mut self.tags,
+            &mut self.outliers_by_clock,
+        ];
         let plain = [
             &mut self.offsets.rows,
             &mut self.zones.clocks,

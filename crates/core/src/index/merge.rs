@@ -17,7 +17,7 @@ use super::header::{
     put_local, salt,
 };
 use super::keys::Pace;
-use super::offsets::{self, OffsetWriter, DistanceWidth};
+use super::offsets::{self, DistanceWidth, OffsetWriter};
 use super::table::{self, Entry, TableCursor, TableWriter};
 use super::write::put_tombstone_offsets;
 use super::zones::{Zone, ZoneWriter};

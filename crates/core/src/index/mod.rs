@@ -40,7 +40,8 @@ use crate::fs::Moment;
 use crate::segment::Segment;
 
 pub(crate) use build::{
-    FrameScan, Indexed, Scanned, follow_frames, index_past_damage, index_runs, is_plausible,
+    FrameScan, FrameScanResult, IndexedFrames, follow_frames, index_past_damage, index_runs,
+    is_plausible,
 };
 pub(crate) use declared::{
     DeclaredIndexes, IndexBuilder, LocalList, Lookup, Lookups, Narrowing, VALUE_FILE_ENDING,
@@ -49,14 +50,14 @@ pub(crate) use declared::{
 pub use declared::{IndexDefinition, IndexStatus};
 pub(crate) use file::IndexFile;
 pub(crate) use hash::{
-    ANY_ENTITY, PLACEHOLDER_START, hashes_in_purge_stubs, id_hash, id_remains, is_same_entity,
-    is_stand_in, name_hash, stand_in,
+    ANY_ENTITY, PLACEHOLDER_START, hashes_in_purge_stubs, id_hash, id_remains, is_placeholder,
+    is_same_entity, name_hash, placeholder,
 };
 pub(crate) use header::{Extent, FrameTotals, RemovedCount, Summary};
 use intersect::AnyOf;
 pub(crate) use merge::merge_parts;
 pub use names::Coordinate;
-pub(crate) use names::{Counted, CountedName, NamePage};
+pub(crate) use names::{CountedEvents, CountedName, NamePage};
 pub(crate) use tail::{EventKeys, NameNumbers, Tail, keys_of};
 pub(crate) use tiers::first_to_merge;
 pub(crate) use versions::Versions;
@@ -159,7 +160,7 @@ impl<'f> Criterion<'f> {
     fn matches(&self, pattern: &Pattern, name: &str) -> bool {
         let is_of_purged = match (self, pattern) {
             (Self::Fact(_), _) => name.is_empty(),
-            (Self::Entity(_), Pattern::Glob(_)) => is_stand_in(name.as_bytes()),
+            (Self::Entity(_), Pattern::Glob(_)) => is_placeholder(name.as_bytes()),
             _ => false,
         };
         !is_of_purged && pattern.matches(name)
@@ -244,7 +245,7 @@ impl Part {
     pub(crate) fn names(
         &self,
         page: &NamePage<'_>,
-        counted: &Counted<'_>,
+        counted: &CountedEvents<'_>,
     ) -> Result<Vec<CountedName>> {
         answer!(self, part => part.names(page, counted))
     }
@@ -310,12 +311,12 @@ impl Part {
 
     /// Events that a compaction has removed.
     pub(crate) fn removed(&self) -> Result<RoaringBitmap> {
-        Ok(self.places()? | self.purged()?)
+        Ok(self.retained_records()? | self.purged()?)
     }
 
     /// Purged events for which a minimal record was retained. They are the only events indexed under an empty
     /// fact.
-    pub(crate) fn places(&self) -> Result<RoaringBitmap> {
+    pub(crate) fn retained_records(&self) -> Result<RoaringBitmap> {
         if !self.segment().header.is_compacted {
             return Ok(RoaringBitmap::new());
         }
@@ -484,7 +485,7 @@ impl Part {
         }
         if filter.clock.is_some() {
             // Purged events have no clock.
-            hits -= self.places()?;
+            hits -= self.retained_records()?;
         }
         let found = match filter.clock.as_ref().filter(|_| !hits.is_empty()) {
             Some(clock) => self.by_clock(hits, clock)?,

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use roaring::RoaringBitmap;
 
-use super::hash::is_stand_in;
+use super::hash::is_placeholder;
 use super::header::Sections;
 use super::intersect::{self, AnyOf, Set};
 use super::table::TableRanges;
@@ -50,7 +50,7 @@ pub(crate) struct CountedName {
 
 /// Selects which of a part's events count towards the totals of its names.
 #[derive(Debug)]
-pub(crate) struct Counted<'a> {
+pub(crate) struct CountedEvents<'a> {
     /// Local numbers.
     range: Range<u32>,
     base: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Counted<'a> {
     hidden_here: OnceCell<RoaringBitmap>,
 }
 
-impl<'a> Counted<'a> {
+impl<'a> CountedEvents<'a> {
     pub(crate) fn new(
         part: &Part,
         range: Range<u32>,
@@ -125,7 +125,7 @@ impl IndexFile {
     pub(super) fn names(
         &self,
         page: &NamePage<'_>,
-        counted: &Counted<'_>,
+        counted: &CountedEvents<'_>,
     ) -> Result<Vec<CountedName>> {
         let NamePage { of, prefix, after, limit } = *page;
         let table = self.table(|sections| sections.table_of(of))?;
@@ -137,7 +137,7 @@ impl IndexFile {
                 break;
             }
             let is_before = after.is_some_and(|after| entry.name <= after.as_bytes());
-            if is_before || of == Coordinate::Entity && is_stand_in(entry.name) {
+            if is_before || of == Coordinate::Entity && is_placeholder(entry.name) {
                 continue;
             }
             let events = match of {
@@ -158,7 +158,11 @@ impl IndexFile {
 }
 
 impl Tail {
-    pub(super) fn names(&self, page: &NamePage<'_>, counted: &Counted<'_>) -> Vec<CountedName> {
+    pub(super) fn names(
+        &self,
+        page: &NamePage<'_>,
+        counted: &CountedEvents<'_>,
+    ) -> Vec<CountedName> {
         let entries = self.entries.read();
         let Entries { entities, facts, scopes, tags, .. } = &*entries;
         match page.of {
@@ -175,7 +179,7 @@ impl Tail {
     pub(crate) fn entities(&self) -> Vec<String> {
         let entries = self.entries.read();
         let names = entries.entities.iter().map(|(name, _)| name);
-        names.filter(|name| !is_stand_in(name.as_bytes())).map(str::to_owned).collect()
+        names.filter(|name| !is_placeholder(name.as_bytes())).map(str::to_owned).collect()
     }
 }
 
@@ -188,7 +192,7 @@ fn lowest<T>(
     let is_wanted = |name: &str| {
         name.starts_with(prefix)
             && after.is_none_or(|after| name > after)
-            && !(of == Coordinate::Entity && is_stand_in(name.as_bytes()))
+            && !(of == Coordinate::Entity && is_placeholder(name.as_bytes()))
     };
     let mut lowest = BinaryHeap::new();
     for (nth, (name, _)) in (0..).zip(names.iter()).filter(|(_, (name, _))| is_wanted(name)) {

@@ -100,7 +100,9 @@ pub(super) struct StoredBitmap<'a> {
 pub(super) fn stored(value: &[u8]) -> Set<'_> {
     match value.split_first() {
         Some((&BITMAP, bytes)) if u32_at(bytes, 0) == WITHOUT_RUNS => {
-            Set::StoredBitmap(StoredBitmap { bytes: bytes.get(WITHOUT_RUNS_LEN..).unwrap_or_default() })
+            Set::StoredBitmap(StoredBitmap {
+                bytes: bytes.get(WITHOUT_RUNS_LEN..).unwrap_or_default(),
+            })
         }
         _ => Set::InMemory(read(value)),
     }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::blocks::{BlockWriter, Blocks};
-use super::hash::{first_from, is_stand_in, name_hash};
+use super::hash::{first_from, is_placeholder, name_hash};
 use super::sorter::Sorter;
 use crate::codec::{Reader, put_varint, u32_at};
 use crate::error::{Error, Result};
@@ -94,7 +94,7 @@ impl<'a> Table<'a> {
 
     #[cold]
     fn is_same_entity(&self, one: &[u8], other: &[u8]) -> bool {
-        (is_stand_in(one) || is_stand_in(other))
+        (is_placeholder(one) || is_placeholder(other))
             && name_hash(self.store_id, one) == name_hash(self.store_id, other)
     }
 

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use super::declared::TailValues;
 use super::hash::{
-    hashes_in_purge_stubs, id_hash, id_hashes, is_same_entity, is_stand_in, stand_in,
+    hashes_in_purge_stubs, id_hash, id_hashes, is_placeholder, is_same_entity, placeholder,
 };
 use super::set::VALUES_MAX;
 use super::zones::REGION_ZONES;
@@ -25,7 +25,7 @@ use super::{
 use crate::error::Result;
 use crate::filter::Pattern;
 use crate::format::purge_stubs::PurgeStubs;
-use crate::format::record::{Kept, Record};
+use crate::format::record::{KeptContent, Record};
 use crate::limits::CLOCK_MAX_BYTES;
 use crate::name_map::NameMap;
 use crate::segment::Segment;
@@ -59,7 +59,7 @@ pub(crate) fn keys_of(
     let tags = record.tags().map(|tag| segment.string(tag)).collect::<Result<Vec<_>>>()?;
     let tags: Vec<&str> = tags.iter().map(AsRef::as_ref).collect();
     // Only purged events are indexed under an empty fact.
-    let is_removed = record.kept == Kept::Place;
+    let is_removed = record.kept == KeptContent::RetainedRecord;
     let fact = if is_removed { Cow::default() } else { segment.string(record.fact)? };
     use_keys(&EventKeys {
         entity: &segment.string(record.entity)?,
@@ -361,8 +361,8 @@ impl Tail {
             if !header.is_compacted {
                 return None;
             }
-            if !is_stand_in(name.as_bytes()) {
-                return entries.entities.find(&stand_in(header.store_id, name));
+            if !is_placeholder(name.as_bytes()) {
+                return entries.entities.find(&placeholder(header.store_id, name));
             }
             let is_same = |(other, _): (&str, _)| is_same_entity(header.store_id, name, other);
             entries.entities.iter().position(is_same).map(|slot| slot as u32)

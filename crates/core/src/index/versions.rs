@@ -47,7 +47,7 @@ impl Versions {
     }
 
     /// The index of the first of `count` events whose version is at least `version`.
-    pub(crate) fn place_of(&self, version: u64, count: u32) -> u32 {
+    pub(crate) fn index_of(&self, version: u64, count: u32) -> u32 {
         let (mut low, mut high) = (0, count);
         if self.gaps.is_empty() {
             return version.saturating_sub(self.first).min(u64::from(count)) as u32;
@@ -118,11 +118,11 @@ mod tests {
             for index in 0..12 {
                 next += gaps.iter().find(|(after, _)| *after == index).map_or(0, |(_, more)| *more);
                 assert_eq!(all[index as usize], next);
-                assert_eq!(versions.place_of(next, 12), index);
-                assert_eq!(versions.place_of(next + 1, 12), index + 1);
+                assert_eq!(versions.index_of(next, 12), index);
+                assert_eq!(versions.index_of(next + 1, 12), index + 1);
                 next += 1;
             }
-            assert_eq!(versions.place_of(0, 12), 0);
+            assert_eq!(versions.index_of(0, 12), 0);
             let mut stored = Vec::new();
             versions.put_gaps(&mut stored);
             assert_eq!(Versions::read(10, &stored), versions);

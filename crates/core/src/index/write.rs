@@ -9,7 +9,7 @@ use super::blocks::{BlockWriter, beside};
 use super::header::{
     FrameTotals, Header, Sections, Summary, local_bytes, put_entity, put_local, salt,
 };
-use super::offsets::{self, OffsetWriter, DistanceWidth};
+use super::offsets::{self, DistanceWidth, OffsetWriter};
 use super::table::{self, TableWriter};
 use super::tail::{Entries, Tail, TailEntity};
 use super::zones::{Zone, ZoneWriter};
@@ -112,7 +112,8 @@ impl<'a> Target<'a> {
             if let Some((zone, outliers)) = Zone::summarize(first, &without_gaps(&clocks)) {
                 writer.push(&mut self.out, &zone)?;
                 let clock = |local: u32| clocks.get((local - first) as usize).copied().flatten();
-                outliers_by_clock.extend(outliers.into_iter().filter_map(|local| Some((clock(local)?, local))));
+                outliers_by_clock
+                    .extend(outliers.into_iter().filter_map(|local| Some((clock(local)?, local))));
             }
         }
         sections.zones = writer.finish(&mut self.out)?;

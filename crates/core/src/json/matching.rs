@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use smallvec::SmallVec;
 
 use super::decimal::Decimal;
-use super::scanner::{Token, Scanner};
+use super::scanner::{Scanner, Token};
 use super::values::{Scalar, number};
 use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
@@ -153,7 +153,9 @@ impl Members {
             }
             let Some(key) = scanner.key() else { return Ok(None) };
             let wanted = match scanner.begin() {
-                Some(Token::Object) => Self::parse(scanner, field, depth + 1)?.map(MemberCondition::Members),
+                Some(Token::Object) => {
+                    Self::parse(scanner, field, depth + 1)?.map(MemberCondition::Members)
+                }
                 Some(Token::Array) => Scalars::parse_list(scanner).map(MemberCondition::OneOf),
                 Some(scalar) => Scalars::new([(scalar, false)]).map(MemberCondition::OneOf),
                 None => None,

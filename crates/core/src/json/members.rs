@@ -1,6 +1,6 @@
 //! Removes members from stored JSON.
 
-use super::scanner::{Token, Scanner};
+use super::scanner::{Scanner, Token};
 
 /// Returns a JSON object without the named top-level members, leaving the text of the others
 /// unchanged. Returns `None` if the JSON has none of those members, or is not an object.

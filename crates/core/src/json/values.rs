@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::scanner::{Token, Scanner};
+use super::scanner::{Scanner, Token};
 
 /// A value that is neither an object nor an array. Equal values have the same form, and so have
 /// numbers that round to the same double: an index only narrows, and the filter then compares all digits.

@@ -6,13 +6,13 @@ use super::purged::with_removed_id;
 use super::view::View;
 use crate::derived_id::derive_ids;
 use crate::error::{Error, Result};
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::fs::borrowing;
 use crate::index::{ANY_ENTITY, hashes_in_purge_stubs, id_hash, keys};
 
 /// A stored append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Appended {
+pub struct StoredAppend {
     /// Position of its first event.
     pub position: u64,
     /// Entity and version of each event.
@@ -66,7 +66,7 @@ impl View {
             return Ok(purge_stub.id.is_some_and(|id| is_among(&id.hashes)));
         }
         self.with_record(position, |segment, record| {
-            if record.kept == Kept::Place {
+            if record.kept == KeptContent::RetainedRecord {
                 return Ok(is_among(record.id));
             }
             let is_own = || Ok(segment.string(record.entity)? == entity);
@@ -95,7 +95,7 @@ impl View {
     /// entity. Otherwise its name is empty.
     pub(crate) fn entities_of(
         &self,
-        append: Appended,
+        append: StoredAppend,
         idempotency_key: &[u8],
     ) -> Result<Vec<String>> {
         let Some(store_id) = self.store_id() else { return Ok(Vec::new()) };
@@ -124,7 +124,7 @@ impl View {
 
     /// Finds the append that contains a derived id. Purged events without a record have an empty
     /// entity name.
-    pub(crate) fn appended(&self, id: &[u8; 16]) -> Result<Option<Appended>> {
+    pub(crate) fn appended(&self, id: &[u8; 16]) -> Result<Option<StoredAppend>> {
         let Some(found) = self.find_id(ANY_ENTITY, id)? else { return Ok(None) };
         let (mut first, mut last) = (found, found);
         while first > 0 && !self.ends_append(first - 1)? {
@@ -139,6 +139,6 @@ impl View {
         };
         let events = (first..=last).map(event).collect::<Result<_>>()?;
         let deleted = (first..=last).any(|position| self.hides(position));
-        Ok(Some(Appended { position: first, events, deleted }))
+        Ok(Some(StoredAppend { position: first, events, deleted }))
     }
 }

@@ -48,7 +48,8 @@ impl FoundDamage {
     pub(super) fn report(&self, found: &[Damage]) {
         let mut known = self.known.lock();
         let location = |one: &Damage| (one.segment, one.offset);
-        let mut index_by_location: HashMap<_, _> = known.iter().map(location).zip(0..known.len()).rev().collect();
+        let mut index_by_location: HashMap<_, _> =
+            known.iter().map(location).zip(0..known.len()).rev().collect();
         for damage in found {
             let named = |known: &Damage| covers(known, damage) || overlap(known, damage);
             if damage.length == 0 && known.iter().any(named) {

@@ -7,23 +7,23 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::end::Reached;
+use super::end::LogPoint;
 use super::shared::Shared;
 use crate::error::Result;
 use crate::segment::{HEADER_PAGE, Segment};
 
 /// The written end of the log, and the synced one.
 #[derive(Debug)]
-pub(crate) struct Durable {
+pub(crate) struct SyncTracker {
     shared: Arc<Shared>,
-    written: Mutex<Reached>,
-    synced: Mutex<Reached>,
+    written: Mutex<LogPoint>,
+    synced: Mutex<LogPoint>,
     syncing: Mutex<()>,
 }
 
-impl Durable {
+impl SyncTracker {
     /// Starts from a fully synced log, which is how opening leaves it.
-    pub(crate) fn new(shared: Arc<Shared>, start: &Reached) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, start: &LogPoint) -> Self {
         Self {
             shared,
             written: Mutex::new(start.clone()),
@@ -32,13 +32,13 @@ impl Durable {
         }
     }
 
-    pub(crate) fn set_written(&self, reached: Reached) {
+    pub(crate) fn set_written(&self, reached: LogPoint) {
         *self.written.lock() = reached;
     }
 
     /// Records the start of a new segment. Its header and the sealed segment before it must already
     /// be synced.
-    pub(crate) fn set_started(&self, reached: &Reached) {
+    pub(crate) fn set_started(&self, reached: &LogPoint) {
         self.set_written(reached.clone());
         *self.synced.lock() = reached.clone();
     }
@@ -51,7 +51,7 @@ impl Durable {
     }
 
     /// The synced end of the log.
-    pub(crate) fn synced(&self) -> Reached {
+    pub(crate) fn synced(&self) -> LogPoint {
         self.synced.lock().clone()
     }
 
@@ -62,7 +62,7 @@ impl Durable {
     }
 
     /// Syncs the log at least up to `target`. A failure poisons the store.
-    pub(crate) fn reach(&self, target: &Reached) -> Result<()> {
+    pub(crate) fn reach(&self, target: &LogPoint) -> Result<()> {
         let _alone = self.syncing.lock();
         if let Some(error) = self.shared.poisoned() {
             return Err(error);

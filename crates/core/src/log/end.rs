@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::tombstones::FrameAddress;
 use crate::error::Result;
 use crate::format::frame::HEADER_LEN;
-use crate::index::{FrameTotals, IndexFile, Scanned, Tail};
+use crate::index::{FrameScanResult, FrameTotals, IndexFile, Tail};
 use crate::segment::{HEADER_PAGE, Segment};
 
 /// The end of the log. Recovery finds it, the writer moves it with each frame, and a tailer moves it to
@@ -30,7 +30,7 @@ pub(crate) struct End {
 
 impl End {
     /// Builds the end that a scan of the last segment found.
-    pub(crate) fn found(tail: Arc<Tail>, scanned: &Scanned, frames: FrameTotals) -> Self {
+    pub(crate) fn found(tail: Arc<Tail>, scanned: &FrameScanResult, frames: FrameTotals) -> Self {
         let end = Self {
             segment: Arc::clone(tail.segment()),
             offset: scanned.end,
@@ -73,9 +73,9 @@ impl End {
     }
 
     /// Returns this end as a point in the log.
-    pub(crate) fn reached(&self) -> Reached {
+    pub(crate) fn reached(&self) -> LogPoint {
         let segment = Arc::clone(&self.segment);
-        Reached { segment, offset: self.offset, next_position: self.next_position }
+        LogPoint { segment, offset: self.offset, next_position: self.next_position }
     }
 
     /// Moves past a frame that this writer wrote. The tail has its events already.
@@ -161,7 +161,7 @@ fn last_crc(frame: &[u8]) -> u32 {
 
 /// A frame boundary in the log, such as the point up to which it is written, synced or read.
 #[derive(Debug, Clone)]
-pub(crate) struct Reached {
+pub(crate) struct LogPoint {
     pub(crate) segment: Arc<Segment>,
     /// The offset after the last frame before this point.
     pub(crate) offset: u64,
@@ -169,7 +169,7 @@ pub(crate) struct Reached {
     pub(crate) next_position: u64,
 }
 
-impl Reached {
+impl LogPoint {
     pub(super) fn covers(&self, other: &Self) -> bool {
         let point = |reached: &Self| (reached.segment.header.number, reached.offset);
         point(self) >= point(other)

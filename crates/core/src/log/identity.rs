@@ -3,7 +3,7 @@
 use super::found::RecordPrefix;
 use super::view::View;
 use crate::error::Result;
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::fs::borrowing;
 use crate::index::Part;
 
@@ -22,7 +22,7 @@ pub struct Identity {
 
 /// The result of looking up an [`Identity`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known {
+pub enum IdentityMatch {
     /// The entity has no event with the id.
     No,
     /// The event is stored and visible.
@@ -42,15 +42,15 @@ pub(crate) fn made_at_ms(id: &[u8; 16]) -> Option<u64> {
 
 impl View {
     /// Looks up an event by its id, and compares its scope and fact unless they were purged.
-    pub(crate) fn identify(&self, wanted: &Identity) -> Result<Known> {
+    pub(crate) fn identify(&self, wanted: &Identity) -> Result<IdentityMatch> {
         let Identity { entity, id, scope, fact } = wanted;
         let found = match self.find_id(entity, id)? {
             None => self.find_made_id(entity, id)?,
             found => found,
         };
-        let Some(position) = found else { return Ok(Known::No) };
+        let Some(position) = found else { return Ok(IdentityMatch::No) };
         let is_other = self.with_record_left(position, |segment, record| {
-            if record.kept == Kept::Place {
+            if record.kept == KeptContent::RetainedRecord {
                 return Ok(false);
             }
             for (wanted, stored) in [(scope, record.scope), (fact, record.fact)] {
@@ -63,9 +63,9 @@ impl View {
             Ok(false)
         })?;
         Ok(match (is_other.unwrap_or(false), self.hides(position)) {
-            (true, _) => Known::Other,
-            (false, true) => Known::Hidden,
-            (false, false) => Known::Seen,
+            (true, _) => IdentityMatch::Other,
+            (false, true) => IdentityMatch::Hidden,
+            (false, false) => IdentityMatch::Seen,
         })
     }
 

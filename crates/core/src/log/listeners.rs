@@ -5,23 +5,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use super::awaited::Awaited;
+use super::waiting_followers::WaitingFollowers;
 use crate::outcome::OutcomeSink;
 
 /// The state that a following thread shares with the writer.
 #[derive(Debug, Default)]
 pub(crate) struct Listener {
-    pub(crate) awaited: Awaited,
+    pub(crate) waiting_followers: WaitingFollowers,
     /// Receives one empty delivery when the next events are published.
     sink: Mutex<Option<Arc<dyn OutcomeSink>>>,
 }
 
 impl Listener {
-    pub(crate) fn ask(&self, sink: Arc<dyn OutcomeSink>) {
+    pub(crate) fn request_notification(&self, sink: Arc<dyn OutcomeSink>) {
         *self.sink.lock() = Some(sink);
     }
 
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         let sink = self.sink.lock().take();
         if let Some(sink) = sink {
             sink.deliver(Vec::new());
@@ -59,9 +59,9 @@ impl Listeners {
     }
 
     /// Notifies the listeners that events were published.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         if self.are_several() {
-            self.all().iter().for_each(|listener| listener.tell());
+            self.all().iter().for_each(|listener| listener.notify());
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::view::View;
 use crate::error::Result;
-use crate::index::is_stand_in;
+use crate::index::is_placeholder;
 use crate::positions::Positions;
 
 /// Lost events, without those that were deleted or had expired.
@@ -33,7 +33,7 @@ impl View {
         let mut losses = Losses::default();
         for position in lost.iter().take_while(|position| *position < self.end()) {
             let name = self.entity_at(position)?;
-            let name = name.filter(|name| !is_stand_in(name.as_bytes()));
+            let name = name.filter(|name| !is_placeholder(name.as_bytes()));
             if entity.is_some() && name.as_deref() != entity {
                 continue;
             }

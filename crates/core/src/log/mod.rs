@@ -9,7 +9,6 @@
 //! or an index file. An event's local number is its position relative to the start of its part.
 
 mod appended;
-mod awaited;
 mod catalog;
 mod damage;
 mod deletion_copy;
@@ -27,25 +26,26 @@ mod shared;
 mod tombstones;
 mod view;
 mod visible;
+mod waiting_followers;
 
-pub use appended::Appended;
-pub(crate) use awaited::{Awaited, Ids};
+pub use appended::StoredAppend;
 pub(crate) use catalog::Catalog;
 pub(crate) use deletion_copy::{
     CopiedBlock, DeletionCopy, NAME as DELETION_COPY, back_up as back_up_deletions,
     restore as restore_deletions,
 };
-pub(crate) use durable::Durable;
-pub(crate) use end::{End, Reached};
+pub(crate) use durable::SyncTracker;
+pub(crate) use end::{End, LogPoint};
 pub(crate) use found::{FoundRecord, RecordPrefix, outline_of, record_of, with_lost_position};
 pub(crate) use identity::made_at_ms;
-pub use identity::{Identity, Known};
+pub use identity::{Identity, IdentityMatch};
 pub(crate) use layout::Layout;
 pub(crate) use listeners::Listener;
 pub use losses::Losses;
 pub(crate) use purged::{hide_removed, perhaps_emptied};
-pub(crate) use replaced::Replaced;
+pub(crate) use replaced::ReplacedSegments;
 pub use shared::Offloading;
 pub(crate) use shared::{Refresh, Shared, run_name};
 pub(crate) use tombstones::{FrameAddress, TombstoneSet};
 pub(crate) use view::View;
+pub(crate) use waiting_followers::{FollowerIds, WaitingFollowers};

@@ -40,7 +40,7 @@ pub(super) fn with_removed_id(part: &Part, hash: u64) -> Result<Vec<u32>> {
     let mut found = Vec::new();
     if part.removed_count().ids > 0 {
         for (first, offset) in part.blocks()? {
-            let indexes = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.places_with(hash));
+            let indexes = |purge_stubs: &PurgeStubs<'_>| Some(purge_stubs.indexes_with(hash));
             let indexes = part.segment().with_purge_stubs(offset, indexes)?;
             found.extend(indexes.into_iter().map(|index| first + index));
         }
@@ -96,7 +96,7 @@ fn hide_removed_in(
         Positions::from_sorted(locals.iter().map(|local| range.start + u64::from(local)))
     };
     let unexplained = part.removed()? - tombstones.hidden.locals(&range);
-    let retained = part.places()?;
+    let retained = part.retained_records()?;
     tombstones.emptied.add(&positions(&(&unexplained & &retained)));
     if part.segment().header.is_salvaged {
         let stubs = stubs_in(part, damage)?;
@@ -122,7 +122,7 @@ fn stubs_in(part: &Part, damage: &mut Vec<Damage>) -> Result<RoaringBitmap> {
         }
         read => read,
     };
-    for local in part.places()? {
+    for local in part.retained_records()? {
         let link = link_of(part, local);
         unless_damaged(link.map(|link| stubs.extend((link == LOST_LINK).then_some(local))))?;
     }
@@ -130,7 +130,7 @@ fn stubs_in(part: &Part, damage: &mut Vec<Damage>) -> Result<RoaringBitmap> {
         unless_damaged(part.segment().with_purge_stubs(offset, |purge_stubs| {
             purge_stubs.each(|event| {
                 stubs
-                    .extend((event.link == LOST_LINK).then_some(first.saturating_add(event.place)));
+                    .extend((event.link == LOST_LINK).then_some(first.saturating_add(event.index)));
             });
             Some(())
         }))?;
@@ -222,7 +222,7 @@ impl View {
             };
             let base = part.base() + u64::from(first);
             part.segment().with_purge_stubs(offset, |purge_stubs| {
-                purge_stubs.each(|event| purged.push((base + u64::from(event.place), event.link)));
+                purge_stubs.each(|event| purged.push((base + u64::from(event.index), event.link)));
                 purged.retain(|(own, _)| *own >= position);
                 purged.reverse();
                 purged.pop_if(|(own, _)| *own == position).map(|(_, link)| link)

@@ -15,14 +15,14 @@ use crate::segment::MISSING;
 /// The segments replaced since this value was created, with their indexes. They stay readable, and
 /// occupy disk space, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Replaced {
+pub(crate) struct ReplacedSegments {
     /// The oldest comes first.
     parts: Mutex<Vec<Part>>,
     /// Segments from this serial number on are not kept, because no event refers to them.
     serial_limit: AtomicU32,
 }
 
-impl Replaced {
+impl ReplacedSegments {
     pub(super) fn new() -> Self {
         Self { parts: Mutex::default(), serial_limit: AtomicU32::new(u32::MAX) }
     }

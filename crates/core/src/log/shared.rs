@@ -15,7 +15,7 @@ use super::catalog::Catalog;
 use super::damage::FoundDamage;
 use super::layout::Layout;
 use super::listeners::Listeners;
-use super::replaced::Replaced;
+use super::replaced::ReplacedSegments;
 use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
@@ -56,7 +56,7 @@ pub(crate) struct Shared {
     synced: AtomicU64,
     layout: RwLock<Arc<Layout>>,
     /// The holders that keep replaced segments readable.
-    replaced: Mutex<Vec<Weak<Replaced>>>,
+    replaced: Mutex<Vec<Weak<ReplacedSegments>>>,
     pub(crate) listeners: Listeners,
     damage: FoundDamage,
     poisoned: Mutex<Option<String>>,
@@ -146,7 +146,7 @@ impl Shared {
     /// Lets readers see all events below `next`.
     pub(crate) fn publish(&self, next: u64) {
         if self.watermark.fetch_max(next, Ordering::Release) < next {
-            self.listeners.tell();
+            self.listeners.notify();
         }
     }
 
@@ -208,8 +208,8 @@ impl Shared {
     }
 
     /// Begins to keep the segments that are replaced from now on.
-    pub(crate) fn keep_replaced(&self) -> Arc<Replaced> {
-        let (replaced, mut list) = (Arc::new(Replaced::new()), self.replaced.lock());
+    pub(crate) fn keep_replaced(&self) -> Arc<ReplacedSegments> {
+        let (replaced, mut list) = (Arc::new(ReplacedSegments::new()), self.replaced.lock());
         list.retain(|other| other.strong_count() > 0);
         list.push(Arc::downgrade(&replaced));
         replaced

@@ -17,7 +17,7 @@ use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
 use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::index::Part;
 use crate::positions::Positions;
-use crate::segment::{Found, Scanner, Segment};
+use crate::segment::{ScanStep, Scanner, Segment};
 
 /// The address of a frame: its segment's number, and its offset there.
 pub(crate) type FrameAddress = (u64, u32);
@@ -231,7 +231,7 @@ impl TombstoneSet {
     }
 
     /// Whether an event is deleted or redacted in the same way in both sets. Expiry is ignored.
-    pub(crate) fn leaves_the_same(&self, other: &Self, position: u64) -> bool {
+    pub(crate) fn has_same_removals(&self, other: &Self, position: u64) -> bool {
         let is_whole = |one: &Self| one.redactions_of(position).any(<[Field]>::is_empty);
         let tags =
             |one| Self::redactions_of(one, position).flatten().filter(|field| field.is_tag());
@@ -303,15 +303,15 @@ pub(super) fn read_tombstone(
     let offset = u64::from(offset);
     let mut scanner = Scanner::new(segment, offset, segment.end()).without_read_ahead();
     let reason = match scanner.next()? {
-        Found::Frame(frame) if frame.header.base > segment.position_limit => {
+        ScanStep::Frame(frame) if frame.header.base > segment.position_limit => {
             "a legacy segment has a tombstone for protected events"
         }
-        Found::Frame(frame) => match frame.tombstone() {
+        ScanStep::Frame(frame) => match frame.tombstone() {
             Some(block) => return Ok((frame.header, block)),
             None => "the frame's tombstone has an unknown format",
         },
-        Found::Damaged(reason) => reason,
-        Found::Zeros | Found::Limit => "a frame with a tombstone is missing",
+        ScanStep::Damaged(reason) => reason,
+        ScanStep::Zeros | ScanStep::Limit => "a frame with a tombstone is missing",
     };
     Err(segment.damaged(offset, 0, reason))
 }

@@ -28,7 +28,7 @@ fn names_tags(filters: &[Filter]) -> bool {
 
 impl View {
     /// Returns the view with its hidden events made visible. Redactions still apply.
-    pub(crate) fn unveiled(&self) -> Self {
+    pub(crate) fn with_hidden_events(&self) -> Self {
         let mut view = self.clone();
         if !self.tombstones.hidden.is_empty() {
             Arc::make_mut(&mut view.tombstones).hidden = Positions::default();
@@ -265,7 +265,7 @@ impl View {
     ) -> Result<Option<EntityHead>> {
         let versions = part.versions(entry)?;
         let mut end = self.count_in_view(part, entry)?;
-        let first = versions.place_of(first_version, end);
+        let first = versions.index_of(first_version, end);
         while end > first {
             wait_policy::check_allowance()?;
             let start = end.saturating_sub(POSTINGS_AT_ONCE).max(first);

@@ -300,7 +300,7 @@ pub(crate) fn renew_key_index(shared: &Shared, positions: &Positions) -> Result<
             match keys::renew(&*shared.fs, owner, family, file, &coverage, link_of) {
                 Ok(Some(file)) => adopt(shared, family, file),
                 // Lookups fall back to the parts until the file is rebuilt from them.
-                Ok(None) | Err(Error::StaleIndex { .. }) => file.give_up(),
+                Ok(None) | Err(Error::StaleIndex { .. }) => file.mark_damaged(),
                 Err(error) => return Err(error),
             }
         }

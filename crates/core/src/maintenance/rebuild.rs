@@ -7,8 +7,8 @@ use super::{catch_up, make_run, make_run_at, remove_runs, remove_runs_with_prefi
 use crate::error::{Error, Result};
 use crate::fs::{borrowing, wait_policy};
 use crate::index::{
-    FrameScan, FrameTotals, IndexFile, Indexed, Part, Scanned, Tail, index_runs, is_plausible,
-    merge_parts,
+    FrameScan, FrameScanResult, FrameTotals, IndexFile, IndexedFrames, Part, Tail, index_runs,
+    is_plausible, merge_parts,
 };
 use crate::log::{Shared, View, run_name};
 use crate::progress::{Progress, Unobserved, WorkCounter};
@@ -123,7 +123,7 @@ fn write_index(
     shared: &Shared,
     segment: &Arc<Segment>,
     watch: &WorkCounter<'_>,
-) -> Result<Scanned> {
+) -> Result<FrameScanResult> {
     let scan = FrameScan {
         segment,
         start: HEADER_PAGE,
@@ -138,7 +138,7 @@ fn write_index(
         make_run_at(shared, tail, &shared.runs_directory().join(name))
     };
     let mut runs = Vec::new();
-    let Indexed { tail, scanned, totals } =
+    let IndexedFrames { tail, scanned, totals } =
         index_runs(&scan, &mut |tail, _| runs.push(run_of(&tail)))?;
     tail.finish(totals);
     runs.push(run_of(&tail));

@@ -22,7 +22,7 @@ use crate::format::manifest::{COMPACTED, Manifest, NEXT_STATE, THINNED};
 use crate::fs::{ALLOCATES_HOLES, File, OpenMode};
 use crate::index::keys::Pace;
 use crate::index::{FrameTotals, IndexBuilder, Part, Tail};
-use crate::log::{Durable, Reached, Shared};
+use crate::log::{LogPoint, Shared, SyncTracker};
 use crate::positions::Positions;
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader, is_spare};
 
@@ -53,7 +53,7 @@ pub(crate) enum Job {
     /// Prepare the file of a coming segment.
     Spare { number: u64, size: u64 },
     /// Write the index of a tail as a run. The tail ends at `end`.
-    Run { tail: Arc<Tail>, totals: FrameTotals, end: Reached },
+    Run { tail: Arc<Tail>, totals: FrameTotals, end: LogPoint },
     /// Make the index of a sealed segment, and free the unused space of its file.
     Seal { segment: Arc<Segment>, totals: FrameTotals },
     /// Only trigger the maintenance pass that follows every job, which retries failed work.
@@ -89,7 +89,7 @@ struct MaintenanceWork {
 #[derive(Debug)]
 pub(crate) struct MaintenanceThread {
     shared: Arc<Shared>,
-    durable: Arc<Durable>,
+    durable: Arc<SyncTracker>,
     manifest: Mutex<Manifest>,
     manifest_generation: AtomicU64,
     state: Mutex<MaintenanceWork>,
@@ -116,7 +116,7 @@ impl MaintenanceThread {
     /// Prepares the thread without starting it. `spare` is the one that recovery found.
     pub(crate) fn new(
         shared: Arc<Shared>,
-        durable: Arc<Durable>,
+        durable: Arc<SyncTracker>,
         manifest: Manifest,
         spare: Option<Spare>,
     ) -> Self {
@@ -442,7 +442,7 @@ impl MaintenanceThread {
 
     /// Writes a tail as a run. Opening skips the frames that a run covers, so they must be durable
     /// first.
-    fn finish_tail(&self, tail: &Tail, totals: FrameTotals, end: &Reached) -> Result<()> {
+    fn finish_tail(&self, tail: &Tail, totals: FrameTotals, end: &LogPoint) -> Result<()> {
         self.durable.reach(end)?;
         tail.finish(totals);
         self.write_runs();

@@ -16,7 +16,7 @@ use super::interrupt::Interrupt;
 use super::spec::ReadSpec;
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::log::View;
 
 /// Number of events selected by the first pass. It is small so that the first results arrive
@@ -121,7 +121,7 @@ impl ClockOrder {
                 return Ok(order);
             }
             let clock = view.with_record_left(position, |segment, record| {
-                let mut has_clock = record.kept != Kept::Place;
+                let mut has_clock = record.kept != KeptContent::RetainedRecord;
                 if let Some(within) = spec.within.as_ref().filter(|_| has_clock) {
                     has_clock = within.has_entity(&segment.string(record.entity)?)
                         && within.has_scope(&segment.string(record.scope)?);

@@ -3,7 +3,7 @@
 use super::redaction::{has_fields, redaction_saves};
 use crate::chain::MetadataKind;
 use crate::error::Result;
-use crate::format::record::{Kept, Record};
+use crate::format::record::{KeptContent, Record};
 use crate::format::tombstone::{Removal, Tombstone};
 use crate::fs::borrowing;
 use crate::index::Part;
@@ -36,7 +36,7 @@ fn is_cut(part: &Part, local: u32, removal: &Removal) -> Result<bool> {
     let Removal::Redact(fields) = removal else { return Ok(false) };
     let found = record_of(part, local)?;
     let record = found.parse()?;
-    if record.kept != Kept::Rest {
+    if record.kept != KeptContent::Redacted {
         return Ok(false);
     }
     let is_left = if fields.is_empty() {

@@ -8,7 +8,7 @@ use super::redaction::as_seen;
 use super::restricted::is_in_scope;
 use crate::chain::{GENESIS, Hash};
 use crate::error::{Error, Result};
-use crate::format::record::{Kept, LOST_LINK, Record};
+use crate::format::record::{KeptContent, LOST_LINK, Record};
 use crate::log::{FoundRecord, RecordPrefix, View, with_lost_position};
 use crate::segment::Segment;
 
@@ -61,7 +61,7 @@ pub(super) fn pack(
     checked: &CheckedFrames,
 ) -> Result<()> {
     let (position, segment) = (context.position, stored.0);
-    if stored.2.kept == Kept::Place {
+    if stored.2.kept == KeptContent::RetainedRecord {
         // Purged events are normally hidden, so this happens only if the tombstone's frame was lost.
         return Ok(());
     }

@@ -6,10 +6,10 @@
 
 use std::cell::RefCell;
 
-use super::batch::{Put, RecordContext, put_record};
+use super::batch::{PutResult, RecordContext, put_record};
 use super::single::{Location, put_located};
 use crate::error::Result;
-use crate::format::record::{Kept, Record};
+use crate::format::record::{KeptContent, Record};
 use crate::log::View;
 use crate::segment::Segment;
 
@@ -65,7 +65,11 @@ thread_local! {
 }
 
 /// Writes the newest event of an entity into memory of the caller.
-pub(crate) fn put_latest(view: &View, entity: &str, target: (&mut [u8], usize)) -> Result<Put> {
+pub(crate) fn put_latest(
+    view: &View,
+    entity: &str,
+    target: (&mut [u8], usize),
+) -> Result<PutResult> {
     CACHE.with_borrow_mut(|cache| {
         let (hash, mut unused) = (view.name_hash(entity), Entry::default());
         put_with(view, entity, hash, cache.entry(hash).unwrap_or(&mut unused), target)
@@ -78,7 +82,7 @@ fn put_with(
     hash: [u64; 2],
     entry: &mut Entry,
     (memory, at): (&mut [u8], usize),
-) -> Result<Put> {
+) -> Result<PutResult> {
     let cached = if entry.hash == hash { segment_of(view, entry) } else { None };
     let head = view.head_since(entity, hash, cached.map_or(0, |_| entry.end))?;
     if let Some(segment) = cached
@@ -87,10 +91,10 @@ fn put_with(
         entry.end = view.end();
         return put_cached(view, segment, entry.location, (memory, at));
     }
-    let Some(head) = head else { return Ok(Put::Nothing) };
-    let Some(newest) = view.newest_up_to(entity, head)? else { return Ok(Put::Nothing) };
+    let Some(head) = head else { return Ok(PutResult::Nothing) };
+    let Some(newest) = view.newest_up_to(entity, head)? else { return Ok(PutResult::Nothing) };
     let (put, location) = put_located(view, newest.position, (memory, at))?;
-    if matches!(put, Put::Row(_)) && is_as_stored(view, head.position) {
+    if matches!(put, PutResult::Row(_)) && is_as_stored(view, head.position) {
         *entry = Entry { hash, end: view.end(), location };
     }
     Ok(put)
@@ -112,10 +116,10 @@ fn put_cached(
     segment: &Segment,
     Location { position, recorded_us, offset, .. }: Location,
     target: (&mut [u8], usize),
-) -> Result<Put> {
+) -> Result<PutResult> {
     segment.prefetch_record(offset.into());
     if let Ok(bytes) = segment.record(offset.into())
-        && let Some(record) = Record::parse(&bytes).filter(|record| record.kept == Kept::All)
+        && let Some(record) = Record::parse(&bytes).filter(|record| record.kept == KeptContent::All)
     {
         return Ok(put_record(
             segment,

@@ -9,7 +9,7 @@ use super::hit::matches_at;
 use super::redaction::redacts_tag;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern, Restriction};
-use crate::index::{Candidates, Part, PLACEHOLDER_START, stand_in};
+use crate::index::{Candidates, PLACEHOLDER_START, Part, placeholder};
 use crate::log::View;
 use crate::positions::Positions;
 
@@ -116,7 +116,7 @@ fn matching_in(
 fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     let store_id = part.segment().header.store_id;
     let nameless = |pattern: &Pattern| match pattern {
-        Pattern::Exact(name) => Pattern::Exact(stand_in(store_id, name)),
+        Pattern::Exact(name) => Pattern::Exact(placeholder(store_id, name)),
         _ => Pattern::Prefix(PLACEHOLDER_START.to_owned()),
     };
     let entity = |patterns: &Vec<Pattern>| {

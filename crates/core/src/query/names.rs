@@ -14,7 +14,7 @@ use super::restricted::newest_within;
 use crate::codec::{f64_at, u32_at};
 use crate::error::Result;
 use crate::filter::{Filter, Pattern, Restriction};
-use crate::index::{Coordinate, Counted, CountedName, NamePage, Part};
+use crate::index::{Coordinate, CountedEvents, CountedName, NamePage, Part};
 use crate::layouts::{batch_flag, list, name_row, packed};
 use crate::log::View;
 use crate::submission;
@@ -195,7 +195,8 @@ impl NameMerge {
             && !own.exhausted
             && let Some(range) = local_range(view, nth, &(0..view.end()))
         {
-            let counted = Counted::new(part, range, &view.tombstones().hidden, own.only.as_ref());
+            let counted =
+                CountedEvents::new(part, range, &view.tombstones().hidden, own.only.as_ref());
             let prefix = self.tenant_prefix.as_ref().filter(|_| !own.has_metadata);
             let (of, prefix, limit) = (self.of, prefix.unwrap_or(&self.prefix), self.at_once);
             let names = part.names(&NamePage { of, prefix, after, limit }, &counted)?;

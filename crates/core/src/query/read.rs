@@ -180,7 +180,12 @@ impl Read {
 
     /// Fills a batch. A follower's batch is also split into parts, and is marked as the last if it reaches the
     /// watermark.
-    fn fill(&self, running: &mut ReadState, builder: &mut BatchBuilder, limit: usize) -> Result<()> {
+    fn fill(
+        &self,
+        running: &mut ReadState,
+        builder: &mut BatchBuilder,
+        limit: usize,
+    ) -> Result<()> {
         if self.spec.self_contained {
             builder.make_self_contained();
         }
@@ -354,7 +359,7 @@ impl Read {
     /// Collects the positions of all matching events, including hidden ones. The read must not have started.
     pub(crate) fn positions(&self) -> Result<Positions> {
         let positions = self.stepping(|_, running| {
-            running.view = running.view.unveiled();
+            running.view = running.view.with_hidden_events();
             running.plan.invalidate();
             let mut failed = None;
             let positions = std::iter::from_fn(|| match running.next_hit() {
@@ -494,8 +499,10 @@ impl Read {
             checkpoint.check(&view)?;
         }
         if self.spec.follows {
-            return self
-                .begin_step(if resume_at == NOT_BEGUN { self.spec.start() } else { resume_at }, view);
+            return self.begin_step(
+                if resume_at == NOT_BEGUN { self.spec.start() } else { resume_at },
+                view,
+            );
         }
         let recorded = self.spec.recorded_before_us.map(|time| view.recorded_before(time));
         let view = match recorded.transpose()?.or(self.spec.as_of) {

@@ -139,6 +139,6 @@ fn remove(
         ..record.to_write(&tags)
     }
     .encode(&mut out);
-    record::copy_place(&mut out, bytes);
+    record::copy_link_and_distance(&mut out, bytes);
     Ok(out)
 }

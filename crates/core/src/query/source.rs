@@ -8,7 +8,7 @@ use crate::chain::{GENESIS, Hash};
 use crate::error::{BucketFault, Error, Result};
 use crate::format::record::is_cut;
 use crate::fs::{wait_policy, without_fetching};
-use crate::log::{Replaced, Shared, View};
+use crate::log::{ReplacedSegments, Shared, View};
 use crate::maintenance;
 use crate::segment::Segment;
 
@@ -18,7 +18,7 @@ use crate::segment::Segment;
 pub struct Source {
     shared: Arc<Shared>,
     /// The segments that were replaced since the source was made.
-    replaced: Arc<Replaced>,
+    replaced: Arc<ReplacedSegments>,
 }
 
 impl Source {
@@ -54,7 +54,7 @@ impl Source {
                 // The segment was replaced, but the source is as old as the event and has retained it.
                 return self.replaced.string(serial, reference)?.ok_or(Error::Closed);
             }
-            self.look_for_cut(view, &[position])?;
+            self.check_truncation(view, &[position])?;
             Ok(segment.string(reference)?.into_owned())
         })
     }
@@ -73,7 +73,7 @@ impl Source {
 
     fn event_again(&self, position: u64) -> Result<Vec<u8>> {
         maintenance::with_view(&self.shared, |view| {
-            self.look_for_cut(view, &[position])?;
+            self.check_truncation(view, &[position])?;
             match self.replaced.read_at(position, |part, local| single_of(view, part, local))? {
                 Some(event) => Ok(event),
                 None if view.with_record_left(position, |_, _| Ok(()))?.is_some() => {
@@ -87,7 +87,7 @@ impl Source {
     /// The checkpoint of an event: its position and the first bytes of its link.
     pub fn checkpoint(&self, position: u64) -> Result<Checkpoint> {
         let link = maintenance::with_view(&self.shared, |view| {
-            self.look_for_cut(view, &[position])?;
+            self.check_truncation(view, &[position])?;
             view.link_at(position)
         })?;
         let link = *link.first_chunk().unwrap_or(&[0; 8]);
@@ -100,7 +100,7 @@ impl Source {
     /// waits for it.
     pub fn previous_links(&self, positions: &[u64]) -> Result<Vec<u8>> {
         let links_of = |view: &View, positions: &[u64]| {
-            self.look_for_cut(view, positions)?;
+            self.check_truncation(view, positions)?;
             self.links_of(view, positions)
         };
         let all = || maintenance::with_view(&self.shared, |view| links_of(view, positions));
@@ -134,7 +134,7 @@ impl Source {
     /// Checks whether the files of a closed store have been truncated, because reading a mapping past the
     /// end of its file crashes the process. The files of an open store are truncated only by a disk fault or
     /// by hand.
-    fn look_for_cut(&self, view: &View, positions: &[u64]) -> Result<()> {
+    fn check_truncation(&self, view: &View, positions: &[u64]) -> Result<()> {
         if self.shared.check_open().is_ok() {
             return Ok(());
         }
@@ -144,7 +144,7 @@ impl Source {
             if last.replace(part) != Some(part)
                 && let Some(part) = view.parts().get(part)
             {
-                part.segment().look_for_cut()?;
+                part.segment().check_truncation()?;
             }
         }
         Ok(())

@@ -226,7 +226,10 @@ impl ReadSpec {
             return Err(malformed());
         }
         if from.is_some() && (after.is_some() || checkpoint.is_some()) {
-            return Err(Error::invalid(Argument::After, "cannot be set together with from: use one of them"));
+            return Err(Error::invalid(
+                Argument::After,
+                "cannot be set together with from: use one of them",
+            ));
         }
         let order = if flags & spec_flag::BY_CLOCK != 0 { Order::Clock } else { Order::Position };
         let (backwards, follows, self_contained) = (

@@ -234,8 +234,8 @@ impl Stream {
                 return Ok(false);
             };
             let (count, versions) = (view.count_in_view(index, &entry)?, index.versions(&entry)?);
-            let low = versions.place_of(self.versions.start, count);
-            let high = versions.place_of(self.versions.end, count);
+            let low = versions.index_of(self.versions.start, count);
+            let high = versions.index_of(self.versions.end, count);
             if low < high {
                 let (events, ahead) = (low..high, Vec::new());
                 self.current = Some(Postings { part, entry, versions, events, ahead });

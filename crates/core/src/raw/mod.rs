@@ -13,13 +13,13 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::change::{Command, Commit, FencingToken, ReplicationState, Precondition};
+use crate::change::{Command, Commit, FencingToken, Precondition, ReplicationState};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
 use crate::event::NewEvent;
 use crate::filter::{Filter, Pattern};
 use crate::format::tombstone::Tombstone;
 use crate::index::Part;
-use crate::log::{DeletionCopy, Reached, Shared, View};
+use crate::log::{DeletionCopy, LogPoint, Shared, View};
 use crate::maintenance;
 use crate::outcome::{OutcomeSink, Receipt};
 use crate::positions::Positions;
@@ -318,7 +318,7 @@ impl RawStore {
     }
 
     /// The end of the log as far as it is synced, or as far as the writer of another process has published it.
-    pub(crate) fn synced_end(&self) -> Result<Reached> {
+    pub(crate) fn synced_end(&self) -> Result<LogPoint> {
         match (&self.writer, &self.tailer) {
             (Some(writer), _) => Ok(writer.synced()),
             (None, Some(tailer)) => {

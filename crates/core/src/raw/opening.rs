@@ -12,12 +12,12 @@ use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
 use crate::fs::Fs;
 use crate::host::{Host, random_uuid};
-use crate::log::{DeletionCopy, Durable, Shared};
+use crate::log::{DeletionCopy, Shared, SyncTracker};
 use crate::maintenance;
 use crate::maintenance::thread::MaintenanceThread;
 use crate::options::StoreOptions;
 use crate::progress::{Progress, Unobserved, WorkCounter};
-use crate::recovery::{self, LOCK, Lock, Recovered, Recovery};
+use crate::recovery::{self, LOCK, Lock, RecoveredLog, Recovery};
 use crate::tailer::Tailer;
 use crate::writer::Writer;
 
@@ -123,7 +123,7 @@ impl RawStore {
     fn with_writer(
         mut self,
         manifest: Manifest,
-        mut recovered: Recovered,
+        mut recovered: RecoveredLog,
         prepare: Prepare,
     ) -> Result<Self> {
         let shared = &self.shared;
@@ -134,7 +134,7 @@ impl RawStore {
             page = PublishedPage::create(fs, directory)?;
         }
         let end = &recovered.end;
-        let durable = Arc::new(Durable::new(Arc::clone(shared), &end.reached()));
+        let durable = Arc::new(SyncTracker::new(Arc::clone(shared), &end.reached()));
         let has_maintenance_work =
             !recovered.recovery.clean || end.tail().count() >= shared.options.closing_run_events();
         let spare = recovered.spare.take();

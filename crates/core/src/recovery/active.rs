@@ -5,20 +5,21 @@ use std::sync::Arc;
 
 use super::sealed::load_runs;
 use super::torn::{cut_torn_bytes, rewrite_zeros, settle, settle_names};
-use super::{Recovered, Recovery};
+use super::{RecoveredLog, Recovery};
 use crate::error::Result;
 use crate::format::frame::{HEADER_LEN, TAMPERED};
-use crate::format::published::Published;
+use crate::format::published::HeadContents;
 use crate::fs::UNREADABLE;
 use crate::index::{
-    FrameScan, FrameTotals, Part, Scanned, Tail, index_past_damage, index_runs, is_plausible,
+    FrameScan, FrameScanResult, FrameTotals, Part, Tail, index_past_damage, index_runs,
+    is_plausible,
 };
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES, UNSYNCED_MAX_BYTES};
 use crate::log::{End, Shared};
 use crate::maintenance::thread::Spare;
 use crate::maintenance::{unwritten, write_run};
 use crate::progress::WorkCounter;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment};
 
 /// Loads the active segment's runs, indexes the frames after them, and publishes their events.
 /// After a crash, a writable store first zeroes the torn bytes and makes the frames durable.
@@ -28,12 +29,12 @@ use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
 pub(super) fn recover_active(
     shared: &Shared,
     active: &Arc<Segment>,
-    published: Option<Published>,
+    published: Option<HeadContents>,
     spare: Option<Spare>,
     runs: &[String],
     is_last: bool,
     watch: &WorkCounter<'_>,
-) -> Result<Recovered> {
+) -> Result<RecoveredLog> {
     let length = active.file_length()?;
     active.advance(HEADER_PAGE);
     shared.change_layout(|layout| layout.segments.push(Arc::clone(active)));
@@ -93,7 +94,7 @@ pub(super) fn recover_active(
     let store_clock = newest_first.find(|clock| *clock > 0).unwrap_or(0);
     let recorded_us = active.header.created_us.max(totals.recorded_us).max(last_recorded(&layout));
     let end = End::found(tail, &scanned, FrameTotals { recorded_us, ..totals });
-    Ok(Recovered { end, active_size: length, store_clock, spare, recovery })
+    Ok(RecoveredLog { end, active_size: length, store_clock, spare, recovery })
 }
 
 /// Writes the runs whose frames are known to be durable, and leaves the others to maintenance.
@@ -135,13 +136,14 @@ struct ProvenExtent {
 
 fn proven(
     active: &Arc<Segment>,
-    scanned: &Scanned,
-    published: Option<Published>,
-    exact: Option<Published>,
+    scanned: &FrameScanResult,
+    published: Option<HeadContents>,
+    exact: Option<HeadContents>,
     limit: u64,
 ) -> Result<ProvenExtent> {
     let durable = scanned.durable_upto;
-    let mut proven = ProvenExtent { offset: durable, durable, next_position: None, unreadable: false };
+    let mut proven =
+        ProvenExtent { offset: durable, durable, next_position: None, unreadable: false };
     let own = published.filter(|published| published.segment == active.header.number);
     if let Some(published) = own.filter(|published| published.durable_upto > proven.offset) {
         proven.offset = published.durable_upto;
@@ -164,7 +166,7 @@ fn proven(
         let reach = (scanned.end + UNSYNCED_MAX_BYTES + FRAME_MAX_BYTES).min(limit);
         let mut beyond = Scanner::new(active, scanned.end, reach);
         while beyond.resync()? {
-            if let Found::Frame(frame) = beyond.next()? {
+            if let ScanStep::Frame(frame) = beyond.next()? {
                 proven.offset = proven.offset.max(u64::from(frame.header.durable_upto));
             }
         }
@@ -179,7 +181,7 @@ fn skip_proven_damage(
     shared: &Shared,
     active: &Arc<Segment>,
     tail: &Tail,
-    scanned: &mut Scanned,
+    scanned: &mut FrameScanResult,
     proven: &ProvenExtent,
     limit: u64,
 ) -> Result<u64> {

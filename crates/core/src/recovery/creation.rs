@@ -7,11 +7,11 @@ use super::names::{UNFINISHED, find_foreign, refuse_changed_case};
 use super::torn::settle_names_above;
 use crate::error::{AtPath, Error, ON_NETWORK, Result};
 use crate::format::manifest::{self, Manifest, PROTECTED};
-use crate::format::published::{Published, PublishedPage};
+use crate::format::published::{HeadContents, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode};
 use crate::log::Shared;
 use crate::segment::{
-    Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader, file_name, holds_bytes,
+    HEADER_PAGE, HeaderPage, ScanStep, Scanner, Segment, SegmentHeader, file_name, holds_bytes,
 };
 
 /// Refuses a directory on a network file system, whether it exists yet or not.
@@ -19,9 +19,8 @@ pub(crate) fn refuse_network(fs: &dyn Fs, directory: &Path) -> Result<()> {
     let is_there = |path: &&Path| fs.kind(path).is_ok_and(|kind| kind.is_some());
     let nearest = directory.ancestors().find(is_there);
     let Some(name) = nearest.and_then(|path| fs.network(path)) else { return Ok(()) };
-    let reason = format!(
-        "{ON_NETWORK} ({name}), where locks and shared memory may not work reliably"
-    );
+    let reason =
+        format!("{ON_NETWORK} ({name}), where locks and shared memory may not work reliably");
     Err(Error::io(directory, &std::io::Error::new(std::io::ErrorKind::Unsupported, reason)))
 }
 
@@ -112,7 +111,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     manifest.write(&*shared.fs, &shared.directory)?;
     // HEAD is written after the manifest's name is durable, because an opening that finds a clean
     // HEAD does not sync names again.
-    PublishedPage::create(&*shared.fs, &shared.directory)?.store(&Published {
+    PublishedPage::create(&*shared.fs, &shared.directory)?.store(&HeadContents {
         store_id: shared.store_id,
         boot_id: shared.host.boot_id(),
         in_place: Some(true),
@@ -182,7 +181,7 @@ fn is_empty_segment(fs: &dyn Fs, path: &Path, first: bool) -> Result<bool> {
         Ok(segment) if first => {
             let segment = Arc::new(segment);
             let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
-            let empty = matches!(scanner.next()?, Found::Zeros | Found::Limit);
+            let empty = matches!(scanner.next()?, ScanStep::Zeros | ScanStep::Limit);
             Ok(empty && !scanner.resync()?)
         }
         Ok(_) => Ok(false),

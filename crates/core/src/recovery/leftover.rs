@@ -10,11 +10,11 @@ use super::aside::new_directory;
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::Manifest;
-use crate::format::published::Published;
+use crate::format::published::HeadContents;
 use crate::fs::{Kind, OpenMode};
 use crate::log::Shared;
 use crate::maintenance::thread::Spare;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, is_spare, parse_file_name};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, is_spare, parse_file_name};
 
 /// Drops the last opened segment if HEAD shows that the store was closed cleanly before that
 /// segment was started. The manifest's entry for it then refers to a spare. Returns whether it was
@@ -22,7 +22,7 @@ use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, is_spare, parse_file_
 pub(super) fn drop_segment_after_close(
     segments: &mut Vec<Arc<Segment>>,
     manifest: &Manifest,
-    published: Option<Published>,
+    published: Option<HeadContents>,
 ) -> Result<bool> {
     let Some(published) = published.filter(|published| published.clean) else { return Ok(false) };
     let listed = manifest.segments.last().map(|(number, _)| *number);
@@ -33,7 +33,7 @@ pub(super) fn drop_segment_after_close(
         && is_of_head
         && (before.header.number, Some(last.header.number)) == (published.segment, listed)
         && published.offset >= HEADER_PAGE
-        && let Found::Zeros | Found::Limit =
+        && let ScanStep::Zeros | ScanStep::Limit =
             Scanner::new(before, published.offset, before.file_length()?).next()?
     {
         segments.pop();
@@ -47,7 +47,7 @@ pub(super) fn drop_segment_after_close(
 pub(super) fn find(
     shared: &Shared,
     manifest: &Manifest,
-    published: Option<Published>,
+    published: Option<HeadContents>,
     names: &[String],
     last: &Arc<Segment>,
     spare: Option<&Spare>,
@@ -81,10 +81,10 @@ pub(super) fn find(
 
 /// Whether the log continues beyond the segments in its manifest. `segments` are the last listed
 /// ones that can be opened.
-pub(crate) fn goes_on_after(
+pub(crate) fn continues_beyond_manifest(
     mut segments: Vec<Arc<Segment>>,
     manifest: &Manifest,
-    published: Option<Published>,
+    published: Option<HeadContents>,
 ) -> Result<bool> {
     drop_segment_after_close(&mut segments, manifest, published)?;
     segments.last().map_or(Ok(true), |last| is_outdated(manifest, published.as_ref(), last))
@@ -94,10 +94,10 @@ pub(crate) fn goes_on_after(
 /// HEAD being ahead of it.
 fn is_outdated(
     manifest: &Manifest,
-    published: Option<&Published>,
+    published: Option<&HeadContents>,
     last: &Arc<Segment>,
 ) -> Result<bool> {
-    let knows_more = |published: &Published| {
+    let knows_more = |published: &HeadContents| {
         published.store_id == manifest.store_id
             && (published.manifest_generation > manifest.generation
                 || published.segment > last.header.number)
@@ -106,7 +106,7 @@ fn is_outdated(
         return Ok(true);
     }
     let mut scanner = Scanner::new(last, HEADER_PAGE, last.file_length()?);
-    while let Found::Frame(frame) = scanner.next()? {
+    while let ScanStep::Frame(frame) = scanner.next()? {
         if frame.header.kind == FrameKind::SEAL {
             return Ok(true);
         }

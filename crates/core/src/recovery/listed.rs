@@ -7,7 +7,7 @@ use super::unreadable::UnreadableSegments;
 use crate::error::NEWER_WRITER;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::manifest::Manifest;
-use crate::format::published::Published;
+use crate::format::published::HeadContents;
 use crate::fs::{Kind, OpenMode};
 use crate::log::{Catalog, Shared};
 use crate::maintenance::thread::Spare;
@@ -34,7 +34,7 @@ pub(super) fn open_segments(
     shared: &Shared,
     manifest: &Manifest,
     mode: OpenMode,
-    published: Option<Published>,
+    published: Option<HeadContents>,
     names: &[String],
 ) -> Result<OpenedSegments> {
     let is_published = published.is_some();

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use crate::error::{AtPath, Error, Result};
 use crate::format::manifest::Manifest;
-use crate::format::published::{Published, PublishedPage};
+use crate::format::published::{HeadContents, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
 use crate::log::{End, FrameAddress, Shared, TombstoneSet, hide_removed, restore_deletions};
 use crate::maintenance::thread::Spare;
@@ -38,7 +38,7 @@ use crate::segment::{HEADER_PAGE, Segment};
 
 pub(crate) use aside::{DAMAGED, bytes_in, new_directory, remove_aside};
 pub(crate) use creation::{LOST_LOG, create, make_directory, refuse_network, survey};
-pub(crate) use leftover::goes_on_after;
+pub(crate) use leftover::continues_beyond_manifest;
 pub(crate) use linked::{is_linked, separate};
 pub(crate) use lock::{LOCK, Lock};
 pub(crate) use names::{NODE, UNFINISHED, find_foreign, refuse_linked_folders};
@@ -64,7 +64,7 @@ pub struct Recovery {
 
 /// The log as recovery found it.
 #[derive(Debug)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredLog {
     pub(crate) end: End,
     /// Length of the last segment's file.
     pub(crate) active_size: u64,
@@ -78,9 +78,9 @@ pub(crate) struct Recovered {
 pub(crate) fn recover(
     shared: &Shared,
     manifest: &Manifest,
-    published: Option<Published>,
+    published: Option<HeadContents>,
     watch: &WorkCounter<'_>,
-) -> Result<Recovered> {
+) -> Result<RecoveredLog> {
     let published = published.filter(|published| published.store_id == manifest.store_id);
     let mode = if shared.options.read_only { OpenMode::Read } else { OpenMode::Write };
     let names = FileNames::list(shared);
@@ -217,7 +217,7 @@ fn declare_work(
     shared: &Shared,
     sealed: &[Arc<Segment>],
     active: &Segment,
-    published: Option<Published>,
+    published: Option<HeadContents>,
     watch: &WorkCounter<'_>,
 ) -> Result<()> {
     for segment in sealed {
@@ -235,6 +235,6 @@ fn declare_work(
 }
 
 /// Reads HEAD, if it can be read.
-pub(crate) fn read_published(shared: &Shared) -> Option<Published> {
+pub(crate) fn read_published(shared: &Shared) -> Option<HeadContents> {
     PublishedPage::open(&*shared.fs, &shared.directory)?.read()
 }

@@ -9,7 +9,7 @@ use crate::index::{FrameScan, FrameTotals, IndexFile, Part, Summary, index_runs}
 use crate::log::Shared;
 use crate::maintenance;
 use crate::progress::WorkCounter;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader};
 
 /// Loads a sealed segment from its index, or from its runs and the frames that they do not cover.
 pub(super) fn load_sealed(
@@ -113,7 +113,7 @@ pub(super) fn load_runs(
     }
     if let Some(seal) =
         start.checked_sub(segment.checksum.seal_len()).filter(|seal| *seal >= HEADER_PAGE)
-        && let Found::Frame(frame) = Scanner::new(segment, seal, start).next()?
+        && let ScanStep::Frame(frame) = Scanner::new(segment, seal, start).next()?
         && frame.header.kind == FrameKind::SEAL
     {
         start = seal;

@@ -2,7 +2,7 @@
 
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::manifest::Manifest;
-use crate::format::published::Published;
+use crate::format::published::HeadContents;
 use crate::limits::POSITION_MAX;
 use crate::log::{End, Layout, Shared};
 use crate::segment::{HEADER_PAGE, is_unallocated};
@@ -41,7 +41,7 @@ impl UnreadableSegments {
         &mut self,
         shared: &Shared,
         manifest: &Manifest,
-        published: Option<Published>,
+        published: Option<HeadContents>,
         end: &End,
     ) -> Result<()> {
         let last = end.segment().header.number;
@@ -79,7 +79,7 @@ impl UnreadableSegments {
     pub(super) fn end_after(
         &self,
         shared: &Shared,
-        published: Option<Published>,
+        published: Option<HeadContents>,
         last: u64,
         next_position: u64,
     ) -> Option<u64> {
@@ -97,7 +97,7 @@ impl UnreadableSegments {
 
     /// Adds the lost positions to the damage. If adjacent segments are lost, the boundaries between
     /// them are unknown, so each reports the whole range.
-    pub(super) fn locate(&mut self, layout: &Layout, published: Option<Published>) {
+    pub(super) fn locate(&mut self, layout: &Layout, published: Option<HeadContents>) {
         let numbers: Vec<u64> = self.0.iter().map(|damage| damage.segment).collect();
         for damage in &mut self.0 {
             let is_lost = |number: &u64| numbers.contains(number);
@@ -119,6 +119,6 @@ impl UnreadableSegments {
 
 /// Whether HEAD holds the exact end of the log. That is so after a clean close, or if the machine
 /// has not restarted and the page cache has survived.
-fn is_exact(shared: &Shared, published: &Published) -> bool {
+fn is_exact(shared: &Shared, published: &HeadContents) -> bool {
     published.clean || published.is_exact(&*shared.host)
 }

@@ -28,14 +28,14 @@ pub struct Copies {
 
 /// A plan to restore segments from their copies. No file has changed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Restored {
+pub(crate) struct RestoredSegments {
     /// Renames to apply first, because another file may occupy the name of a missing segment.
     names: SegmentNames,
     changes: Changes,
     pub(crate) steps: Vec<RepairStep>,
 }
 
-impl Restored {
+impl RestoredSegments {
     /// Plans the restore. If a copy belongs to another history, fails with a format error that names it. The
     /// copies are read through `outside`, because `fs` is confined to the store's directory. `state_directory`
     /// finds the current state log from the store id.

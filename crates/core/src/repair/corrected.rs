@@ -16,7 +16,7 @@ use crate::raw::RawStore;
 
 /// A corrected view of the files, and the damage that was found.
 #[derive(Debug)]
-pub(crate) struct Corrected {
+pub(crate) struct CorrectedFiles {
     pub(crate) fs: Arc<dyn Fs>,
     /// The damage of the files as they are.
     pub(crate) damage: Vec<Damage>,
@@ -29,12 +29,16 @@ pub(crate) fn correct(
     host: &Arc<dyn Host>,
     directory: &Path,
     integrity: Option<Integrity>,
-) -> Result<Corrected> {
+) -> Result<CorrectedFiles> {
     let mut plan = Plan::new(fs, host, directory, integrity);
     plan.correct_all(&Unobserved)?;
     let fs = plan.changed() as Arc<dyn Fs>;
     let first = plan.first.map(|first| first.damage).unwrap_or_default();
-    Ok(Corrected { fs, damage: plan.noted.into_iter().chain(first).collect(), steps: plan.steps })
+    Ok(CorrectedFiles {
+        fs,
+        damage: plan.noted.into_iter().chain(first).collect(),
+        steps: plan.steps,
+    })
 }
 
 /// Verifies a whole store.

@@ -12,7 +12,7 @@ use crate::format::published;
 use crate::fs::Kind;
 use crate::limits::SEGMENT_MIN_BYTES;
 use crate::progress::Progress;
-use crate::segment::{Found, HEADER_PAGE, Scanner, SegmentHeader, file_name};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, SegmentHeader, file_name};
 
 impl Plan {
     /// Plans to end the log before its first event.
@@ -120,7 +120,7 @@ impl Plan {
             let segment = Arc::new(segment);
             let mut time = segment.header.created_us;
             let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
-            while let Found::Frame(frame) = scanner.next()?
+            while let ScanStep::Frame(frame) = scanner.next()?
                 && (number, frame.offset) < damage
             {
                 time = frame.header.recorded_us;
@@ -155,7 +155,7 @@ impl Plan {
         let segment = Arc::new(segment);
         let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
         let mut whole = HEADER_PAGE;
-        while let Found::Frame(frame) = scanner.next()? {
+        while let ScanStep::Frame(frame) = scanner.next()? {
             if frame.end() > damage.offset {
                 break;
             }

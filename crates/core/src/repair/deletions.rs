@@ -23,7 +23,7 @@ use crate::log::{CopiedBlock, End, FrameAddress, TombstoneSet, hide_removed, per
 use crate::positions::Positions;
 use crate::progress::Unobserved;
 use crate::raw::RawStore;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader, file_name};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader, file_name};
 
 /// All tombstones of a log, and where the log ends.
 #[derive(Debug)]
@@ -129,7 +129,7 @@ impl Gap {
         let (mut base, mut recorded_us) = (header.base_position, header.created_us);
         let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
         while scanner.offset() < offset {
-            let Found::Frame(frame) = scanner.next()? else { return Ok(None) };
+            let ScanStep::Frame(frame) = scanner.next()? else { return Ok(None) };
             base = frame.header.base + u64::from(frame.header.count);
             recorded_us = frame.header.recorded_us;
         }
@@ -138,7 +138,7 @@ impl Gap {
         }
         let offsets = offset..scanner.offset();
         let next = match scanner.next()? {
-            Found::Frame(frame) => frame.header.base,
+            ScanStep::Frame(frame) => frame.header.base,
             _ => return Ok(None),
         };
         Ok((next == base).then_some(Self { offsets, base, recorded_us }))
@@ -199,7 +199,7 @@ impl Plan {
         let (mut frames, mut gaps) = (0, 0);
         let mut scanner = Scanner::new(segment, HEADER_PAGE, segment.file_length()?);
         loop {
-            while let Found::Frame(frame) = scanner.next()? {
+            while let ScanStep::Frame(frame) = scanner.next()? {
                 frames += frame.stands_for();
             }
             if !scanner.resync()? {

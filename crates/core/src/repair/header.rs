@@ -14,7 +14,7 @@ use crate::format::manifest::{Manifest, SALVAGED};
 use crate::format::{correction, record};
 use crate::fs::{File, Fs, OpenMode, read_around};
 use crate::log::Catalog;
-use crate::segment::{Found, HEADER_PAGE, HeaderPage, Scanner, SegmentHeader};
+use crate::segment::{HEADER_PAGE, HeaderPage, ScanStep, Scanner, SegmentHeader};
 
 impl Plan {
     /// Plans an intact header page. Returns false if none could be reconstructed.
@@ -48,11 +48,14 @@ impl Plan {
             // that they belong to this segment.
             candidates.extend(catalogued.map(|header| header.encode()));
             candidates.retain(|candidate| {
-                let header =
-                    SegmentHeader::decode_whole(candidate).filter(|header| header.protected.is_some());
+                let header = SegmentHeader::decode_whole(candidate)
+                    .filter(|header| header.protected.is_some());
                 *candidate != page
                     && header.is_some_and(|header| {
-                        SegmentHeader::is_authentic(candidate, &header.checksum(self.integrity.as_ref()))
+                        SegmentHeader::is_authentic(
+                            candidate,
+                            &header.checksum(self.integrity.as_ref()),
+                        )
                     })
             });
         } else if candidates.is_empty()
@@ -164,7 +167,7 @@ impl Plan {
             let mut frames = 0;
             let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
             loop {
-                while let Found::Frame(frame) = scanner.next()? {
+                while let ScanStep::Frame(frame) = scanner.next()? {
                     header.base_position = frame.header.base + u64::from(frame.header.count);
                     header.created_us = frame.header.recorded_us;
                     if let Some(seal) = Seal::decode(&frame) {

@@ -32,8 +32,8 @@ use crate::raw::RawStore;
 
 use apply::apply;
 pub use copies::Copies;
-pub(crate) use copies::Restored;
-pub(crate) use corrected::{Corrected, correct, verify};
+pub(crate) use copies::RestoredSegments;
+pub(crate) use corrected::{CorrectedFiles, correct, verify};
 pub(crate) use manifest::check_keys;
 use plan::Plan;
 pub use report::{Action, LostValue, RepairReport, RepairStep, StateDamage, StateReport};

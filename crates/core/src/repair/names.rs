@@ -11,7 +11,7 @@ use crate::format::manifest::{Manifest, SEGMENTS_MAX};
 use crate::fs::{File, Fs, Kind, OpenMode, SegmentForm, refused};
 use crate::integrity::{Integrity, Legacy};
 use crate::segment::{
-    ELSEWHERE, Found, HEADER_PAGE, HeaderPage, Scanner, Segment, SegmentHeader, file_name,
+    ELSEWHERE, HEADER_PAGE, HeaderPage, ScanStep, Scanner, Segment, SegmentHeader, file_name,
     parse_file_name,
 };
 
@@ -187,7 +187,7 @@ fn longest(fs: &dyn Fs, mut copies: Vec<PathBuf>) -> Result<Option<PathBuf>> {
         let Ok(segment) = Segment::open(fs, &path, OpenMode::Read, None)? else { continue };
         let segment = Arc::new(segment);
         let mut scanner = Scanner::new(&segment, HEADER_PAGE, segment.file_length()?);
-        while matches!(scanner.next()?, Found::Frame(_)) {}
+        while matches!(scanner.next()?, ScanStep::Frame(_)) {}
         best = best.max(Some((scanner.offset(), path)));
     }
     Ok(best.map(|(_, path)| path))

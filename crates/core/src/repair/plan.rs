@@ -25,7 +25,7 @@ use crate::positions::Positions;
 use crate::progress::Progress;
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
-use crate::recovery::{admit, goes_on_after};
+use crate::recovery::{admit, continues_beyond_manifest};
 use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name};
 
 /// The maximum number of rounds of verifying and planning. Each round corrects what it can, salvages segments,
@@ -201,7 +201,7 @@ impl Plan {
             opened.is_ok_and(|page| page.is_ok_and(|own| own.header.store_id == manifest.store_id))
         };
         let reason = if whole.store_id == manifest.store_id {
-            let older = is_own(&(next, 1)) && self.goes_on_after(&manifest)?;
+            let older = is_own(&(next, 1)) && self.continues_beyond_manifest(&manifest)?;
             older.then_some(
                 "the MANIFEST is older than the log: it does not list the newest segments",
             )
@@ -217,7 +217,7 @@ impl Plan {
     }
 
     /// Whether the log continues after the listed segments. If not, unlisted segments are not part of it.
-    fn goes_on_after(&self, manifest: &Manifest) -> Result<bool> {
+    fn continues_beyond_manifest(&self, manifest: &Manifest) -> Result<bool> {
         let published =
             PublishedPage::open(&*self.fs, &self.directory).and_then(|page| page.read());
         let mut last = Vec::new();
@@ -233,7 +233,7 @@ impl Plan {
             }
         }
         let published = published.filter(|published| published.store_id == manifest.store_id);
-        goes_on_after(last, manifest, published)
+        continues_beyond_manifest(last, manifest, published)
     }
 
     pub(super) fn replace_manifest(&mut self, action: Action, bytes: Vec<u8>) {

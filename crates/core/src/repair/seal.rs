@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::Result;
 use crate::format::frame::{FrameHeader, FrameKind, Seal, build_plain};
 use crate::limits::SEGMENT_MAX_BYTES;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader};
 
 /// Computes the seal that belongs at an offset. The next segment has to continue exactly where the
 /// frames before the offset end, which proves that none of them is missing.
@@ -17,7 +17,7 @@ pub(super) fn from_frames(
     let mut running = segment.first_hash()?;
     let (mut frames, mut position, mut recorded_us) = (0, segment.header.base_position, 0);
     let mut scanner = Scanner::new(segment, HEADER_PAGE, offset);
-    while let Found::Frame(frame) = scanner.next()? {
+    while let ScanStep::Frame(frame) = scanner.next()? {
         running.add(frame.fingerprint());
         frames += frame.stands_for();
         position = frame.header.base + u64::from(frame.header.count);

@@ -139,7 +139,8 @@ impl Node<'_> {
             }
         }
         *applied = extent;
-        if reported.iter().any(|one| matches!(one.kind, StateKind::Retention | StateKind::Snapshot)) {
+        if reported.iter().any(|one| matches!(one.kind, StateKind::Retention | StateKind::Snapshot))
+        {
             self.part.rule_changes.fetch_add(1, Ordering::AcqRel);
         }
         if reported.iter().any(|one| one.kind != StateKind::Node || one.name == FINAL) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub use apply::ChangedValue;
 pub use propose::Proposal;
 
-use crate::change::{Command, Extent, FencingToken, ReplicationState, OwnedValue, Precondition};
+use crate::change::{Command, Extent, FencingToken, OwnedValue, Precondition, ReplicationState};
 use crate::codec::{Reader, put_u64};
 use crate::error::{Error, Result};
 use crate::format::state::{StateKind, StateValue};
@@ -114,7 +114,7 @@ impl<'a> Node<'a> {
 
     /// Reports that the proposal did not reach the journal. Its work is validated again.
     pub fn lose(self) {
-        self.backlog.lose();
+        self.backlog.requeue_proposed();
     }
 
     /// Reports that the proposal was applied, or changes nothing. If the journal confirmed it, its
@@ -125,19 +125,19 @@ impl<'a> Node<'a> {
 
     /// Packs queued appends to forward to another node. The caller must then call
     /// [`Node::take_back`].
-    pub fn lend(self) -> Vec<u8> {
+    pub fn forward(self) -> Vec<u8> {
         let shared = self.store.shared();
         let retry_context = RetryContext {
             from: shared.watermark(),
             options: &shared.options,
             host: &*shared.host,
         };
-        self.backlog.lend(&retry_context, 4 * CHANGE_BYTES)
+        self.backlog.forward(&retry_context, 4 * CHANGE_BYTES)
     }
 
     /// Delivers the outcomes of forwarded appends. Appends without an outcome are queued again.
     pub fn take_back(self, outcomes: Vec<(u32, Outcome)>) {
-        self.backlog.take_back(outcomes);
+        self.backlog.finish_forwarding(outcomes);
     }
 
     /// Fails work that has waited longer than `after`: with `unknown` if it may be in the journal,

@@ -9,8 +9,8 @@ use crate::codec::{Reader, put_varint};
 use crate::error::{AtPath, BucketFault, Error, Result};
 use crate::format::checksum::CRC_LEN;
 use crate::format::frame::{Frame, FrameKind};
-use crate::format::mac::Of;
-use crate::format::record::{Kept, Record};
+use crate::format::mac::MacDomain;
+use crate::format::record::{KeptContent, Record};
 use crate::fs::{ColdFileBuilder, ColdSegment, File, block_start, read_exact_at};
 
 /// The reason for damage of the local file.
@@ -33,7 +33,7 @@ impl Outline {
     #[inline]
     pub(crate) fn of(record: &Record<'_>) -> Self {
         let Record { version, back, entity, .. } = *record;
-        let scope = (record.kept != Kept::Place).then_some(record.scope);
+        let scope = (record.kept != KeptContent::RetainedRecord).then_some(record.scope);
         Self { link: *record.link, version, back, entity, scope }
     }
 
@@ -82,7 +82,7 @@ impl Segment {
         // their use.
         match cold.outlines(start)?.map(std::borrow::Cow::into_owned) {
             Some(piece) if piece.is_empty() => Ok(piece),
-            Some(mut piece) if self.checksum.holds(Of::Outlines, start, &piece) => {
+            Some(mut piece) if self.checksum.holds(MacDomain::Outlines, start, &piece) => {
                 piece.truncate(piece.len().saturating_sub(self.checksum.mac_len()));
                 Ok(piece.split_off(CRC_LEN.min(piece.len())))
             }
@@ -205,7 +205,7 @@ impl ColdFileWriter<'_> {
         let mut piece = vec![0; CRC_LEN];
         piece.append(&mut self.outlines);
         piece.resize(piece.len() + checksum.mac_len(), 0);
-        checksum.finish(Of::Outlines, self.block, &mut piece);
+        checksum.finish(MacDomain::Outlines, self.block, &mut piece);
         self.file.set_outlines(self.block, piece);
     }
 }

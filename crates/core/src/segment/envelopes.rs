@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Found, Scanner, Segment};
+use super::{ScanStep, Scanner, Segment};
 use crate::error::Result;
 use crate::format::frame::Frame;
 
@@ -47,7 +47,7 @@ impl Segment {
             if *allowance == 0 {
                 return Ok(None);
             }
-            let Found::Frame(frame) = scanner.next()? else { return Ok(Some(true)) };
+            let ScanStep::Frame(frame) = scanner.next()? else { return Ok(Some(true)) };
             self.note_envelopes(&frame);
             *allowance = allowance.saturating_sub(frame.header.length.into());
         }

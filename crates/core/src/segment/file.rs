@@ -321,7 +321,7 @@ impl Segment {
 
     /// Checks whether a mapped file was truncated, and if so switches to read calls. A deleted file
     /// needs no such care, because it stays intact while it is mapped.
-    pub(crate) fn look_for_cut(&self) -> Result<()> {
+    pub(crate) fn check_truncation(&self) -> Result<()> {
         let mapped = borrowing(|| {
             let opened = self.opened.if_open()?;
             let length = opened.map.as_ref().map(|_| self.end()).or(opened.mapped_length())?;
@@ -350,7 +350,7 @@ impl Segment {
     /// Remaps the file if the map lacks the frame that was written at an offset. On overlayfs,
     /// which containers use, the first write copies the file, and an earlier map still shows the
     /// original.
-    pub(crate) fn look_for_copy(&self, fs: &Arc<dyn Fs>, offset: u64) -> Result<()> {
+    pub(crate) fn remap_if_stale(&self, fs: &Arc<dyn Fs>, offset: u64) -> Result<()> {
         let mut written = [0; HEADER_LEN];
         if read_exact_at(&*self.file()?, &mut written, offset).is_err() {
             // The next read reports what is wrong.

@@ -4,7 +4,7 @@ use super::{ELSEWHERE, NO_HEADER};
 use crate::chain;
 use crate::codec::{Reader, patch, put_u32, put_u64};
 use crate::format::checksum::Checksum;
-use crate::format::mac::{MAC_LEN, Of, Tag};
+use crate::format::mac::{MAC_LEN, MacDomain, Tag};
 use crate::format::{FORMAT, correction};
 use crate::host::Host;
 use crate::integrity::{Integrity, KeyId};
@@ -127,7 +127,7 @@ impl SegmentHeader {
         let from = from.min(self.base_position);
         self.protected = key_id.map(|key_id| Protected { key_id, from, mac: Tag::default() });
         if let Some(mac) = self.checksum(integrity).mac() {
-            let mac = mac.of(Of::HeaderPage, 0, &mac_input(&self.encode()));
+            let mac = mac.of(MacDomain::HeaderPage, 0, &mac_input(&self.encode()));
             self.protected = self.protected.map(|protected| Protected { mac, ..protected });
         }
         self
@@ -149,7 +149,7 @@ impl SegmentHeader {
     /// Whether the page of a segment with these checksums matches its MAC, if that is checked.
     pub(crate) fn is_authentic(page: &[u8], checksum: &Checksum) -> bool {
         let tag = page.get(MAC_AT..FIELDS_LEN).unwrap_or_default();
-        checksum.mac().is_none_or(|mac| mac.holds(Of::HeaderPage, 0, &mac_input(page), tag))
+        checksum.mac().is_none_or(|mac| mac.holds(MacDomain::HeaderPage, 0, &mac_input(page), tag))
     }
 
     /// Whether the header belongs to this store, and has the number and generation in the file's

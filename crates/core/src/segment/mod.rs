@@ -25,7 +25,7 @@ use crate::codec::u32_at;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::checksum::Checksum;
 use crate::format::frame::{CheckedFrame, DEFINITION_HEADER_LEN, FrameHeader, HEADER_LEN};
-use crate::format::mac::Of;
+use crate::format::mac::MacDomain;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, LINK_AT, RecordPreview};
 use crate::fs::{
@@ -39,7 +39,7 @@ pub(crate) use cold::Outline;
 use file::OpenFile;
 use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};
-pub(crate) use scan::{Found, Scanner};
+pub(crate) use scan::{ScanStep, Scanner};
 
 /// Parses the name of a segment's file into number and generation.
 pub(crate) fn parse_file_name(name: &str) -> Option<(u64, u64)> {
@@ -232,7 +232,7 @@ impl Segment {
     #[inline]
     fn checked<'a>(
         &self,
-        of: Of,
+        of: MacDomain,
         (what, head): (&str, usize),
         offset: u64,
         piece: Cow<'a, [u8]>,
@@ -341,7 +341,7 @@ impl Segment {
             }
         }
         .ok_or_else(|| damaged("a record reaches past the end of the segment"))?;
-        self.checked(Of::Record, ("a record", LINK_AT), offset, self.to_check(bytes))
+        self.checked(MacDomain::Record, ("a record", LINK_AT), offset, self.to_check(bytes))
     }
 
     /// Runs `read` on the purge stubs at an offset. Their CRC is checked.
@@ -362,7 +362,7 @@ impl Segment {
         };
         let block = block.ok_or_else(|| damaged("the purge stubs are missing"))?;
         let what = ("a block of purge stubs", purge_stubs::HEAD_LEN);
-        let block = self.checked(Of::PurgeStubs, what, offset, block)?;
+        let block = self.checked(MacDomain::PurgeStubs, what, offset, block)?;
         let found = PurgeStubs::parse(&block, u32::MAX).and_then(|purge_stubs| read(&purge_stubs));
         found.ok_or_else(|| damaged("the stub of a purged event cannot be found"))
     }
@@ -428,8 +428,12 @@ impl Segment {
         let bytes = self
             .bytes_to_check(offset, DEFINITION_HEADER_LEN + length + self.checksum.mac_len())?
             .ok_or_else(|| damaged("a string reaches past the end of the segment"))?;
-        let bytes =
-            self.checked(Of::Definition, ("a string", DEFINITION_HEADER_LEN), offset, bytes)?;
+        let bytes = self.checked(
+            MacDomain::Definition,
+            ("a string", DEFINITION_HEADER_LEN),
+            offset,
+            bytes,
+        )?;
         let text = match bytes {
             Cow::Borrowed(bytes) => {
                 let text = bytes.get(DEFINITION_HEADER_LEN..).unwrap_or_default();

@@ -16,7 +16,7 @@ const CHUNK: usize = 1 << 20;
 
 /// The result of reading at the scanner's offset.
 #[derive(Debug)]
-pub(crate) enum Found<'a> {
+pub(crate) enum ScanStep<'a> {
     /// An intact frame; the scanner moved past it.
     Frame(Frame<'a>),
     /// Zeros: the log's end, or a hole in it.
@@ -84,32 +84,32 @@ impl Scanner {
     }
 
     /// Reads the frame at the current offset, if there is one.
-    pub(crate) fn next(&mut self) -> Result<Found<'_>> {
+    pub(crate) fn next(&mut self) -> Result<ScanStep<'_>> {
         let available = self.limit.saturating_sub(self.offset);
         if available < HEADER_LEN as u64 {
-            return Ok(Found::Limit);
+            return Ok(ScanStep::Limit);
         }
         let (offset, checksum) = (self.offset, self.segment.checksum.clone());
         let head = self.fill(HEADER_LEN)?;
         let Some(head) = head.first_chunk::<HEADER_LEN>().copied() else {
-            return Ok(Found::Damaged("the file ends within a frame's header"));
+            return Ok(ScanStep::Damaged("the file ends within a frame's header"));
         };
         if head.iter().all(|byte| *byte == 0) && !self.is_unreadable(offset, HEADER_LEN) {
-            return Ok(Found::Zeros);
+            return Ok(ScanStep::Zeros);
         }
         let Some(header) = FrameHeader::decode(&head, &checksum, offset) else {
             let reason = "the frame's header does not match its CRC";
             return Ok(self.damaged(offset, HEADER_LEN, reason));
         };
         if u64::from(header.length) > available {
-            return Ok(Found::Damaged("the frame reaches past the end of the segment"));
+            return Ok(ScanStep::Damaged("the frame reaches past the end of the segment"));
         }
         let length = header.length as usize;
         match CheckedFrame::check(self.fill_at(offset, length)?, &checksum, offset) {
             Err(reason) => Ok(self.damaged(offset, length, reason)),
             Ok(checked) => {
                 self.offset += u64::from(header.length);
-                Ok(Found::Frame(checked.over(self.fill_at(offset, length)?)))
+                Ok(ScanStep::Frame(checked.over(self.fill_at(offset, length)?)))
             }
         }
     }
@@ -136,7 +136,7 @@ impl Scanner {
             }
             for candidate in candidates {
                 self.offset = candidate;
-                if matches!(self.next()?, Found::Frame(_)) {
+                if matches!(self.next()?, ScanStep::Frame(_)) {
                     self.offset = candidate;
                     return Ok(true);
                 }
@@ -149,8 +149,8 @@ impl Scanner {
 
     /// Reports damage with a reason, or as unreadable if the device could not read all of the
     /// range.
-    fn damaged(&self, offset: u64, length: usize, reason: &'static str) -> Found<'static> {
-        Found::Damaged(if self.is_unreadable(offset, length) { UNREADABLE } else { reason })
+    fn damaged(&self, offset: u64, length: usize, reason: &'static str) -> ScanStep<'static> {
+        ScanStep::Damaged(if self.is_unreadable(offset, length) { UNREADABLE } else { reason })
     }
 
     fn is_unreadable(&self, offset: u64, length: usize) -> bool {

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{Found, HEADER_PAGE, Scanner, Segment, SegmentHeader};
+use super::{HEADER_PAGE, ScanStep, Scanner, Segment, SegmentHeader};
 use crate::codec::u32_at;
 use crate::error::{AtPath, Result};
 use crate::format::frame::{CheckedFrame, Frame, FrameKind, HEADER_LEN};
@@ -34,7 +34,9 @@ impl Segment {
 
     pub(crate) fn has_seal_at(self: &Arc<Self>, offset: u64) -> Result<bool> {
         let mut scanner = Scanner::new(self, offset, offset + self.checksum.seal_len());
-        Ok(matches!(scanner.next()?, Found::Frame(frame) if frame.header.kind == FrameKind::SEAL))
+        Ok(
+            matches!(scanner.next()?, ScanStep::Frame(frame) if frame.header.kind == FrameKind::SEAL),
+        )
     }
 
     /// Reads the header page from the segment's file, and fails unless it is intact.

@@ -10,7 +10,7 @@
 
 use super::name::is_newest_snapshot;
 use super::state_store::StateStore;
-use super::{StateStatus, StateKind, StateLog, StateValue, loss};
+use super::{StateKind, StateLog, StateStatus, StateValue, loss};
 use crate::change::{COMPLETE, FencingToken, Precondition};
 use crate::error::{Error, Result};
 use crate::format::anchor::{Anchor, AnchorKind, Anchors};

@@ -8,11 +8,13 @@ use super::loss::Cause;
 use super::name::{entity_of, kind_of, others_of};
 use super::state_store::{Entry, StateStore};
 use super::value::{self, StoredValue};
-use super::{DIRECTORY, StateStatus, StateKind, StateLog, StateValue, loss};
+use super::{DIRECTORY, StateKind, StateLog, StateStatus, StateValue, loss};
 use crate::error::{Damage, Error, MANIFEST, Result};
 use crate::format::manifest;
 use crate::progress::Unobserved;
-use crate::repair::{self, Action, Corrected, LostValue, RepairStep, StateDamage, StateReport};
+use crate::repair::{
+    self, Action, CorrectedFiles, LostValue, RepairStep, StateDamage, StateReport,
+};
 use crate::segment::{file_name, parse_file_name};
 use crate::submission::AppendOptions;
 
@@ -164,7 +166,8 @@ impl StateLog<'_> {
                     // A node detects a lost applied index by itself.
                     Entry::Whole(_) if kind == StateKind::Node => {}
                     Entry::Whole(event) => {
-                        if let Some(stored) = StoredValue::of(event).filter(|one| one.value.is_some())
+                        if let Some(stored) =
+                            StoredValue::of(event).filter(|one| one.value.is_some())
                             && !self.is_within_log(&stored)?
                         {
                             lost.ahead.push((kind, stored.name));
@@ -186,7 +189,7 @@ impl StateLog<'_> {
     }
 }
 
-fn add_corrected(report: &mut StateReport, open: &StateStore, corrected: &Corrected) {
+fn add_corrected(report: &mut StateReport, open: &StateStore, corrected: &CorrectedFiles) {
     let own = current::own_directory(Path::new(DIRECTORY), open.current.number);
     let own = own.to_string_lossy();
     let fs = &open.store.shared().fs;

@@ -2,7 +2,7 @@
 
 use super::replacement::{each_newest, length_of};
 use super::state_store::{StateStore, directory_of};
-use super::{StateStatus, StateLog, replacement};
+use super::{StateLog, StateStatus, replacement};
 use crate::error::{Error, Result};
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;

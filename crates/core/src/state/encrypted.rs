@@ -8,7 +8,7 @@ use super::name::{entity_of_encrypted, is_cut, may_be_encrypted, name_of, prefix
 use super::{StateKind, StateLog, snapshots_of};
 use crate::error::Result;
 use crate::fs::borrowing;
-use crate::index::{Coordinate, Counted, NamePage, Part};
+use crate::index::{Coordinate, CountedEvents, NamePage, Part};
 use crate::positions::Positions;
 
 /// Names that are read from a file before the search skips to the next entity.
@@ -59,7 +59,7 @@ fn find_in(part: &Part, prefixes: &BTreeSet<String>, found: &mut BTreeSet<String
         before.is_some_and(|prefix| name.starts_with(prefix))
     };
     let (prefix, hidden) = (prefix_of(StateKind::Snapshot, "entity\0"), Positions::default());
-    let counted = Counted::new(part, 0..part.count(), &hidden, None);
+    let counted = CountedEvents::new(part, 0..part.count(), &hidden, None);
     // A part in memory is not sorted, so each page would go through all its names.
     let limit = if matches!(part, Part::Tail(_)) { usize::MAX } else { PAGE_NAMES };
     let mut next = prefixes.first().cloned();

@@ -1,7 +1,7 @@
 //! The keys that protect the state log.
 
 use super::state_store::directory_of;
-use super::{StateStatus, StateLog};
+use super::{StateLog, StateStatus};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::integrity::KeyId;

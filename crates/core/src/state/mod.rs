@@ -158,14 +158,17 @@ impl<'a> StateLog<'a> {
                 Err(Error::StateLost { name: name.to_owned() })
             }
             NewestValue::Stored(_) | NewestValue::Lost if !kind.reports_loss() => Ok(None),
-            NewestValue::Stored(_) | NewestValue::Lost => Err(Error::StateLost { name: name.to_owned() }),
+            NewestValue::Stored(_) | NewestValue::Lost => {
+                Err(Error::StateLost { name: name.to_owned() })
+            }
         }
     }
 
     /// The position of the newest event that a value is made from. `None` if there is no value, or it
     /// depends on no event.
     pub fn newest_event_of(self, kind: StateKind, name: &str) -> Result<Option<u64>> {
-        let newest = self.read((NewestValue::Absent, NewestValue::Lost), |open| open.newest(kind, name))?;
+        let newest =
+            self.read((NewestValue::Absent, NewestValue::Lost), |open| open.newest(kind, name))?;
         let NewestValue::Stored(stored) = newest else { return Ok(None) };
         let is_there = stored.value.is_some() && self.is_within_log(&stored)?;
         Ok(stored.depends_on.filter(|_| is_there).map(|event| event.position))
@@ -320,7 +323,8 @@ impl<'a> StateLog<'a> {
     /// Corrects damage detected since the state log was opened. The caller holds `writing`.
     fn correct(self, open: &Arc<StateStore>) -> Result<()> {
         let mut found = self.slot.found.lock();
-        let is_current = matches!(&*found, StateStatus::Open(current) if Arc::ptr_eq(current, open));
+        let is_current =
+            matches!(&*found, StateStatus::Open(current) if Arc::ptr_eq(current, open));
         if is_current && open.has_new_damage() {
             let _ = open.store.close();
             // If this fails, the next call opens it.
@@ -400,7 +404,9 @@ impl<'a> StateLog<'a> {
             };
             // The writer may have replaced it while it was opened.
             if self.current()? == current {
-                return Ok(opened?.map_or(StateStatus::Lost, |open| StateStatus::Open(Arc::new(open))));
+                return Ok(
+                    opened?.map_or(StateStatus::Lost, |open| StateStatus::Open(Arc::new(open)))
+                );
             }
         }
     }
@@ -413,7 +419,9 @@ impl<'a> StateLog<'a> {
         }
         let open = match self.find()? {
             StateStatus::Open(open) if !open.is_damaged() => open,
-            StateStatus::Open(damaged) => self.replace_with_next(&damaged, &WorkCounter::unobserved())?,
+            StateStatus::Open(damaged) => {
+                self.replace_with_next(&damaged, &WorkCounter::unobserved())?
+            }
             StateStatus::Lost => self.replace(replacement::make_after_loss(self.store))?,
             StateStatus::Unknown | StateStatus::Nothing => {
                 let first = self.replace(replacement::make_first(self.store))?;

@@ -105,7 +105,10 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<CopySource<'_>>)
             return Err(Error::Corrupt { damage: from.store.damage() });
         }
         let (kind, name) = (StateKind::Node, COMPLETE);
-        if has_lost && !from.is_whole() && matches!(made.newest(kind, name)?, NewestValue::Stored(_)) {
+        if has_lost
+            && !from.is_whole()
+            && matches!(made.newest(kind, name)?, NewestValue::Stored(_))
+        {
             made.append(&[StateValue { kind, name, value: None, depends_on: None }], &[None])?;
         }
     }

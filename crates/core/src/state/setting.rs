@@ -1,7 +1,7 @@
 //! Writes values to the state log, directly or through a node's journal.
 
 use super::value::DEPENDS_ON_LEN;
-use super::{StateStatus, StateKind, StateLog, StateValue, loss, replacement};
+use super::{StateKind, StateLog, StateStatus, StateValue, loss, replacement};
 use crate::change::{Command, FencingToken, OwnedValue, bytes_of};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};

@@ -22,7 +22,7 @@ use crate::progress::Unobserved;
 use crate::query::{Batch, BatchEvent, Checkpoint, ReadSpec, Subject, unpack_names};
 use crate::raw::RawStore;
 use crate::recovery::LOST_LOG;
-use crate::repair::{self, Corrected};
+use crate::repair::{self, CorrectedFiles};
 use crate::segment::parse_file_name;
 use crate::submission::AppendOptions;
 
@@ -47,7 +47,7 @@ pub(crate) struct StateStore {
     /// before syncing its directory.
     pub(super) is_settled: AtomicBool,
     /// What was wrong with the files. The store then reads them as they were corrected in memory.
-    pub(super) corrected: Option<Corrected>,
+    pub(super) corrected: Option<CorrectedFiles>,
     /// Whether damage was handled, as far as it can be.
     pub(super) is_damage_handled: AtomicBool,
     /// Whether damage has made the end of the log, or the list of entities, unknown.
@@ -236,7 +236,9 @@ impl StateStore {
         let unknown_below = self.unknown_below()?;
         match found {
             Ok(Some(event)) => match self.validate(event, unknown_below)? {
-                Entry::Whole(event) => Ok(StoredValue::of(event).map_or(NewestValue::Lost, NewestValue::Stored)),
+                Entry::Whole(event) => {
+                    Ok(StoredValue::of(event).map_or(NewestValue::Lost, NewestValue::Stored))
+                }
                 Entry::Lost(_) => Ok(NewestValue::Lost),
             },
             Ok(None) if self.current.first == 1 && unknown_below == 0 => Ok(NewestValue::Absent),

@@ -3,7 +3,7 @@
 
 use super::Store;
 use crate::change::{FencingToken, Precondition};
-use crate::deletion::{self, AtRisk, Expiry, Found, CancelCheck, Retention, StateNeeds};
+use crate::deletion::{self, AtRisk, CancelCheck, EventRef, Expiry, Retention, StateNeeds};
 use crate::error::{Argument, Error, Result};
 use crate::filter::Filter;
 use crate::format::state::StateKind;
@@ -242,7 +242,7 @@ impl Store {
     }
 
     /// The newest event that was lost with damage and that a query matches, within its positions.
-    pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<Found>> {
+    pub fn newest_lost(&self, query: &ReadSpec) -> Result<Option<EventRef>> {
         let Subject::Query(filters) = &query.subject else { return Ok(None) };
         self.raw.with_view(|view| deletion::newest_lost(view, filters, &query.positions()))
     }
@@ -304,7 +304,14 @@ impl Store {
         let (positions, cancel_check) = (read.positions()?, || read.check_cancelled());
         let id = random_uuid(&*self.raw.shared.host);
         self.raw.with_view(|view| {
-            deletion::remove(view, read.subject(), id, removal.clone(), positions.clone(), &cancel_check)
+            deletion::remove(
+                view,
+                read.subject(),
+                id,
+                removal.clone(),
+                positions.clone(),
+                &cancel_check,
+            )
         })
     }
 }

@@ -13,7 +13,9 @@ use crate::options::StoreOptions;
 use crate::progress::Progress;
 use crate::raw::RawStore;
 use crate::recovery::Lock;
-use crate::repair::{Copies, Goal, Repair, RepairReport, Restored, StateReport, check_keys};
+use crate::repair::{
+    Copies, Goal, Repair, RepairReport, RestoredSegments, StateReport, check_keys,
+};
 use crate::state::{Current, StateLog, StateSlot, directory_of, note_if_there};
 
 /// Options of a repair.
@@ -94,10 +96,15 @@ fn run(
         Some(directory_of(directory, current.number))
     };
     let restored = match &copies {
-        Some(copies) => {
-            Restored::plan(fs, &*outside, directory, copies, integrity.as_ref(), state_directory)?
-        }
-        None => Restored::default(),
+        Some(copies) => RestoredSegments::plan(
+            fs,
+            &*outside,
+            directory,
+            copies,
+            integrity.as_ref(),
+            state_directory,
+        )?,
+        None => RestoredSegments::default(),
     };
     let repair =
         Repair::plan(&restored.over(fs), host, directory, goal, integrity.clone(), progress)?;

@@ -5,7 +5,7 @@ use super::Store;
 use crate::error::Result;
 use crate::filter::Restriction;
 use crate::format::tombstone::Field;
-use crate::log::Appended;
+use crate::log::StoredAppend;
 use crate::positions::Positions;
 use crate::query::{Read, may_match};
 use crate::submission::KeySpace;
@@ -21,7 +21,7 @@ pub struct Fingerprint {
 
 impl Store {
     /// Like [`Store::appended`], for an append that had a restriction. `limits` is that as a packed filter.
-    pub fn appended_within(&self, limits: &[u8], id: &[u8; 16]) -> Result<Option<Appended>> {
+    pub fn appended_within(&self, limits: &[u8], id: &[u8; 16]) -> Result<Option<StoredAppend>> {
         let keys = KeySpace::new(&*Restriction::unpack(limits)?, limits);
         let mut ids = keys.new_ids(id).take(1).chain(keys.other_first_ids(id));
         ids.find_map(|id| self.appended(&id).transpose()).transpose()

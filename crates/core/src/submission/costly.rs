@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::restricted::Restricted;
+use super::restricted::AppendRestriction;
 use super::{read_condition, read_map, split};
 use crate::codec::{Reader, u32_at};
 use crate::filter::{Filter, Pattern};
@@ -64,7 +64,7 @@ fn at_conditions(bytes: &[u8]) -> Option<Reader<'_>> {
     let fixed =
         reader.take(append::BYTES).filter(|fixed| u32_at(fixed, append::CONDITION_COUNT) > 0)?;
     let mut expected = u32_at(fixed, append::EXPECT_COUNT) as usize;
-    if expected > 0 && Restricted::read(&mut reader).ok()?.is_some() {
+    if expected > 0 && AppendRestriction::read(&mut reader).ok()?.is_some() {
         expected -= 1;
     }
     read_map(&mut reader, expected).ok()??;

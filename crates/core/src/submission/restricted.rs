@@ -12,12 +12,12 @@ use crate::layouts::expect;
 
 /// The restriction of an append.
 #[derive(Debug)]
-pub(super) struct Restricted<'a> {
+pub(super) struct AppendRestriction<'a> {
     restriction: Arc<Restriction>,
     packed: &'a [u8],
 }
 
-impl<'a> Restricted<'a> {
+impl<'a> AppendRestriction<'a> {
     /// Reads the first entry of the expected versions by entity, if it is a restriction.
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Option<Self>> {
         let mut after = *reader;

@@ -11,7 +11,7 @@ use crate::format::published::PublishedPage;
 use crate::fs::ALLOCATES_HOLES;
 use crate::index::{Part, RUN_MAX_BYTES, RUN_MAX_EVENTS};
 use crate::limits::UNSYNCED_MAX_BYTES;
-use crate::log::{Durable, End, Shared};
+use crate::log::{End, Shared, SyncTracker};
 use crate::maintenance::thread::{Job, MaintenanceThread};
 use crate::options::Durability;
 
@@ -49,7 +49,7 @@ pub(super) struct Appender {
     pub(super) shared: Arc<Shared>,
     queue: Arc<Queue>,
     pub(super) maintenance: Arc<MaintenanceThread>,
-    pub(super) durable: Arc<Durable>,
+    pub(super) durable: Arc<SyncTracker>,
     pub(super) published_page: Arc<PublishedPage>,
     mode: WriteMode,
     pub(super) end: End,
@@ -73,7 +73,7 @@ impl Appender {
         shared: Arc<Shared>,
         queue: Arc<Queue>,
         maintenance: Arc<MaintenanceThread>,
-        durable: Arc<Durable>,
+        durable: Arc<SyncTracker>,
         published_page: Arc<PublishedPage>,
         end: End,
         size: u64,

@@ -16,7 +16,7 @@ use super::queue::{Queue, Submission};
 use crate::change::Command;
 use crate::error::{Error, Result};
 use crate::outcome::{Outcome, OutcomeSink};
-use crate::submission::{RetryContext, as_repeated, is_repeated, lend};
+use crate::submission::{RetryContext, as_repeated, is_repeated, pack_for_forwarding};
 
 /// An append or a command that waits to be replicated.
 #[derive(Debug)]
@@ -226,7 +226,7 @@ impl Backlog {
     }
 
     /// Requeues the tasks of a proposed item that did not reach the journal.
-    pub(crate) fn lose(&self) {
+    pub(crate) fn requeue_proposed(&self) {
         self.advance(|stage| match stage {
             Stage::Validated(_) => Stage::Waiting,
             other => other,
@@ -255,7 +255,7 @@ impl Backlog {
 
     /// Packs the first waiting appends for forwarding to another node. Each gets a retry header, so
     /// that it is stored only once, whichever node validates it in the end.
-    pub(crate) fn lend(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
+    pub(crate) fn forward(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
         for entry in entries.appends.iter_mut().filter(|entry| entry.is_waiting()) {
@@ -263,9 +263,10 @@ impl Backlog {
                 Task::Append(Ok(bytes))
                     if packed.is_empty() || packed.len() + bytes.len() <= room =>
                 {
-                    let forwarded = lend(bytes, entry.serial, retry_context);
+                    let forwarded = pack_for_forwarding(bytes, entry.serial, retry_context);
                     packed.extend_from_slice(&forwarded);
-                    (entry.task, entry.stage) = (Arc::new(Task::Append(Ok(forwarded))), Stage::Forwarded);
+                    (entry.task, entry.stage) =
+                        (Arc::new(Task::Append(Ok(forwarded))), Stage::Forwarded);
                 }
                 Task::Append(Err(error)) => entry.stage = Stage::Done(Err(error.clone())),
                 _ => break,
@@ -277,10 +278,11 @@ impl Backlog {
 
     /// Delivers the outcomes that came back for forwarded appends, and requeues those that have
     /// none.
-    pub(crate) fn take_back(&self, outcomes: Vec<(u32, Outcome)>) {
+    pub(crate) fn finish_forwarding(&self, outcomes: Vec<(u32, Outcome)>) {
         let mut entries = self.entries.lock();
         for (serial, outcome) in outcomes {
-            if let Some(entry) = entries.find(serial).filter(|one| matches!(one.stage, Stage::Forwarded))
+            if let Some(entry) =
+                entries.find(serial).filter(|one| matches!(one.stage, Stage::Forwarded))
             {
                 entry.stage = Stage::Done(outcome);
             }

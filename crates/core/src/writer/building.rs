@@ -133,7 +133,7 @@ impl Sequencer {
                 };
                 let numbers = entries.add(segment, &keys, known, 0);
                 for listener in listeners {
-                    listener.awaited.compare(position, &keys);
+                    listener.waiting_followers.compare(position, &keys);
                 }
                 if known.fact.is_none() || known.scope.is_none() {
                     let fact = (planned.fact, numbers.fact);

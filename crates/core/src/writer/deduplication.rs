@@ -7,7 +7,7 @@
 use hashbrown::HashSet;
 
 use crate::error::Result;
-use crate::format::record::Kept;
+use crate::format::record::KeptContent;
 use crate::log::View;
 use crate::submission::Append;
 use crate::submission::{RetryHeader, TOKEN_MASK};
@@ -105,7 +105,8 @@ pub(super) fn versions_of_repeated(
         (first..written.end()).zip(&append.events).zip(&mut versions)
     {
         let is_other = written.with_record_left(position, |segment, record| {
-            Ok(record.kept != Kept::Place && *segment.string(record.entity)? != *event.entity)
+            Ok(record.kept != KeptContent::RetainedRecord
+                && *segment.string(record.entity)? != *event.entity)
         })?;
         if is_other != Some(true) {
             *version = written.version_with_id(position)?;

@@ -100,7 +100,7 @@ mod tests {
     use super::super::Writer;
     use super::super::delivery::Delivery;
     use super::*;
-    use crate::change::{Commit, Decided, Links};
+    use crate::change::{Commit, Links, ValidatedEvent};
     use crate::format::published;
     use crate::fs::{Fs, Kind, MemoryFs, OpenMode, read_all};
     use crate::recovery::LOCK;
@@ -251,7 +251,12 @@ mod tests {
                     start: Extent { events, tombstone_count },
                     recorded_us: writer.extent().1,
                     links: Links::default(),
-                    events: vec![Decided { event: event("a"), given_id, store_clock, ends_append }],
+                    events: vec![ValidatedEvent {
+                        event: event("a"),
+                        given_id,
+                        store_clock,
+                        ends_append,
+                    }],
                     tombstone: None,
                     refused: Vec::new(),
                 })

@@ -40,11 +40,11 @@ use crate::change::{Commit, Extent};
 use crate::error::{Error, Result};
 use crate::format::published::PublishedPage;
 use crate::format::tombstone::Tombstone;
-use crate::log::{Durable, Reached, Shared};
+use crate::log::{LogPoint, Shared, SyncTracker};
 use crate::maintenance::thread::MaintenanceThread;
 use crate::outcome::OutcomeSink;
 use crate::positions::Positions;
-use crate::recovery::Recovered;
+use crate::recovery::RecoveredLog;
 use crate::segment::Segment;
 
 use appender::Appender;
@@ -70,7 +70,7 @@ pub(crate) struct Writer {
     /// On a cluster node, appends wait here instead of in the queue.
     backlog: Option<Backlog>,
     maintenance: Arc<MaintenanceThread>,
-    durable: Arc<Durable>,
+    durable: Arc<SyncTracker>,
     sequencer: Mutex<Sequencer>,
     release: Mutex<Release>,
 }
@@ -80,9 +80,9 @@ impl Writer {
     pub(crate) fn new(
         shared: &Arc<Shared>,
         maintenance: Arc<MaintenanceThread>,
-        durable: Arc<Durable>,
+        durable: Arc<SyncTracker>,
         published_page: PublishedPage,
-        recovered: Recovered,
+        recovered: RecoveredLog,
     ) -> Result<Self> {
         let queue = Arc::new(Queue::new(shared.options.max_in_flight_bytes));
         let published_page = Arc::new(published_page);
@@ -305,7 +305,7 @@ impl Writer {
     }
 
     /// The synced end of the log.
-    pub(crate) fn synced(&self) -> Reached {
+    pub(crate) fn synced(&self) -> LogPoint {
         self.durable.synced()
     }
 

@@ -9,8 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use super::delivery::Delivery;
 use super::queue::Queue;
 use crate::error::Result;
-use crate::format::published::{Published, PublishedPage};
-use crate::log::{Durable, Reached, Shared};
+use crate::format::published::{HeadContents, PublishedPage};
+use crate::log::{LogPoint, Shared, SyncTracker};
 use crate::maintenance::thread::MaintenanceThread;
 
 /// Locks the release when it is first needed, and holds it until dropped.
@@ -41,10 +41,10 @@ pub(super) struct Release {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     maintenance: Arc<MaintenanceThread>,
-    durable: Arc<Durable>,
+    durable: Arc<SyncTracker>,
     published_page: Arc<PublishedPage>,
     boot_id: [u8; 16],
-    released: Reached,
+    released: LogPoint,
     /// Whether HEAD still records a clean close, which means that nothing was written since.
     clean: bool,
     /// Time at which readers in other processes were last woken.
@@ -56,9 +56,9 @@ impl Release {
         shared: Arc<Shared>,
         queue: Arc<Queue>,
         maintenance: Arc<MaintenanceThread>,
-        durable: Arc<Durable>,
+        durable: Arc<SyncTracker>,
         published_page: Arc<PublishedPage>,
-        released: Reached,
+        released: LogPoint,
         clean: bool,
     ) -> Self {
         let boot_id = shared.host.boot_id();
@@ -93,7 +93,7 @@ impl Release {
 
     /// Releases a group: syncs it if that is asked for, publishes it, and delivers its outcomes.
     /// `written` is the end of the log after the group.
-    pub(super) fn release(&mut self, written: Result<Reached>, delivery: &mut Delivery) {
+    pub(super) fn release(&mut self, written: Result<LogPoint>, delivery: &mut Delivery) {
         let tombstones = delivery.tombstones.take();
         let released = written.and_then(|reached| {
             if delivery.needs_sync(&self.shared) {
@@ -134,7 +134,7 @@ impl Release {
     }
 
     /// Makes the log up to this point visible to readers in all processes.
-    pub(super) fn publish(&mut self, reached: Reached) {
+    pub(super) fn publish(&mut self, reached: LogPoint) {
         self.released = reached;
         self.store_published(false);
         self.shared.publish(self.released.next_position);
@@ -146,12 +146,12 @@ impl Release {
         let _ = self.published_page.store(&self.published(clean || self.clean));
     }
 
-    fn published(&self, clean: bool) -> Published {
+    fn published(&self, clean: bool) -> HeadContents {
         let poisoned = self.shared.poisoned().is_some();
-        let Reached { segment, offset, next_position } = &self.released;
+        let LogPoint { segment, offset, next_position } = &self.released;
         let durable_upto = self.durable.synced_upto(segment).min(*offset);
         let synced = self.shared.synced().min(*next_position);
-        Published {
+        HeadContents {
             store_id: self.shared.store_id,
             boot_id: self.boot_id,
             in_place: Some(true),

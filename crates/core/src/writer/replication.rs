@@ -8,7 +8,7 @@ use super::delivery::Delivery;
 use super::group::Savepoint;
 use super::release::LazyReleaseLock;
 use super::sequencer::{Sequencer, Verdict, too_long};
-use crate::change::{Commit, Decided, Extent, Links};
+use crate::change::{Commit, Extent, Links, ValidatedEvent};
 use crate::error::{Error, JournalFault, Result};
 use crate::event::NewEvent;
 use crate::format::tombstone::Tombstone;
@@ -164,7 +164,7 @@ impl Sequencer {
                 expected: None,
             };
             let (given_id, store_clock) = (record.given_id, record.store_clock);
-            Decided { event, given_id, store_clock, ends_append: record.ends_append }
+            ValidatedEvent { event, given_id, store_clock, ends_append: record.ends_append }
         });
         let commit = Commit {
             start: self.extent(),
@@ -235,7 +235,7 @@ impl Sequencer {
             })?;
             let start = self.group.savepoint(&self.dictionary);
             for (one, slot) in commit.events.iter().zip(slots) {
-                let Decided { event, given_id, store_clock, ends_append } = one;
+                let ValidatedEvent { event, given_id, store_clock, ends_append } = one;
                 let (clock, id) = (event.clock.unwrap_or_default(), event.id.unwrap_or_default());
                 self.push_decided(event, slot, (clock, *store_clock), (id, *given_id));
                 if *ends_append {

@@ -19,7 +19,7 @@ use crate::error::{Argument, Error, Result};
 use crate::format::tombstone::Tombstone;
 use crate::fs::as_one_step;
 use crate::limits::FRAME_MAX_BYTES;
-use crate::log::{Reached, Shared, TombstoneSet, View};
+use crate::log::{LogPoint, Shared, TombstoneSet, View};
 use crate::maintenance;
 use crate::options::Durability;
 use crate::outcome::{Outcome, Receipt};
@@ -297,7 +297,7 @@ impl Sequencer {
     }
 
     /// Writes the group, and returns the end of the log after it.
-    pub(super) fn write_group(&mut self) -> Result<Reached> {
+    pub(super) fn write_group(&mut self) -> Result<LogPoint> {
         if let Some(error) = self.shared.poisoned() {
             return Err(error);
         }

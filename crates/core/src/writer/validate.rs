@@ -14,7 +14,7 @@ use crate::format::tombstone::Tombstone;
 use crate::index::{ANY_ENTITY, EntityHead};
 use crate::json::is_json;
 use crate::limits::{FRAME_MAX_BYTES, POSITION_MAX};
-use crate::log::{Appended, View, made_at_ms};
+use crate::log::{StoredAppend, View, made_at_ms};
 use crate::outcome::Receipt;
 use crate::query::first_match;
 use crate::submission::Append;
@@ -407,7 +407,7 @@ enum IdSearch {
     InGroup,
 }
 
-impl Appended {
+impl StoredAppend {
     /// The receipt of an append that is stored already.
     fn receipt(&self) -> Receipt {
         let entities = self.events.iter().map(|(entity, _)| entity.as_str());

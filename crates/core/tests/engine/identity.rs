@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tetralog_core::{
-    AppendOptions, BatchEvent, Compaction, Error, Identity, Known, ManualHost, NewEvent, ReadSpec,
-    Removal, Store, Subject, SubmissionBuilder, Unobserved,
+    AppendOptions, BatchEvent, Compaction, Error, Identity, IdentityMatch, ManualHost, NewEvent,
+    ReadSpec, Removal, Store, Subject, SubmissionBuilder, Unobserved,
 };
 
 use crate::common::{self, all, append, delete_derived, event, small};
@@ -130,18 +130,18 @@ fn events_with_one_id_are_told_apart_by_scope_or_fact() {
         wanted("gone", 2, Some("/shop"), None),
     ];
     let before = [
-        Known::Seen,
-        Known::Seen,
-        Known::Other,
-        Known::Other,
-        Known::No,
-        Known::No,
-        Known::Hidden,
-        Known::Other,
+        IdentityMatch::Seen,
+        IdentityMatch::Seen,
+        IdentityMatch::Other,
+        IdentityMatch::Other,
+        IdentityMatch::No,
+        IdentityMatch::No,
+        IdentityMatch::Hidden,
+        IdentityMatch::Other,
     ];
     assert_eq!(store.identify(&events).unwrap(), before);
     store.compact(Compaction::All, false, &Unobserved).unwrap();
     let after = store.identify(&events).unwrap();
     assert_eq!(after[..7], before[..7]);
-    assert_eq!(after[7], Known::Hidden, "of a removed event only the id is left");
+    assert_eq!(after[7], IdentityMatch::Hidden, "of a removed event only the id is left");
 }

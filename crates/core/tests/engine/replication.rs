@@ -328,7 +328,7 @@ fn an_append_that_was_lent_is_stored_once_by_whichever_node_is_first() {
     let (one, other) = (Member::new(), Member::new());
     for is_lender_first in [true, false] {
         one.add("a", b"1");
-        let lent = one.store.node().unwrap().lend();
+        let lent = one.store.node().unwrap().forward();
         one.store.node().unwrap().take_back(Vec::new());
         other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
         let (first, second) = if is_lender_first { (&one, &other) } else { (&other, &one) };
@@ -344,7 +344,7 @@ fn an_append_that_its_lender_has_refused_is_not_stored_by_the_other_node() {
     let (one, other) = (Member::new(), Member::new());
     let exists = AppendOptions { expected: Some(Expected::Exists), ..AppendOptions::default() };
     one.submit(&[event("a", "f", b"late")], &exists);
-    let lent = one.store.node().unwrap().lend();
+    let lent = one.store.node().unwrap().forward();
     one.store.node().unwrap().take_back(Vec::new());
     one.add("a", b"first");
     one.put(&[&other]);

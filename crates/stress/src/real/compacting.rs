@@ -14,9 +14,9 @@ use tetralog_core::{
 
 use super::Findings;
 use super::kill::{KILLS, TIME_LIMIT, open};
-use super::trial::{Trial, Recorder, close};
 use super::message::Message;
 use super::process::public_files;
+use super::trial::{Recorder, Trial, close};
 use crate::check::{read, verify};
 use crate::deletions::delete;
 use crate::promise::Promise;

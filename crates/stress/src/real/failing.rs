@@ -10,9 +10,9 @@ use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{Error, Store};
 
 use super::Findings;
-use super::trial::{Trial, Recorder};
 use super::mounts::Mounts;
 use super::power::store;
+use super::trial::{Recorder, Trial};
 
 /// Size of the file system on the device.
 const MIB: u64 = 256;

@@ -8,9 +8,9 @@ use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{Error, Store, Written};
 
 use super::Findings;
-use super::trial::{Trial, Recorder, close};
 use super::mounts::Mounts;
 use super::power::store;
+use super::trial::{Recorder, Trial, close};
 
 /// Size of the file system.
 const MIB: u64 = 40;

@@ -7,20 +7,20 @@ mod compacting;
 mod failing;
 mod full;
 mod kill;
-mod trial;
 pub mod message;
 pub mod mounts;
 mod power;
 pub mod process;
 mod shutdown;
 mod snapshot;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use trial::Trial;
 use mounts::Mounts;
+use trial::Trial;
 
 use crate::power_cut::WORKLOADS;
 use crate::workload::Activity;

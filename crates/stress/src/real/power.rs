@@ -5,10 +5,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::Findings;
-use super::trial::Trial;
 use super::message::Message;
 use super::mounts::{Image, Mounts};
 use super::shutdown::{Cut, shut_down};
+use super::trial::Trial;
 use crate::promise::Promise;
 
 /// Number of cuts for each store.

@@ -15,9 +15,9 @@ use tetralog_core::{Error, Host, Store, SystemHost};
 use super::compacting;
 use super::message::Message;
 use crate::history::History;
-use crate::rng::Rng;
 use crate::power_cut::WORKLOADS;
 use crate::promise::{Promise, Witness};
+use crate::rng::Rng;
 use crate::workload::{Activity, Session, Workload};
 
 /// The subcommand that starts the process.

@@ -9,11 +9,11 @@ use tetralog_core::{BatchEvent, Error, Store};
 
 use super::Findings;
 use super::message::Message;
-use super::process::{RebootedHost, Process, Task, public_files};
+use super::process::{Process, RebootedHost, Task, public_files};
 use crate::check::{AppendPositions, check};
 use crate::history::History;
-use crate::rng::Rng;
 use crate::promise::{Promise, Promises, Witness};
+use crate::rng::Rng;
 use crate::workload::{Session, Workload};
 
 /// Number of appends that show that the store still accepts them.

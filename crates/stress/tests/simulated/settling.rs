@@ -25,7 +25,8 @@ fn open(disk: &Disk, boot: u64) -> Result<Store> {
 /// The disk after a power cut at the end of the recording, without anything that was not synced.
 fn after_power_cut(recording: &Recording) -> Disk {
     let mut left = None;
-    recording.cuts(&Promises::default(), &mut || false, &mut |cut, _| left = Some(cut.durable_image()));
+    recording
+        .cuts(&Promises::default(), &mut || false, &mut |cut, _| left = Some(cut.durable_image()));
     Disk::from_image(left.unwrap())
 }
 

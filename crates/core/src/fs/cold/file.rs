@@ -148,7 +148,9 @@ impl ColdSegment {
         let range =
             (self.body.start + range.start) as usize..(self.body.start + range.end) as usize;
         match &self.local {
-            LocalFile::Map(map) => map.at_hand(&range).map(|()| map.get(range).map(Cow::Borrowed)),
+            LocalFile::Map(map) => {
+                map.check_resident(&range).map(|()| map.get(range).map(Cow::Borrowed))
+            }
             LocalFile::File(file) => {
                 let mut bytes = vec![0; range.len()];
                 match file.read_at(&mut bytes, range.start as u64) {

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use crate::chain::MetadataKind;
 use crate::codec::Reader;
 use crate::filter::{Filter, Pattern};
-use crate::format::record::{Kept, Record};
+use crate::format::record::{KeptContent, Record};
 use crate::json::{Scalar, each_value};
 use crate::limits::FILTER_MAX_DEPTH;
 
@@ -93,7 +93,7 @@ impl IndexDefinition {
     /// Calls `each` with the hash of every indexed value in a record. The content type is ignored here, because
     /// the filter checks it later.
     pub(super) fn each_hash(&self, record: &Record<'_>, mut each: impl FnMut(u32)) {
-        if record.kept == Kept::Place {
+        if record.kept == KeptContent::RetainedRecord {
             return;
         }
         let mut of_json = |json| {

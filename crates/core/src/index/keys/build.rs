@@ -93,7 +93,7 @@ fn each_removed_id(part: &IndexFile, mut each: impl FnMut(u64, u32) -> Result<()
     for (first, offset) in part.blocks()? {
         let mut ids = Vec::new();
         part.segment().with_purge_stubs(offset, |purge_stubs| {
-            purge_stubs.each(|event| ids.extend(event.id.map(|id| (event.place, id.hashes))));
+            purge_stubs.each(|event| ids.extend(event.id.map(|id| (event.index, id.hashes))));
             Some(())
         })?;
         for (place, hashes) in ids {
@@ -222,7 +222,7 @@ impl<'a, const W: usize> MergeCursor<'a, W> {
 
     fn read(&mut self) -> Result<()> {
         if self.rows.is_empty() {
-            self.rows = self.file.rows(self.block).inspect_err(|_| self.file.give_up())?;
+            self.rows = self.file.rows(self.block).inspect_err(|_| self.file.mark_damaged())?;
             self.block += 1;
         }
         self.row = self.rows.split_at_checked(W * 8).map(|(row, rest)| {

@@ -201,7 +201,7 @@ impl KeyFile {
     }
 
     /// Marks the file as damaged, so that no lookup uses it any more.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn mark_damaged(&self) {
         self.damaged.store(true, Ordering::Relaxed);
     }
 

@@ -184,7 +184,7 @@ pub(crate) fn positions_of(file: &KeyFile, hash: u64, derived: bool) -> Result<V
 /// Marks the file as damaged if a lookup failed because of it, so that later lookups skip it.
 fn note_damage(file: &KeyFile, result: Result<()>) -> Result<()> {
     if matches!(result, Err(Error::StaleIndex { .. })) {
-        file.give_up();
+        file.mark_damaged();
     }
     result
 }

@@ -47,7 +47,7 @@ impl Verification {
         if self.view.has_segments_of(&self.shared.layout()) {
             return Ok(false);
         }
-        self.view = self.shared.view().unveiled().cut(self.view.end());
+        self.view = self.shared.view().with_hidden_events().cut(self.view.end());
         (self.report, self.bytes) = (self.mark.report.clone(), self.mark.bytes);
         self.damage_index = Default::default();
         match &mut self.target {

@@ -92,7 +92,7 @@ impl Verification {
     /// Rebuilds a damaged index, and resumes at the entity's next event.
     fn start_over(&mut self, path: &Path) -> Result<()> {
         maintenance::rebuild(&self.shared, &self.view, path, &Unobserved)?;
-        self.view = self.shared.view().unveiled().cut(self.view.end());
+        self.view = self.shared.view().with_hidden_events().cut(self.view.end());
         if let Target::Entity { plan, spec, .. } = &mut self.target {
             *plan = ReadPlan::new(spec, &self.view)?;
         }
@@ -107,7 +107,7 @@ fn next_intact(view: &View, entity: &str, from: u64) -> Result<Option<u64>> {
             continue;
         };
         let (versions, count) = (part.versions(&entry)?, view.count_in_view(part, &entry)?);
-        for nth in versions.place_of(from, count)..count {
+        for nth in versions.index_of(from, count)..count {
             if part.posting(&entry, nth)?.is_some_and(|local| local != LOST) {
                 return Ok(Some(versions.at(nth)));
             }

@@ -3,7 +3,7 @@
 use crate::chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 use crate::error::{Error, Result};
 use crate::format::frame::FrameHeader;
-use crate::format::record::{Kept, Record, is_cut};
+use crate::format::record::{KeptContent, Record, is_cut};
 use crate::index::is_same_entity;
 use crate::log::Shared;
 use crate::maintenance;
@@ -83,7 +83,7 @@ pub(super) fn check_event(
             _ => return broken("an event's previous event is not the version before it"),
         },
     };
-    let is_given = record.kept != Kept::All || is_cut(&previous) || frame.is_estimated();
+    let is_given = record.kept != KeptContent::All || is_cut(&previous) || frame.is_estimated();
     if is_given || link(&previous, &digest) == *record.link {
         Ok(CheckedEvent { version: record.version, is_authentic, lost_previous: None })
     } else {

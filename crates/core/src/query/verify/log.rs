@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::frame::{Frame, FrameKind, RunningHash, Seal};
 use crate::format::record::Record;
 use crate::log::View;
-use crate::segment::{Found, HEADER_PAGE, Scanner, Segment};
+use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment};
 
 /// Number of bytes that one step checks.
 const STEP_BYTES: u64 = 4 << 20;
@@ -97,20 +97,20 @@ impl Verification {
             return Ok(true);
         }
         let reason = match at.scanner.next()? {
-            Found::Frame(frame) => {
+            ScanStep::Frame(frame) => {
                 self.bytes += frame.end() - offset;
                 segment.note_envelopes(&frame);
                 check_frame(self, view, segment, &frame, &mut at.sums)?;
                 return Ok(false);
             }
-            Found::Limit => {
+            ScanStep::Limit => {
                 if at.sealed {
                     self.damaged(segment.damage(offset, 0, "the segment has no seal"));
                 }
                 return Ok(true);
             }
-            Found::Zeros => "zeros where a frame is expected",
-            Found::Damaged(reason) => reason,
+            ScanStep::Zeros => "zeros where a frame is expected",
+            ScanStep::Damaged(reason) => reason,
         };
         let more = at.scanner.resync()?;
         let to = at.scanner.offset();
@@ -118,7 +118,7 @@ impl Verification {
         at.sums.intact = false;
         self.bytes += to - offset;
         let next = match at.scanner.next()? {
-            Found::Frame(frame) if more => frame.header.base,
+            ScanStep::Frame(frame) if more => frame.header.base,
             _ => first_after(segment, view),
         };
         at.scanner.seek(to);

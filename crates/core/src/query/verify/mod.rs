@@ -61,7 +61,7 @@ enum Target {
 impl Verification {
     pub(crate) fn new(shared: Arc<Shared>, entity: Option<&str>) -> Result<Self> {
         shared.fs.clear_cache();
-        let mut view = shared.view().unveiled();
+        let mut view = shared.view().with_hidden_events();
         let (target, total) = match entity {
             None => {
                 let total = view.segments().iter().map(|s| s.end() - HEADER_PAGE).sum();
@@ -70,7 +70,7 @@ impl Verification {
             Some(entity) => {
                 let spec = Box::new(ReadSpec::new(Subject::Stream(entity.to_owned())));
                 let count = |view: &View| {
-                    let view = view.unveiled();
+                    let view = view.with_hidden_events();
                     ReadPlan::new(&spec, &view)?.count(&view, &Interrupt::default())
                 };
                 let total = match maintenance::with_view(&shared, count) {
@@ -78,7 +78,7 @@ impl Verification {
                     Err(Error::Corrupt { .. }) => None,
                     total => total?,
                 };
-                view = shared.view().unveiled();
+                view = shared.view().with_hidden_events();
                 let plan = borrowing(|| ReadPlan::new(&spec, &view))?;
                 (Target::Entity { spec, plan, total: total.unwrap_or(0) }, 0)
             }
@@ -110,7 +110,7 @@ impl Verification {
     pub fn step(&mut self) -> Result<Option<VerifyReport>> {
         self.shared.check_open()?;
         for segment in self.view.segments() {
-            segment.look_for_cut()?;
+            segment.check_truncation()?;
         }
         if let Target::Entity { spec, .. } = &self.target {
             self.mark(spec.from.unwrap_or(0));

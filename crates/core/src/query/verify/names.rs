@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::error::Result;
-use crate::index::{Coordinate, Counted, NamePage, Part};
+use crate::index::{Coordinate, CountedEvents, NamePage, Part};
 use crate::log::View;
 use crate::positions::Positions;
 
@@ -37,7 +37,7 @@ pub(super) fn of_positions(view: &View, from: u64, to: u64) -> Vec<String> {
 
 fn of_part(part: &Part, events: Range<u32>, found: &mut Vec<String>) -> Result<()> {
     let nothing = Positions::default();
-    let counted = Counted::new(part, events, &nothing, None);
+    let counted = CountedEvents::new(part, events, &nothing, None);
     let mut after: Option<String> = None;
     while found.len() < NAMED_MAX {
         let (of, after_name) = (Coordinate::Entity, after.as_deref());

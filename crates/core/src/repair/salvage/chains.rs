@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use super::Salvage;
 use super::survey::{Stub, Survey};
 use crate::error::Result;
-use crate::index::{Coordinate, Counted, NamePage, Part};
+use crate::index::{Coordinate, CountedEvents, NamePage, Part};
 use crate::log::View;
 use crate::positions::Positions;
 use crate::raw::RawStore;
@@ -38,7 +38,8 @@ pub(super) fn find_positions(survey: &mut Survey, store: &RawStore) {
             break;
         }
         let whole = survey.positions().filter_map(|at| Some((at, survey.record(at)?)));
-        let positioned = pieces().filter_map(|one| Some((one.position?, source.record(one.offset)?)));
+        let positioned =
+            pieces().filter_map(|one| Some((one.position?, source.record(one.offset)?)));
         let mut known = HashMap::new();
         for (position, record) in whole.chain(positioned) {
             let entity = source.entity_key(&record);
@@ -194,7 +195,7 @@ fn previous_events(
 /// The names of a coordinate in a part, up to about `most`.
 pub(super) fn names_in(part: &Part, of: Coordinate, most: usize) -> Result<Vec<String>> {
     let nothing = Positions::default();
-    let counted = Counted::new(part, 0..part.count(), &nothing, None);
+    let counted = CountedEvents::new(part, 0..part.count(), &nothing, None);
     let mut names: Vec<String> = Vec::new();
     while names.len() < most {
         let after = names.last().map(String::as_str);

@@ -153,7 +153,7 @@ impl Fragment {
         let purge_stubs =
             self.purge_stubs.and_then(|offset| source.find_purge_stubs(offset, self.offset));
         if let (Some(base), Some((_, purge_stubs))) = (base, purge_stubs) {
-            purge_stubs.each(|event| _ = self.removed.insert(base + u64::from(event.place), event));
+            purge_stubs.each(|event| _ = self.removed.insert(base + u64::from(event.index), event));
         }
         let last_end = self.records.last().map_or(self.offset + 1, |last| last.end);
         let next =
@@ -243,7 +243,8 @@ impl Fragment {
             Some(u64::from_be_bytes(record.clock.try_into().ok()?))
         };
         let positioned = self.records.iter().enumerate();
-        let positioned = positioned.filter_map(|(nth, piece)| Some((nth, piece.position?, clock(piece)?)));
+        let positioned =
+            positioned.filter_map(|(nth, piece)| Some((nth, piece.position?, clock(piece)?)));
         for pair in positioned.collect::<Vec<_>>().windows(2) {
             let &[(first, from, start), (last, to, end)] = pair else { continue };
             if to.checked_sub(from) != end.checked_sub(start) {
@@ -258,7 +259,8 @@ impl Fragment {
 
     /// Position and offset of the records that may be damaged, and whose starts are known.
     pub(super) fn damaged_records(&self) -> Vec<(u64, u64)> {
-        let after = |piece: &IntactRecord| Some((self.at_or_after(piece.position? + 1)?, piece.end));
+        let after =
+            |piece: &IntactRecord| Some((self.at_or_after(piece.position? + 1)?, piece.end));
         let starts = self.records.iter().skip(1).map(|piece| u64::from(piece.offset));
         let breaks =
             self.records.iter().zip(starts.chain([0])).filter(|(one, next)| one.end != *next);

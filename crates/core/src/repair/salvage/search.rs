@@ -11,7 +11,7 @@ use super::source::references;
 use super::survey::{Slot, Survey};
 use crate::chain::{Digester, Digestible, GENESIS, Hash, MetadataKind, content_hash, link};
 use crate::error::Result;
-use crate::format::record::{Kept, Record, is_cut};
+use crate::format::record::{KeptContent, Record, is_cut};
 use crate::index::Coordinate;
 use crate::log::{View, made_at_ms};
 
@@ -134,7 +134,7 @@ impl Salvage<'_> {
     /// The link of the entity's previous event. Returns `None` if the record's link cannot be recomputed from
     /// it.
     fn previous_link(&self, position: u64, record: &Record<'_>) -> Option<Hash> {
-        (record.kept == Kept::All).then_some(())?;
+        (record.kept == KeptContent::All).then_some(())?;
         let previous = position.checked_sub(record.back)?;
         let link = match self.survey_at(previous).map(|survey| (survey, survey.slot(previous))) {
             _ if record.back == 0 => GENESIS,

@@ -10,7 +10,7 @@ use crate::format::checksum::Checksum;
 use crate::format::frame::{
     ALIGNMENT, CheckedFrame, DEFINITION_HEADER_LEN, Frame, FrameHeader, HEADER_LEN,
 };
-use crate::format::mac::Of;
+use crate::format::mac::MacDomain;
 use crate::format::purge_stubs::{self, PurgeStubs};
 use crate::format::record::{self, MIN_LEN, Record};
 use crate::limits::ENTITY_MAX_BYTES;
@@ -92,7 +92,7 @@ impl Source {
         let end = DEFINITION_HEADER_LEN + length;
         let piece = bytes.get(..end + self.checksum.mac_len())?;
         let is_intact = (1..=ENTITY_MAX_BYTES).contains(&length)
-            && self.checksum.holds(Of::Definition, reference.into(), piece);
+            && self.checksum.holds(MacDomain::Definition, reference.into(), piece);
         is_intact.then_some(())?;
         std::str::from_utf8(piece.get(DEFINITION_HEADER_LEN..end)?).ok()
     }

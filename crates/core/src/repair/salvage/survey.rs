@@ -265,8 +265,8 @@ fn next_frame(source: &Source, offset: u64, bases: Range<u64>) -> Option<Frame<'
 
 fn slots_of(frame: &Frame<'_>) -> Vec<Slot> {
     let mut slots = vec![Slot::Lost; frame.header.count as usize];
-    let mut set = |place: u64, slot| {
-        if let Some(own) = slots.get_mut(place as usize) {
+    let mut set = |index: u64, slot| {
+        if let Some(own) = slots.get_mut(index as usize) {
             *own = slot;
         }
     };
@@ -276,7 +276,7 @@ fn slots_of(frame: &Frame<'_>) -> Vec<Slot> {
         }
     }
     if let Some((_, purge_stubs)) = frame.purge_stubs() {
-        purge_stubs.each(|event| set(event.place.into(), Slot::Removed(Box::new(event))));
+        purge_stubs.each(|event| set(event.index.into(), Slot::Removed(Box::new(event))));
     }
     slots
 }

@@ -13,7 +13,7 @@ use crate::format::frame::{
 };
 use crate::format::purge_stubs::{self, PurgeStub};
 use crate::format::record::{self, LOST_LINK, NewRecord};
-use crate::index::{is_stand_in, name_hash};
+use crate::index::{is_placeholder, name_hash};
 use crate::limits::{FRAME_MAX_BYTES, SEGMENT_MAX_BYTES};
 use crate::raw::RawStore;
 use crate::segment::SegmentHeader;
@@ -106,7 +106,7 @@ fn entity_names(survey: &Survey) -> HashMap<[u64; 2], &str> {
     for name in records.filter_map(|record| survey.source.text(record.entity)) {
         let known =
             names.entry(name_hash(survey.source.header.store_id, name.as_bytes())).or_insert(name);
-        if is_stand_in(known.as_bytes()) {
+        if is_placeholder(known.as_bytes()) {
             *known = name;
         }
     }
@@ -165,7 +165,7 @@ impl<'a> Writer<'a> {
         let back = stub.map(|stub| self.back_of(position, stub)).transpose()?.flatten();
         let Some((stub, back)) = stub.zip(back) else {
             return Ok(self.purged(PurgeStub {
-                place: 0,
+                index: 0,
                 ends_append: true,
                 link: LOST_LINK,
                 id: None,
@@ -221,7 +221,7 @@ impl<'a> Writer<'a> {
     }
 
     fn purged(&mut self, purge_stub: PurgeStub) -> bool {
-        self.body.purged.push(PurgeStub { place: self.body.count, ..purge_stub });
+        self.body.purged.push(PurgeStub { index: self.body.count, ..purge_stub });
         purge_stub.ends_append
     }
 

@@ -13,8 +13,8 @@ use proptest::prelude::*;
 use reference::{Hides, Model, Removed, Undoing};
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Condition, Coordinate, Deleted, Error, Expected,
-    Field, Integrity, MetadataKind, NewEvent, Put, ReadSpec, Removal, Result, Retention, Store,
-    StoreOptions, Subject, SubmissionBuilder, Unobserved, protect,
+    Field, Integrity, MetadataKind, NewEvent, PutResult, ReadSpec, Removal, Result, Retention,
+    Store, StoreOptions, Subject, SubmissionBuilder, Unobserved, protect,
 };
 
 use crate::common::{self, append, copy_dir, delete_derived, read, verify};
@@ -314,9 +314,9 @@ fn check_single(store: &Store, found: Option<Vec<u8>>, wanted: Option<&Known>) {
 
 /// The cache may have an entry from any earlier state, and has a new one for the second read.
 fn check_cached_latest(store: &Store, entity: &str, wanted: Option<&Known>) {
-    let written = |put: &dyn Fn(&mut [u8]) -> Result<Put>| {
+    let written = |put: &dyn Fn(&mut [u8]) -> Result<PutResult>| {
         let mut memory = Vec::new();
-        while let Put::NoRoom(needed) = put(&mut memory).unwrap() {
+        while let PutResult::NoRoom(needed) = put(&mut memory).unwrap() {
             memory.resize(needed, 0);
         }
         memory

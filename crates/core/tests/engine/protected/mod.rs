@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tetralog_core::fs::{Fs, MemoryFs};
 use tetralog_core::{
     AppendOptions, Batch, BatchEvent, Compaction, Coordinate, Error, Field, Filter, FilterField,
-    Identity, Integrity, JsonMatch, KeyFault, MetadataKind, NewEvent, Put, ReadSpec, Removal,
+    Identity, Integrity, JsonMatch, KeyFault, MetadataKind, NewEvent, PutResult, ReadSpec, Removal,
     RepairOptions, Result, StateKind, StateValue, Store, StoreOptions, Subject, SystemHost,
     Unobserved, unpack_names, used_length,
 };
@@ -190,7 +190,7 @@ fn answers(store: &Store) -> Answers {
     let mut all = Answers::new();
     for entity in ENTITIES {
         all.insert(format!("latest {entity}"), shown(store.latest(entity).and_then(unpacked)));
-        let put = store.put_latest(entity, &mut [0; 1024], 0).map(|put| put != Put::Nothing);
+        let put = store.put_latest(entity, &mut [0; 1024], 0).map(|put| put != PutResult::Nothing);
         all.insert(format!("cached latest {entity}"), shown(put));
         all.insert(format!("version {entity}"), shown(store.version(entity)));
         all.insert(

@@ -7,7 +7,7 @@ use tetralog_stress::disk::Image;
 use tetralog_stress::power_cut::{LONG, Report, Violation, WORKLOADS, simulate};
 
 use crate::report::{machine, violations, write};
-use crate::{Outcome, Options};
+use crate::{Options, Outcome};
 
 /// Runs workloads and cuts their power.
 pub fn run(options: &Options) -> std::io::Result<Outcome> {

@@ -9,7 +9,7 @@ use tetralog_stress::real::mounts::{self, Mounts};
 use tetralog_stress::real::{DISKS, Findings, KILLED, run_disk_case, run_kill_case};
 
 use crate::report::{machine, violations, write};
-use crate::{Outcome, Options, SKIPPED};
+use crate::{Options, Outcome, SKIPPED};
 
 /// The names of this program's directories begin with this text and end with a process id.
 const SCRATCH: &str = "tetralog-stress-kill-";

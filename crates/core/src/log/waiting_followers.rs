@@ -17,11 +17,11 @@ use crate::index::EventKeys;
 const MAX_FOUND: usize = 4096;
 
 /// A short list of follower ids.
-pub(crate) type Ids = SmallVec<[u32; 2]>;
+pub(crate) type FollowerIds = SmallVec<[u32; 2]>;
 
 /// The followers that are waiting for new events, and the events that matched them.
 #[derive(Debug, Default)]
-pub(crate) struct Awaited {
+pub(crate) struct WaitingFollowers {
     /// Whether any follower is waiting. If not, the writer skips the lock.
     is_any: AtomicBool,
     names: Mutex<FollowerIndex>,
@@ -35,23 +35,23 @@ struct FollowerIndex {
     scopes: FollowersByName,
     tags: FollowersByName,
     /// Followers whose filters require no particular name. Every event may concern them.
-    others: Ids,
+    others: FollowerIds,
     /// Positions of events that were compared with the names.
     compared: Range<u64>,
     /// Compared events that followers may want.
-    found: Vec<(u64, Ids)>,
+    found: Vec<(u64, FollowerIds)>,
 }
 
 /// Followers, indexed by the exact value or a prefix of one event field.
 #[derive(Debug, Default)]
 struct FollowersByName {
-    exact: HashMap<String, Ids>,
+    exact: HashMap<String, FollowerIds>,
     /// By the length of a prefix, so that a name is looked up once for each length.
-    prefixes: BTreeMap<usize, HashMap<String, Ids>>,
+    prefixes: BTreeMap<usize, HashMap<String, FollowerIds>>,
 }
 
 impl FollowersByName {
-    fn add_followers_of(&self, name: &str, wanted: &mut Ids) {
+    fn add_followers_of(&self, name: &str, wanted: &mut FollowerIds) {
         if !self.exact.is_empty() {
             wanted.extend(self.exact.get(name).into_iter().flatten().copied());
         }
@@ -63,7 +63,7 @@ impl FollowersByName {
         }
     }
 
-    fn change(&mut self, patterns: &[Pattern], change: &impl Fn(&mut Ids)) {
+    fn change(&mut self, patterns: &[Pattern], change: &impl Fn(&mut FollowerIds)) {
         for pattern in patterns {
             let text = pattern.prefix();
             if pattern.is_exact() {
@@ -79,7 +79,7 @@ impl FollowersByName {
     }
 }
 
-impl Awaited {
+impl WaitingFollowers {
     /// Matches a newly indexed event against the waiting followers, if there are any.
     pub(crate) fn compare(&self, position: u64, event: &EventKeys<'_>) {
         if self.is_any.load(Ordering::Relaxed) {
@@ -111,7 +111,7 @@ impl Awaited {
 
     /// Returns the first position at or after `position` that may concern followers, and their ids.
     /// The ids are `None` if the event there has not been compared yet.
-    pub(crate) fn next_from(&self, position: u64) -> (u64, Option<Ids>) {
+    pub(crate) fn next_from(&self, position: u64) -> (u64, Option<FollowerIds>) {
         let mut names = self.names.lock();
         if !names.compared.contains(&position) {
             return (position, None);
@@ -123,7 +123,7 @@ impl Awaited {
     }
 
     /// The followers that may want an event.
-    pub(crate) fn wanted_by(&self, event: &EventKeys<'_>) -> Ids {
+    pub(crate) fn wanted_by(&self, event: &EventKeys<'_>) -> FollowerIds {
         self.names.lock().wanted_by(event)
     }
 }
@@ -146,7 +146,7 @@ impl FollowerIndex {
         self.found.clear();
     }
 
-    fn wanted_by(&self, event: &EventKeys<'_>) -> Ids {
+    fn wanted_by(&self, event: &EventKeys<'_>) -> FollowerIds {
         let mut wanted = self.others.clone();
         let mut add =
             |followers: &FollowersByName, name: &str| followers.add_followers_of(name, &mut wanted);
@@ -159,7 +159,7 @@ impl FollowerIndex {
 
     /// Applies `change` to every list in which a follower with these filters belongs. Each filter
     /// has one or more lists.
-    fn change(&mut self, filters: &[Filter], change: impl Fn(&mut Ids)) {
+    fn change(&mut self, filters: &[Filter], change: impl Fn(&mut FollowerIds)) {
         if filters.is_empty() {
             change(&mut self.others);
         }
@@ -193,7 +193,11 @@ impl FollowerIndex {
     }
 }
 
-fn change_entry(followers: &mut HashMap<String, Ids>, name: &str, change: &impl Fn(&mut Ids)) {
+fn change_entry(
+    followers: &mut HashMap<String, FollowerIds>,
+    name: &str,
+    change: &impl Fn(&mut FollowerIds),
+) {
     let ids = followers.entry_ref(name).or_default();
     change(ids);
     if ids.is_empty() {
@@ -222,12 +226,12 @@ mod tests {
         assert!(names.others.is_empty() && names.facts.exact.is_empty());
         for (entity, expected) in [("a/1", &[2, 0][..]), ("ab/", &[1]), ("ää", &[3]), ("a", &[])]
         {
-            let mut wanted = Ids::new();
+            let mut wanted = FollowerIds::new();
             names.entities.add_followers_of(entity, &mut wanted);
             assert_eq!(&wanted[..], expected);
         }
         for filter in &filters {
-            names.change(filter, Ids::clear);
+            names.change(filter, FollowerIds::clear);
         }
         assert!(names.entities.prefixes.is_empty());
     }

@@ -43,7 +43,11 @@ pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
 }
 
 /// Copies a packed append with another sequence number, and with a retry header if it has none.
-pub(crate) fn lend(bytes: &[u8], sequence: u32, retry_context: &RetryContext<'_>) -> Vec<u8> {
+pub(crate) fn pack_for_forwarding(
+    bytes: &[u8],
+    sequence: u32,
+    retry_context: &RetryContext<'_>,
+) -> Vec<u8> {
     let flags = u16_at(bytes, append::FLAGS);
     let has_retry_header = flags & append_flag::HAS_RETRY_HEADER != 0;
     let mut forwarded = if has_retry_header {

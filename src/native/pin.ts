@@ -1,1 +1,0 @@
-export type { NativePin, NativeProblem, NativeRange } from './addon.js'
