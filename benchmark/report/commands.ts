@@ -1,27 +1,27 @@
 // The tables of the suite `commands`. Each other store has a row, with the best of its setups.
 import { productOf } from '../commands/names.js'
 import type { StoredResult } from '../compare/results.js'
-import { formatValue } from '../format.js'
 import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
-import { byMeasurement, describeRun, type Row, table } from './tables.js'
+import { byMeasurement, cellOf, describeRun, type Row, table } from './tables.js'
+import { verdict } from './verdict.js'
 
-/** The table of the measurements about some subjects. The higher rate of each row is bold. */
+/** Builds the table of the measurements whose names begin with one of `subjects`. */
 export function commandsTable(suite: Measured, subjects: readonly string[]): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const ours = best(results, 'tetralog')
     if (ours === undefined || !subjects.some((one) => measurement.startsWith(one))) return []
     const others = bestOfEachProduct(results.filter((result) => result !== ours))
-    if (others.length === 0) return [[measurement, rateOf(ours), 'not measured', '', '']]
+    if (others.length === 0) return [[measurement, cellOf(ours), 'not measured', '', '']]
     return others.map((other, nth) => [
       nth === 0 ? measurement : '',
-      rateOf(ours, other),
+      cellOf(ours, other),
       other.contender,
-      rateOf(other, ours),
-      verdict(ours.median, other.median),
+      cellOf(other, ours),
+      verdict(ours, other),
     ])
   })
-  const names = ['', 'Tetralog', 'beside', 'its rate', 'Tetralog is']
+  const names = ['', 'Tetralog', 'compared with', 'its rate', 'Tetralog is']
   return [describeRun(suite), table(names, rows)].join('\n\n')
 }
 
@@ -32,19 +32,4 @@ function bestOfEachProduct(results: readonly StoredResult[]): StoredResult[] {
     if (result.median > (byProduct.get(product)?.median ?? -1)) byProduct.set(product, result)
   }
   return [...byProduct.values()]
-}
-
-/** The higher rate over the lower one, rounded as it is shown. */
-const factorOf = (a: number, b: number) => (Math.max(a, b) / Math.min(a, b)).toFixed(1)
-const isTie = (a: number, b: number) => factorOf(a, b) === '1.0'
-
-function rateOf({ median, unit }: StoredResult, other?: StoredResult): string {
-  const text = `${formatValue(median, unit)} ${unit}`
-  const wins = other !== undefined && median > other.median && !isTie(median, other.median)
-  return wins ? `**${text}**` : text
-}
-
-export function verdict(ours: number, theirs: number): string {
-  if (isTie(ours, theirs)) return 'about as fast'
-  return `${factorOf(ours, theirs)} times ${ours > theirs ? 'faster' : 'slower'}`
 }

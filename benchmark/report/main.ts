@@ -1,5 +1,5 @@
 // The program behind `npm run bench report`. It writes the plots, and the tables of docs/performance.md and
-// benchmark/README.md, from the data in benchmark/results. With --check it only says whether they fit the data.
+// benchmark/README.md, from the data in benchmark/results. With --check it only checks that they are up to date.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -29,7 +29,7 @@ function read<T>(name: string): T | undefined {
   return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : undefined
 }
 
-/** Makes the contents of the files, by path. Where data is missing, a sentence says so. */
+/** Builds the contents of the files, by path. A section without data says "Not measured yet." */
 function makeReport(): Map<string, string> {
   const commands = read<Measured>('commands')
   const timers = read<Measured>('timers')
@@ -78,13 +78,13 @@ function makeReport(): Map<string, string> {
   return new Map([...pages, ...files])
 }
 
-/** Gives a page's path, and its text with new sections. */
+/** Returns a page's path, and its text with the generated sections replaced. */
 function fillPage(name: string, sections: Readonly<Record<string, string | undefined>>) {
   const path = inProject(name)
   let text = readFileSync(path, 'utf8')
   let lastRun = ''
   for (const [section, content = 'Not measured yet.'] of Object.entries(sections)) {
-    // A table without this line is from the same day and machine as the one before it.
+    // The line "Measured on…" is omitted if it would repeat that of the previous table.
     const [run = '', ...rest] = content.split('\n\n')
     text = fillSection(text, section, lastRun.startsWith(run) ? rest.join('\n\n') : content)
     if (run.startsWith('Measured on')) lastRun = run
@@ -103,7 +103,7 @@ await run(async () => {
     const isCurrent = existsSync(path) && readFileSync(path, 'utf8') === content
     if (isCurrent) continue
     if (values.check)
-      throw new Error(`${path} is not what the data gives: run "npm run bench report".`)
+      throw new Error(`${path} does not match the results: run "npm run bench report".`)
     writeFileSync(path, content)
     console.log(`Written: ${path}`)
   }

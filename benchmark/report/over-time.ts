@@ -3,7 +3,7 @@ import { formatShort, formatWhole } from '../format.js'
 import type { Minute, OverTime } from '../growth/results.js'
 import { describeRun, type Row, table } from './tables.js'
 
-/** Titles for the ways of appending over time, by their keys in the results. */
+/** The titles of the workloads, by their keys in the results. */
 const mannerTitles = {
   batches: 'batches of 1000, interval',
   'small batches': 'batches of 1000, payloads of 16 bytes, interval',

@@ -1,4 +1,4 @@
-// Line plots as SVG, readable on light and on dark paper.
+// Line plots as SVG, readable on light and dark backgrounds.
 
 export interface Series {
   readonly name: string
@@ -56,7 +56,7 @@ export function drawPlot(plot: Plot): string {
   return `<svg xmlns="http://www.w3.org/2000/svg" ${box} ${font}>\n${parts.join('\n')}\n</svg>\n`
 }
 
-/** Maps values to places on the paper. */
+/** Maps values to coordinates in the image. */
 class Scale {
   readonly ticks: readonly number[]
   readonly #isLog: boolean
@@ -85,14 +85,14 @@ class Scale {
   }
 }
 
-/** Gives the marks that enclose the values. */
+/** Returns the tick marks of an axis that covers the values. */
 function powersOfTen(values: readonly number[]): number[] {
   const low = Math.floor(Math.log10(lowest(values)) + 1e-9)
   const high = Math.ceil(Math.log10(highest(values)) - 1e-9)
   return Array.from({ length: Math.max(high - low, 1) + 1 }, (_, index) => 10 ** (low + index))
 }
 
-/** Gives round numbers, from 0 to above the highest value. */
+/** Returns round numbers, from 0 to above the highest value. */
 function evenSteps(values: readonly number[]): number[] {
   const rough = Math.max(highest(values), 1e-9) / linearTicks
   const power = 10 ** Math.floor(Math.log10(rough))

@@ -4,7 +4,7 @@ import type { Growth } from '../growth/results.js'
 import { type GrowthPoint, shapes } from '../growth/sizes.js'
 import { type Axis, drawPlot, type Point, type Series } from './plot.js'
 
-/** Makes the plots, by file name. */
+/** The SVG text of each plot, by file name. */
 export type Drawings = ReadonlyMap<string, string>
 type Pick = (point: GrowthPoint) => number | undefined
 type Curves = Readonly<Record<string, Pick>>

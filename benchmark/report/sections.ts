@@ -1,4 +1,4 @@
-// Generated sections of a page. They stand between `<!-- name -->` and `<!-- /name -->`, each alone on its line.
+// Generated sections of a page. They lie between `<!-- name -->` and `<!-- /name -->`, each alone on its line.
 
 export function fillSection(page: string, name: string, content: string): string {
   const start = `<!-- ${name} -->\n`

@@ -6,23 +6,22 @@ import type { Header } from '../machine.js'
 import { best } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Measured } from '../program.js'
+import { boldIfBetter, type Figure, verdict } from './verdict.js'
 
 export type Row = readonly string[]
 
-/** The table of Tetralog beside the raw file and the best of the other stores. */
+/** The table that compares Tetralog with the best of the other stores, and shows the raw file as the limit. */
 export function comparisonTable(comparison: Comparison): string {
   const rows = byMeasurement(comparison).flatMap(([measurement, results]): Row[] => {
     const raw = best(results, 'raw')
     const peer = best(results, 'peer')
     if (raw === undefined && peer === undefined) return []
-    const other = peer && `${formatValue(peer.median, peer.unit)} (${peer.contender})`
-    return rowsOfTetralog(measurement, results, ({ ratioToBestPeer }) => [
+    return rowsOfTetralog(measurement, results, peer, (ours) => [
       raw === undefined ? '' : formatValue(raw.median, raw.unit),
-      other ?? '',
-      ratioToBestPeer === undefined ? '' : `${formatShort(ratioToBestPeer)} ×`,
+      ...comparisonCells(ours, peer),
     ])
   })
-  const names = ['', '', 'Tetralog', 'raw file', 'best other store', 'Tetralog ÷ other']
+  const names = ['', '', 'Tetralog', 'raw file', 'best other store', 'its result', 'Tetralog is']
   return [setup(comparison), table(names, rows)].join('\n\n')
 }
 
@@ -33,7 +32,7 @@ export function aloneTable(comparison: Comparison): string {
     if (!isAlone || measurement === nameOfHold) return []
     const control = results.find(({ kind }) => kind === 'control')
     const beside = control && `${formatValue(control.median, control.unit)} (${control.contender})`
-    return rowsOfTetralog(measurement, results, () => [beside ?? ''])
+    return rowsOfTetralog(measurement, results, undefined, () => [beside ?? ''])
   })
   return table(['', '', 'Tetralog', 'beside'], rows)
 }
@@ -42,13 +41,21 @@ export function aloneTable(comparison: Comparison): string {
 export function suiteTable(suite: Measured): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const other = best(results, 'peer') ?? best(results, 'control') ?? best(results, 'raw')
-    return rowsOfTetralog(measurement, results, ({ median }) => {
-      if (other === undefined) return ['', '']
-      const beside = `${formatValue(other.median, other.unit)} (${other.contender})`
-      return [beside, `${formatShort(median / other.median)} ×`]
-    })
+    return rowsOfTetralog(measurement, results, other, (ours) => comparisonCells(ours, other))
   })
-  return [describeRun(suite), table(['', '', 'Tetralog', 'beside', 'ratio'], rows)].join('\n\n')
+  const names = ['', '', 'Tetralog', 'compared with', 'its result', 'Tetralog is']
+  return [describeRun(suite), table(names, rows)].join('\n\n')
+}
+
+/** Formats a result with its unit, in bold if it beats `rival`. */
+export function cellOf(result: Figure, rival?: Figure): string {
+  return boldIfBetter(`${formatValue(result.median, result.unit)} ${result.unit}`, result, rival)
+}
+
+/** Returns the rival's name, its result and the verdict, or empty cells if there is no rival. */
+function comparisonCells(ours: StoredResult, rival: StoredResult | undefined): Row {
+  if (rival === undefined) return ['', '', '']
+  return [rival.contender, cellOf(rival, ours), verdict(ours, rival)]
 }
 
 export function byMeasurement({ results }: Measured): [string, StoredResult[]][] {
@@ -60,16 +67,19 @@ export function byMeasurement({ results }: Measured): [string, StoredResult[]][]
 function rowsOfTetralog(
   measurement: string,
   results: readonly StoredResult[],
-  others: (result: StoredResult) => Row,
+  rival: StoredResult | undefined,
+  otherCells: (result: StoredResult) => Row,
 ): Row[] {
   const ours = results.filter(({ kind }) => kind === 'tetralog')
-  return ours.map((result, nth) => {
-    const value = `${formatValue(result.median, result.unit)} ${result.unit}`
-    return [nth === 0 ? measurement : '', result.contender, value, ...others(result)]
-  })
+  return ours.map((result, nth) => [
+    nth === 0 ? measurement : '',
+    result.contender,
+    cellOf(result, rival),
+    ...otherCells(result),
+  ])
 }
 
-/** The table of the longest holds of the event loop, with their parts. */
+/** The table of the longest times for which the event loop was blocked, split by cause. */
 export function holdsTable({ results }: Comparison): string {
   const holds = results.filter(({ measurement }) => measurement === nameOfHold)
   const rows = holds.map(({ contender, median, longRounds = '', unit, parts }): Row => {

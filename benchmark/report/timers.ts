@@ -4,25 +4,30 @@ import { formatWhole } from '../format.js'
 import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
 import { ways } from '../timers/names.js'
-import { verdict } from './commands.js'
 import { byMeasurement, describeRun, type Row, table } from './tables.js'
+import { boldIfBetter, verdict } from './verdict.js'
 
-/** A rate stands beside the peer's best. A lateness stands beside each of its poll intervals. */
+/** Rates are compared with the other store's best setup. Lateness has a row for each of its poll intervals. */
 export function timersTable(suite: Measured): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const of = (way: string) => results.find(({ contender }) => contender === way)
     const ours = [measurement, ...ways.map((way) => figure(of(way)))]
     const [connected, peer] = [of('connected'), best(results, 'peer')]
-    if (connected?.unit === 'events/s' && peer !== undefined)
-      return [[...ours, figure(peer), peer.contender, verdict(connected.median, peer.median)]]
+    if (connected?.unit === 'events/s' && peer !== undefined) {
+      const rates = ways.map((way) =>
+        way === 'connected' ? boldIfBetter(figure(connected), connected, peer) : figure(of(way)),
+      )
+      const theirs = boldIfBetter(figure(peer), peer, connected)
+      return [[measurement, ...rates, peer.contender, theirs, verdict(connected, peer)]]
+    }
     const others = results.filter(({ kind }) => kind !== 'tetralog')
     if (others.length === 0) return [[...ours, figure(undefined), '', '']]
     return others.map((other, nth) => [
       ...(nth === 0 ? ours : ours.map(() => '')),
-      ...[figure(other), other.contender, ''],
+      ...[other.contender, figure(other), ''],
     ])
   })
-  const names = ['', ...ways, 'beside', 'which is', 'connected, Tetralog is']
+  const names = ['', ...ways, 'compared with', 'its result', 'connected, Tetralog is']
   return [describeRun(suite), table(names, rows)].join('\n\n')
 }
 
