@@ -3,7 +3,7 @@
 
 /** @typedef {Record<string, string | number | undefined>} Values */
 
-/** The filters that go with a stream. */
+/** The filters that also apply to the live view. */
 export const LIVE_FILTERS = /** @type {const} */ ([
   'entity',
   'fact',
@@ -22,7 +22,7 @@ export function here() {
 }
 
 /**
- * Returns a copy of a query with other values. `undefined` removes one.
+ * Returns a copy of a query with some parameters replaced. `undefined` removes a parameter.
  * @param {URLSearchParams | undefined} query
  * @param {Values} values
  */
@@ -38,17 +38,17 @@ export function changed(query, values) {
 /**
  * @param {string} path
  * @param {Values} [values]
- * @param {URLSearchParams} [query] What the values are added to.
+ * @param {URLSearchParams} [query] Existing parameters, to which the values are added.
  */
 export function to(path, values = {}, query = undefined) {
-  // Colons and slashes are in most names, and people read these addresses.
+  // Colons and slashes stay unescaped: most names have them, and people read these addresses.
   const text = String(changed(query, values)).replace(/%3A|%2F/g, decodeURIComponent)
   return text === '' ? `#/${path}` : `#/${path}?${text}`
 }
 
 /**
  * @param {URLSearchParams} query
- * @param {readonly string[]} [names] Each includes its globs.
+ * @param {readonly string[]} [names] The filters to keep. `entity` also keeps `entityGlob`, and so on.
  */
 export function filtersOf(query, names = FILTERS) {
   return new URLSearchParams(
@@ -57,7 +57,7 @@ export function filtersOf(query, names = FILTERS) {
 }
 
 /**
- * Goes to a view, or shows it anew if it is the present one.
+ * Navigates to a view, or reloads it if it is the current one.
  * @param {string} address
  */
 export function go(address) {

@@ -13,10 +13,10 @@ import { membersOf } from './json.js'
  * }} StoredEvent
  */
 
-/** A page of events ends early after so many characters: a single payload may have 48 MiB. */
+/** A page of events ends early after this many characters: a single payload may have 48 MiB. */
 const PAGE_CHARACTERS = 8_000_000
 
-/** A refusal of the server. Status 0 says that there was no answer. */
+/** An error response of the server. Status 0 means that there was no response. */
 export class Problem extends Error {
   /**
    * @param {number} status
@@ -30,7 +30,7 @@ export class Problem extends Error {
   }
 }
 
-const noAnswer = () => new Problem(0, 'The server does not answer.')
+const noResponse = () => new Problem(0, 'The server did not respond.')
 
 /**
  * Whether an error may be transient. A proxy answers 502 to 504 for a server that is unavailable.
@@ -51,11 +51,15 @@ export function needsToken(error) {
  */
 async function request(path, init) {
   const response = await fetch(path, { cache: 'no-store', ...init }).catch(() => {
-    throw noAnswer()
+    throw noResponse()
   })
   if (response.ok) return response
   const { detail, code } = await response.json().catch(() => ({}))
-  throw new Problem(response.status, detail ?? `The server answered ${response.status}.`, code)
+  throw new Problem(
+    response.status,
+    detail ?? `The server responded with status ${response.status}.`,
+    code,
+  )
 }
 
 /**
@@ -66,7 +70,7 @@ async function request(path, init) {
 export async function getText(path, signal, credentials = 'same-origin') {
   const response = await request(path, { signal, credentials })
   return response.text().catch(() => {
-    throw noAnswer()
+    throw noResponse()
   })
 }
 
@@ -101,19 +105,19 @@ async function* linesOf(path, signal) {
   if (body === null) return
   const reader = body.pipeThrough(new TextDecoderStream()).getReader()
   try {
-    let begun = ''
+    let partialLine = ''
     for (;;) {
       const { done, value } = await reader.read().catch(() => {
-        throw noAnswer()
+        throw noResponse()
       })
       if (done) return
       const pieces = value.split('\n')
       const rest = pieces.pop()
       for (const piece of pieces) {
-        yield begun + piece
-        begun = ''
+        yield partialLine + piece
+        partialLine = ''
       }
-      begun += rest
+      partialLine += rest
     }
   } finally {
     reader.cancel().catch(() => {})

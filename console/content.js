@@ -6,7 +6,7 @@ import { size, visible } from './format.js'
 import { laidOut, piecesOf } from './json.js'
 
 /** @import { StoredEvent } from './api.js' */
-/** @typedef {{ kind: 'json' | 'text' | 'bytes', json: string }} Content The JSON is as an export has it. */
+/** @typedef {{ kind: 'json' | 'text' | 'bytes', json: string }} Content `json` has the same form as in an export. */
 
 const SHOWN_CHARACTERS = 50_000
 const SHOWN_BYTES = 1024
@@ -46,7 +46,7 @@ export function textOf({ kind, json }) {
 /** @param {Content} content */
 export function blobOf(content) {
   const stored = content.kind === 'bytes' ? decoded(base64Of(content)) : textOf(content)
-  // With its own content type, a browser might run what is in it.
+  // With its own content type, a browser might execute the content.
   return new Blob([stored], { type: 'application/octet-stream' })
 }
 
@@ -78,7 +78,7 @@ export function preview(event) {
 }
 
 /**
- * Shows a payload or metadata in full, or as much of it as a page bears.
+ * Shows a payload or metadata in full, up to a size that a page can still render.
  * @param {Content} content
  */
 export function inFull(content) {

@@ -1,5 +1,5 @@
 // @ts-check
-// The question before an action that changes the store.
+// The confirmation dialog for an action that changes the store.
 import { h } from './dom.js'
 
 /**
@@ -22,7 +22,7 @@ export function confirmed(question, [no, yes], ...content) {
       h('button', { type: 'button', class: 'danger', click: () => dialog.close('yes') }, yes),
     ),
   )
-  // In the view, so that it goes when the reader leaves.
+  // The dialog is part of the view, so that it is removed when the user navigates away.
   document.querySelector('main')?.append(dialog)
   dialog.showModal()
   return new Promise((resolve) => {

@@ -1,18 +1,18 @@
 // @ts-check
-// Elements. A string becomes a text node and never markup, so what users wrote stays text.
+// Builds DOM elements. A string always becomes a text node, so stored data can never inject markup.
 
 /** @typedef {Node | string | false | undefined | Child[]} Child */
 /** @typedef {Record<string, string | number | boolean | undefined | ((event: Event) => unknown)>} Attributes */
 
 /**
- * Makes an element. A function among the attributes listens to the event of its name.
+ * Creates an element. An attribute whose value is a function becomes a listener for the event of that name.
  * @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag
  * @param {Attributes} [attributes]
  * @param {Child[]} children
  */
 export function h(tag, attributes = {}, ...children) {
-  return furnish(document.createElement(tag), attributes, children)
+  return populate(document.createElement(tag), attributes, children)
 }
 
 /**
@@ -22,16 +22,16 @@ export function h(tag, attributes = {}, ...children) {
  * @param {Child[]} children
  */
 export function svg(tag, attributes = {}, ...children) {
-  return furnish(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children)
+  return populate(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children)
 }
 
 /**
- * @template {Element} Made
- * @param {Made} element
+ * @template {Element} Target
+ * @param {Target} element
  * @param {Attributes} attributes
  * @param {Child[]} children
  */
-function furnish(element, attributes, children) {
+function populate(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === 'function') element.addEventListener(name, value)
     else if (value === true) element.setAttribute(name, '')
@@ -49,7 +49,7 @@ function fragment(child, into = document.createDocumentFragment()) {
 }
 
 /**
- * Replaces what an element holds. The focus goes on to the new link with the same address, or the button with the same id.
+ * Replaces an element's children. The focus moves to the new link with the same address, or the button with the same id.
  * @param {Element} element
  * @param {Child[]} children
  */
@@ -57,15 +57,15 @@ export function fill(element, ...children) {
   const focused = element.contains(document.activeElement) ? document.activeElement : null
   element.replaceChildren(fragment(children))
   if (focused === null || focused === element) return
-  const twin = [...element.querySelectorAll('a, button')].find(
+  const replacement = [...element.querySelectorAll('a, button')].find(
     (other) =>
       other.id === focused.id && other.getAttribute('href') === focused.getAttribute('href'),
   )
-  if (twin instanceof HTMLElement) twin.focus({ preventScroll: true })
+  if (replacement instanceof HTMLElement) replacement.focus({ preventScroll: true })
 }
 
 /**
- * Makes a function that shows data in an element, and leaves the element alone while the data stay the same.
+ * Returns a function that renders data into an element, and skips rendering if the data have not changed.
  * @template Data
  * @param {Element} element
  * @param {(data: Data) => Child} draw
@@ -85,7 +85,7 @@ export function part(id) {
   return /** @type {HTMLElement} */ (document.getElementById(id))
 }
 
-let saying = 0
+let messageTimer = 0
 
 /**
  * Shows the outcome of an action for some seconds, also to screen readers.
@@ -93,6 +93,6 @@ let saying = 0
  */
 export function say(text) {
   fill(part('said'), h('p', {}, text))
-  clearTimeout(saying)
-  saying = setTimeout(() => fill(part('said')), 6000)
+  clearTimeout(messageTimer)
+  messageTimer = setTimeout(() => fill(part('said')), 6000)
 }

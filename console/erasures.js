@@ -1,12 +1,12 @@
 // @ts-check
-// The marks of encrypted events. One says "erased" as soon as the server has asked the vault.
+// The badges of encrypted events. A badge changes to "erased" once the server reports that its subject is erased.
 import { getJson } from './api.js'
 import { subjectOf } from './envelope.js'
 import { badge } from './parts.js'
 
 /** @import { StoredEvent } from './api.js' */
 
-/** So many of the longest subjects fit into the address that a proxy takes. */
+/** This many subjects of the maximum length fit into a URL that proxies accept. */
 const SUBJECTS_AT_ONCE = 10
 const TIMEOUT_MS = 10_000
 
@@ -37,7 +37,7 @@ export function encryptionMark(event) {
 
 async function ask() {
   isAsking = true
-  // Lets the other rows of the page be made.
+  // Waits until the other rows of the page exist, so that they share requests.
   await new Promise((resolve) => setTimeout(resolve))
   while (waiting.length > 0) {
     const subjects = [...new Set(waiting.map(({ subject }) => subject))].slice(-SUBJECTS_AT_ONCE)
@@ -49,7 +49,7 @@ async function ask() {
       mark.textContent = 'erased'
       mark.className = 'badge warning'
     }
-    // The live view drops rows faster than they could be asked for.
+    // Bounds the queue: the live view can replace rows faster than their subjects are looked up.
     waiting = erased === null ? [] : waiting.slice(-1000)
   }
   isAsking = false

@@ -30,7 +30,7 @@ export function eventTable(rows) {
 /** @param {StoredEvent} event */
 export function eventRow(event) {
   const link = positionLink(event.position)
-  // The keyboard has the link; a pointer may take the whole row, unless it selects text.
+  // Keyboard users follow the link. A click anywhere in the row does the same, unless it selects text.
   const click = (/** @type {Event} */ { target }) => {
     const isOnLink = target instanceof Element && target.closest('a') !== null
     if (!isOnLink && getSelection()?.isCollapsed) link.click()

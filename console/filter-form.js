@@ -10,7 +10,7 @@ import { visible } from './format.js'
 
 const TIME = 'YYYY-MM-DD hh:mm'
 const GLOB = 'A * stands for any text.'
-const MEMBER = 'A member and its value, or a JSON object. Digits that are text need quotes.'
+const MEMBER = 'A member and its value, or a JSON object. Put quotes around a string of digits.'
 
 /** @type {Record<FilterName, { label: string, hint: string, help?: string, kind?: Parameters<typeof getNames>[0] }>} */
 const FIELDS = {
@@ -93,7 +93,7 @@ function entryOf({ name, value, defaultValue, dataset }) {
 }
 
 /**
- * The filter `asOf` alone.
+ * A form with only the filter `asOf`.
  * @param {string | undefined} asOf
  * @param {(asOf: string | undefined) => string} addressOf
  */
@@ -109,7 +109,7 @@ export function asOfForm(asOf, addressOf) {
 
 /**
  * @param {string | null | undefined} asOf
- * @param {string} present The address of the same view without it.
+ * @param {string} present The address of the same view without `asOf`.
  */
 export function asOfNotice(asOf, present) {
   if (!asOf) return undefined
@@ -123,7 +123,7 @@ export function asOfNotice(asOf, present) {
 }
 
 /**
- * A field for names offers those which begin with what is typed.
+ * Creates a labelled input. An input for names suggests those that begin with the typed text.
  * @param {FilterName} name
  * @param {[parameter: string, value: string]} entry
  * @param {string} id

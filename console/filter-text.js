@@ -1,5 +1,6 @@
 // @ts-check
-// Filters as people type them, and as the API takes them. What is not understood here goes to the server, which says what is wrong.
+// Converts between filters as people type them and the API's parameters. Text that cannot be parsed is sent
+// unchanged, so that the server reports the error.
 import { dayAndTime } from './format.js'
 import { membersOf } from './json.js'
 
@@ -7,7 +8,7 @@ import { membersOf } from './json.js'
 const PLAIN_STAR = { entity: /\*$/, scope: /(^|\/)\*$/, fact: '' }
 const LOCAL_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?))?$/
 const WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/
-/** What completes a time: the end of a range includes its whole day, minute or second. */
+/** The defaults for the missing parts of a time. The end of a range includes its whole day, minute or second. */
 const TIME_OF_DAY = { since: '00:00:00.000', until: '23:59:59.999', asOf: '23:59:59.999' }
 
 /**
@@ -57,14 +58,14 @@ export function typedOf(parameter, value) {
 }
 
 /**
- * An address has UTC, so that it shows the same events in every zone.
+ * Converts a local time to UTC, so that an address shows the same events in every time zone.
  * @param {string} text
  * @param {string} completion
  */
 function instantOf(text, completion) {
   const [, day, time = ''] = LOCAL_TIME.exec(text) ?? []
   const ms = Date.parse(`${day}T${time}${completion.slice(time.length)}`)
-  // Date takes 30 February for 2 March.
+  // Date would accept 30 February as 2 March.
   return Number.isNaN(ms) || dayAndTime(ms)[0] !== day ? text : new Date(ms).toISOString()
 }
 
@@ -90,7 +91,7 @@ function matchOf(text) {
 }
 
 /**
- * The way back, if there is one.
+ * The inverse of `matchOf()`. Returns the JSON unchanged if it cannot be written as an equation.
  * @param {string} json
  */
 function equationOf(json) {

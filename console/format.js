@@ -25,7 +25,7 @@ export function size(bytes) {
 }
 
 /**
- * Returns the day and time in the reader's time zone.
+ * Returns the day and time in the user's time zone.
  * @param {string | number} time
  */
 export function dayAndTime(time) {
@@ -37,7 +37,7 @@ export function dayAndTime(time) {
 /** @param {string | number} time */
 export const moment = (time) => dayAndTime(time).join(' ')
 
-/** Characters that show nothing, or turn the text around them, so that one name could pass for another. */
+/** Invisible and bidirectional control characters, with which one name could pass for another. */
 const HIDDEN = /(?![\n\t])[\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu
 
 /** @param {string} text */

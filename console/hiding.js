@@ -31,7 +31,7 @@ export function hidingButtons(event) {
 const hasContent = ({ payload, metadata }) => (payload ?? metadata) !== undefined
 
 /**
- * Sends a deletion or redaction. One that loses states needs a second confirmation. Returns whether it was made.
+ * Sends a deletion or redaction. If it would lose saved states, asks for confirmation first. Returns whether it was sent.
  * @param {'deletions' | 'redactions'} path
  * @param {StoredEvent} event
  * @param {object} [options]
@@ -54,12 +54,12 @@ async function hide(path, { id, entity }, options) {
 /** @param {StoredEvent} event */
 async function remove(event) {
   const effect = h('p', {}, `No reader will see it. The other events of its entity stay. ${UNDO}`)
-  const isMeant = await confirmed(
+  const isConfirmed = await confirmed(
     `Delete event ${event.position}?`,
     ['Cancel', 'Delete the event'],
     effect,
   )
-  if (!isMeant || !(await hide('deletions', event))) return
+  if (!isConfirmed || !(await hide('deletions', event))) return
   say(`Event ${event.position} is deleted.`)
   go(to('deletions'))
 }
@@ -97,13 +97,13 @@ async function redact(event) {
     choices('Members', memberNames(event)),
     choices('Tags', event.tags),
   ]
-  const isMeant = await confirmed(
+  const isConfirmed = await confirmed(
     `Redact event ${event.position}?`,
     ['Cancel', 'Redact the event'],
     h('p', {}, `No reader will see what you select. ${UNDO}`),
     groups.map(({ element }) => element),
   )
-  if (!isMeant) return
+  if (!isConfirmed) return
   const [whole, members, tags] = groups.map(({ chosen }) =>
     chosen().length > 0 ? chosen() : undefined,
   )

@@ -1,8 +1,8 @@
 // @ts-check
-// JSON as text. What is shown is what is stored: the order of members, and every digit of a number.
+// Handles JSON as text, because parsing could reorder members and round numbers.
 
 /**
- * Yields the pieces of JSON: strings, numbers, words and marks. The last piece of a text that is cut may be
+ * Yields the tokens of JSON: strings, numbers, literals and punctuation. The last token of a truncated text may be
  * incomplete.
  * @param {string} json
  * @returns {Generator<[piece: string, at: number]>}
@@ -16,7 +16,7 @@ export function* piecesOf(json) {
 }
 
 /**
- * A pattern for a whole string would overflow the stack with one of megabytes.
+ * Uses a loop, because a regular expression would overflow the stack on a string of megabytes.
  * @param {string} json
  * @param {number} start
  */

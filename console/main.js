@@ -1,5 +1,6 @@
 // @ts-check
-// The console: shows the view that the address names, and reports when the server is unreachable.
+// The web console lets operators inspect a store without writing code. It is plain JavaScript without a build step,
+// and uses only the server's HTTP API. This file routes each address to its view in views/, and reports outages.
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
 import { fill, h, part, showing } from './dom.js'
@@ -44,8 +45,8 @@ const unknown = () => ({
   body: h('a', { class: 'button', href: to('') }, 'Go to the overview'),
 })
 
-/** The sections about the whole store. A limited token gets its events in their place. */
-const OF_WHOLE_STORE = ['overview', 'consumers']
+/** The sections about the whole store. A limited token sees the list of its events instead. */
+const WHOLE_STORE_SECTIONS = ['overview', 'consumers']
 
 const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
@@ -61,14 +62,14 @@ function problemsNotice({ node, bucket }) {
 const showProblem = (stats) =>
   drawProblems({ node: stats?.cluster?.problem, bucket: stats?.bucket?.problem })
 
-let leaving = new AbortController()
+let currentView = new AbortController()
 let waitsForServer = false
 
-/** @param {boolean} movesFocus Not at the first view, where the browser has it in the right place. */
+/** @param {boolean} movesFocus False for the first view, where the browser has already placed the focus. */
 async function show(movesFocus) {
-  leaving.abort()
-  leaving = new AbortController()
-  const { signal } = leaving
+  currentView.abort()
+  currentView = new AbortController()
+  const { signal } = currentView
   const focused = main.contains(document.activeElement) ? document.activeElement?.id : undefined
   const body = h('div', { class: 'stack' }, loading())
   waitsForServer = false
@@ -108,7 +109,7 @@ async function show(movesFocus) {
 }
 
 /** @param {string | null} section */
-const isClosed = (section) => session.isLimited && OF_WHOLE_STORE.includes(section ?? '')
+const isForbidden = (section) => session.isLimited && WHOLE_STORE_SECTIONS.includes(section ?? '')
 
 /**
  * @param {string} path
@@ -117,7 +118,7 @@ const isClosed = (section) => session.isLimited && OF_WHOLE_STORE.includes(secti
 function viewAt(path) {
   const found = VIEWS.get(path)
   if (found === undefined) return [unknown]
-  return isClosed(found[1]) ? [events, 'events'] : found
+  return isForbidden(found[1]) ? [events, 'events'] : found
 }
 
 function askForToken() {
@@ -130,7 +131,7 @@ function showBar(section) {
   for (const link of document.querySelectorAll('[data-section]')) {
     const own = link.getAttribute('data-section')
     link.ariaCurrent = own === section ? 'page' : null
-    link.toggleAttribute('hidden', isClosed(own))
+    link.toggleAttribute('hidden', isForbidden(own))
   }
   const { right, isSignedIn, isLimited, readOnly, name } = session
   const store = part('store')
@@ -152,16 +153,16 @@ function showConnection() {
   if (error === undefined || needsToken(error)) fill(notice)
   else if (!wasLost) {
     const what = isOutage(error) ? 'The connection to the server is lost.' : messageOf(error)
-    fill(notice, h('p', {}, h('strong', {}, what), ' What you see may be old. Trying again…'))
+    fill(notice, h('p', {}, h('strong', {}, what), ' This page may be out of date. Trying again…'))
   }
   if (needsToken(error)) askForToken()
-  else if (error === undefined && (wasLost || waitsForServer)) goOn()
+  else if (error === undefined && (wasLost || waitsForServer)) resume()
 }
 
-async function goOn() {
-  // A server that has started again has a new token for admin, and the cookie has the old one.
+async function resume() {
+  // A restarted server has a new admin token, so the one in the cookie may no longer be valid.
   const before = JSON.stringify(session)
-  await readSession(leaving.signal).catch(() => {})
+  await readSession(currentView.signal).catch(() => {})
   if (waitsForServer || JSON.stringify(session) !== before) showAgain()
 }
 

@@ -1,5 +1,5 @@
 // @ts-check
-// Parts that several views have.
+// Components that several views share.
 import { here, showAgain, to } from './address.js'
 import { isOutage, Problem } from './api.js'
 import { h, say } from './dom.js'
@@ -7,9 +7,9 @@ import { hueOf, visible } from './format.js'
 
 /** @import { Child } from './dom.js' */
 /**
- * A view shows its top at once, and its body when it is read. The signal says that the reader has left.
- * @typedef {{ title: string, top: Child, body: Child | Promise<Child> }} Shown
- * @typedef {(query: URLSearchParams, signal: AbortSignal) => Shown} View
+ * A view shows its top at once, and its body when that has loaded. The signal aborts when the user navigates away.
+ * @typedef {{ title: string, top: Child, body: Child | Promise<Child> }} ViewContent
+ * @typedef {(query: URLSearchParams, signal: AbortSignal) => ViewContent} View
  */
 
 /**
@@ -103,12 +103,12 @@ export function copyButton(text, content) {
       () => say('Copied.'),
       () => say('The browser does not allow copying here.'),
     )
-  // Browsers have no clipboard for pages without TLS on other machines.
+  // Browsers offer the clipboard only to pages that use TLS or are local.
   return isSecureContext && h('button', { type: 'button', click }, text)
 }
 
 /**
- * A name that leads to its events, as of the same time as this view.
+ * Links a name to its events, and keeps the current view's `asOf`.
  * @param {'entity' | 'fact' | 'scope' | 'tag'} kind
  * @param {string} name
  */

@@ -1,5 +1,5 @@
 // @ts-check
-// A value over time. The drawing stretches with its card; the words around it are ordinary text, which does not.
+// Plots a value over time. The SVG stretches with its card, so the labels are HTML, which is not distorted.
 import { fill, h, svg } from './dom.js'
 import { dayAndTime, moment } from './format.js'
 

@@ -1,12 +1,12 @@
 // @ts-check
-// The store's figures, asked for again and again. They feed the plots, and show whether the server is there.
+// Polls the store's statistics. They feed the plots, and show whether the server is reachable.
 import { getJson, Problem } from './api.js'
 import { session } from './session.js'
 
 /** @import { Stats } from './api.js' */
 /** @typedef {{ time: number, head: number, bytes: number }} Sample */
 
-const EVERY_MS = 2000
+const POLL_MS = 2000
 const TIMEOUT_MS = 15_000
 const KEPT_MS = 10 * 60_000
 
@@ -15,14 +15,14 @@ export const pulse = {
   stats: undefined,
   /** @type {Sample[]} */
   samples: [],
-  /** @type {unknown} Why the last question failed. */
+  /** @type {unknown} The error of the last poll, if it failed. */
   error: undefined,
 }
 
 const beats = new EventTarget()
 
 /**
- * Calls a function after each question, answered or not.
+ * Calls a function after each poll, whether or not it succeeded.
  * @param {() => void} listener
  * @param {AbortSignal} [signal]
  */
@@ -31,7 +31,7 @@ export function onBeat(listener, signal) {
 }
 
 /**
- * Repeats a reading while the server answers, one at a time. A failure leaves what is shown, until the next beat.
+ * Calls `read` after each successful poll, unless it is still running. If it fails, the page stays as it is.
  * @param {() => Promise<unknown>} read
  * @param {AbortSignal} signal
  */
@@ -54,7 +54,7 @@ export async function readStats(signal) {
   const isSame = pulse.stats?.id === stats.id && pulse.stats.head <= stats.head
   pulse.samples = isSame ? pulse.samples.filter((sample) => sample.time > time - KEPT_MS) : []
   // A rate over a few milliseconds would be a spike.
-  if (time - (pulse.samples.at(-1)?.time ?? 0) >= EVERY_MS / 2) {
+  if (time - (pulse.samples.at(-1)?.time ?? 0) >= POLL_MS / 2) {
     pulse.samples.push({ time, head: stats.head, bytes: stats.bytes })
   }
   pulse.stats = stats
@@ -62,10 +62,11 @@ export async function readStats(signal) {
 }
 
 /**
- * A limited token gets no figures, so it asks whether it is still valid. A session that is not known yet may have one.
+ * Polls once. A limited token may not read statistics, so only its validity is checked. An unknown session may be
+ * limited too.
  * @param {AbortSignal} signal
  */
-async function ask(signal) {
+async function poll(signal) {
   if (session.right === undefined) await getJson('session', signal)
   else if (!session.isLimited) await readStats(signal)
   else if (!(await getJson('session', signal)).isLimited)
@@ -75,9 +76,9 @@ async function ask(signal) {
 /** @param {() => boolean} isWanted */
 export async function beat(isWanted) {
   for (;;) {
-    await new Promise((resolve) => setTimeout(resolve, EVERY_MS))
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS))
     if (document.hidden || !isWanted()) continue
-    pulse.error = await ask(AbortSignal.timeout(TIMEOUT_MS)).then(
+    pulse.error = await poll(AbortSignal.timeout(TIMEOUT_MS)).then(
       () => undefined,
       (error) => error,
     )

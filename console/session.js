@@ -1,5 +1,5 @@
 // @ts-check
-// What the reader may do. The token goes into a cookie that scripts cannot read, and the page keeps no copy.
+// The user's permissions. The token goes into a cookie that scripts cannot read, and the page keeps no copy.
 import { getJson, send } from './api.js'
 
 /** @import { Right } from './api.js' */
@@ -18,8 +18,8 @@ export const session = {
 
 /** @param {AbortSignal} signal */
 export async function readSession(signal) {
-  // The cookie cannot be seen, only what difference it makes.
-  const [own, anybodys] = await Promise.all([
+  // Scripts cannot read the cookie, so compare the permissions with and without it.
+  const [own, anonymous] = await Promise.all([
     getJson('session', signal),
     getJson('session', signal, 'omit').catch(() => ({ right: null })),
   ])
@@ -27,7 +27,7 @@ export async function readSession(signal) {
   session.name = own.name
   session.readOnly = own.readOnly === true
   session.isLimited = own.isLimited === true
-  session.isSignedIn = session.isLimited || own.right !== anybodys.right
+  session.isSignedIn = session.isLimited || own.right !== anonymous.right
 }
 
 /** @param {string} token */

@@ -1,9 +1,9 @@
 // @ts-check
-// Following the log with an EventSource, across cut connections and restarts of the server.
+// Follows the log with an EventSource, across lost connections and restarts of the server.
 import { changed } from './address.js'
 import { getEvents, isOutage, Problem } from './api.js'
 
-const AGAIN_MS = 2000
+const RECONNECT_MS = 2000
 
 /**
  * @param {object} tail
@@ -11,7 +11,7 @@ const AGAIN_MS = 2000
  * @param {string | undefined} tail.after A position; without one, the log is read from its start.
  * @param {(line: string) => void} tail.onEvent
  * @param {(isConnected: boolean) => void} tail.onConnection
- * @param {(error: unknown) => void} tail.onRefusal The server will not go on.
+ * @param {(error: unknown) => void} tail.onRefusal Called for an error that reconnecting will not fix.
  * @param {AbortSignal} signal
  */
 export function follow({ filters, after, onEvent, onConnection, onRefusal }, signal) {
@@ -34,18 +34,19 @@ export function follow({ filters, after, onEvent, onConnection, onRefusal }, sig
     })
     source.onerror = () => {
       onConnection(false)
-      if (source?.readyState === EventSource.CLOSED) askWhy()
+      if (source?.readyState === EventSource.CLOSED) diagnose()
     }
   }
 
-  // A browser connects again by itself after a cut, but gives up at any status but 200, and does not report the status.
-  async function askWhy() {
+  // EventSource reconnects by itself, but gives up on any status other than 200 without reporting it. A plain
+  // request finds out the reason.
+  async function diagnose() {
     try {
       await getEvents(changed(filters, { after }), 0, signal)
     } catch (error) {
       if (!isOutage(error)) return onRefusal(error)
     }
-    setTimeout(connect, AGAIN_MS)
+    setTimeout(connect, RECONNECT_MS)
   }
 
   connect()

@@ -1,5 +1,5 @@
 // @ts-check
-// A node's place in its cluster, and what is wrong with it.
+// The status of a node and its cluster.
 import { h, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
 import { badge, card, table } from '../parts.js'
@@ -7,7 +7,7 @@ import { onBeat, pulse } from '../pulse.js'
 
 /** @import { ClusterStats, NodeInfo, NodeProblem } from '../../src/types/cluster.js' */
 
-/** An idle node asks its journal every second, so less than this says nothing. */
+/** An idle node polls its journal every second, so a shorter lag is normal. */
 const LATE_MS = 3000
 
 /** @type {Record<NodeProblem['reason'], string>} */
@@ -27,12 +27,12 @@ export function problemNotice(problem) {
     'p',
     { class: problem.reason === 'away' ? 'warning' : 'bad' },
     h('strong', {}, `This node cannot write: ${PROBLEMS[problem.reason]}.`),
-    ` What you see may be old. ${visible(problem.message)}`,
+    ` This page may be out of date. ${visible(problem.message)}`,
   )
 }
 
 /**
- * The card of the overview, which follows the pulse.
+ * The cluster's card in the overview, which is updated after each poll.
  * @param {ClusterStats} first
  * @param {AbortSignal} signal
  */
@@ -87,7 +87,7 @@ function cardOf(cluster) {
  */
 function rowOf({ id, host, url, item, reportedAt, away }, { node, writer, problem }) {
   const isOwn = id === node
-  // Reports come through the journal, so a node that does not follow it knows nothing of the others.
+  // Reports come through the journal, so a node with a problem has no current reports of the others.
   const state = problem
     ? badge(isOwn ? 'cannot write' : 'unknown', isOwn ? 'warning' : 'plain')
     : away

@@ -30,7 +30,7 @@ const SHOWN_FILTER_LINES = 3
 const SHOWN_FILTER_CHARACTERS = 160
 /** A busy consumer always has a timer that has just become due. */
 const OVERDUE_MS = 5000
-/** Listing what is parked costs the server a count for each, so it is rare while the numbers stay. */
+/** Listing parked events costs the server a count for each, so it is done rarely while the totals are unchanged. */
 const PARKED_EVERY_MS = 10_000
 
 /** @param {string} name */
@@ -138,7 +138,7 @@ async function read(signal) {
     }
     parkedAt = 0
     await refresh().catch(() => {})
-    // The button is gone with its event.
+    // The focused button was removed together with its event.
     if (document.activeElement === document.body)
       document.querySelector('h1')?.focus({ preventScroll: true })
   }
@@ -157,7 +157,7 @@ function listOf(all, toggle) {
     const advice = h(
       'p',
       {},
-      'One shows here when a program has called ',
+      'A consumer appears here once a program has called ',
       h('code', {}, 'store.consume()'),
       '.',
     )
@@ -208,7 +208,7 @@ function rowOf(consumer) {
 function nextOf({ nextDueAt, lag }) {
   if (nextDueAt === undefined) return undefined
   const ms = Date.parse(nextDueAt) - Date.now()
-  // The browser's clock may be ahead. By the server's, nothing is due while there is no lag.
+  // The browser's clock may be ahead. By the server's clock, nothing is due while there is no lag.
   if (ms < -OVERDUE_MS && lag > 0) return { text: `${duration(-ms)} overdue`, isOverdue: true }
   return { text: ms < 1000 ? 'now' : `in ${duration(ms)}`, isOverdue: false }
 }
@@ -225,7 +225,7 @@ function detailsOf(consumer, colspan, toggle) {
   const whole = filter.join('\n')
   const start = filter.slice(0, SHOWN_FILTER_LINES).join('\n')
   const cut = [...start].slice(0, SHOWN_FILTER_CHARACTERS).join('')
-  // A part of a name or number would read as another one.
+  // Cut at a space, because a truncated name or number could be mistaken for another one.
   const short = cut === start ? cut : cut.replace(/\s\S*$/, '')
   const hasMore = short !== whole || workers.length > SHOWN_WORKERS
   const more = {

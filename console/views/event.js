@@ -37,7 +37,7 @@ async function read(position, actions, signal) {
   const found = eventOf(line)
   const entity = new URLSearchParams({ entity: found.entity })
   const neighbour = async (/** @type {import('../address.js').Values} */ place) => {
-    // Damage next door must not hide this event.
+    // Damage in a neighbouring event must not hide this one.
     const page = await getEvents(changed(entity, place), 1, signal).catch(() => undefined)
     const other = page?.events[0]
     return other && to('event', { position: other.position })
@@ -82,7 +82,7 @@ async function read(position, actions, signal) {
 }
 
 /**
- * Fills itself later, because the writer has to be asked, and may be unavailable.
+ * Returns an element that is filled later, because it needs the writer, which may be unavailable.
  * @param {number} position
  * @param {AbortSignal} signal
  */
@@ -96,7 +96,7 @@ function parkedPart(position, signal) {
         h(
           'p',
           { class: 'faint' },
-          `Whether this event is parked is not known. ${messageOf(error)}`,
+          `The console could not check whether this event is parked. ${messageOf(error)}`,
         ),
       ),
   )
@@ -115,7 +115,7 @@ async function encryptionNotice(event) {
     )
   }
   const doubt =
-    ' This server has no vault at hand, so it cannot tell whether the subject was erased.'
+    ' This server has no access to the vault, so it cannot tell whether the subject was erased.'
   return h(
     'p',
     { class: 'notice' },

@@ -48,7 +48,7 @@ function noEvents(isPlaced, isFiltered) {
   if (isPlaced) return nothing('No events on this page')
   if (!isFiltered) return nothing('This store has no events')
   const advice =
-    'Names and values have to match in full. In an entity, fact or scope, * stands for any text. Digits that are text need quotes: zip = "10115".'
+    'Names and values have to match in full. In an entity, fact or scope, * stands for any text. Put quotes around a string of digits: zip = "10115".'
   return nothing('No event matches', h('p', {}, advice))
 }
 

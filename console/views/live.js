@@ -12,10 +12,10 @@ import { session } from '../session.js'
 import { follow } from '../tail.js'
 
 const KEPT = 200
-const AT_FIRST = 20
-/** Events wait so long to be drawn together, and no more characters of them than this. */
+const INITIAL_EVENTS = 20
+/** Events are buffered and drawn together, after this time or once they have this many characters. */
 const [DRAW_MS, WAITING_CHARACTERS] = [200, 16_000_000]
-const AGAIN_MS = 2000
+const RECONNECT_MS = 2000
 
 /** @type {import('../parts.js').View} */
 export function live(query, signal) {
@@ -57,9 +57,9 @@ class Tail {
     this.#filters = filters
     this.#signal = signal
     signal.addEventListener('abort', () => this.#stop())
-    // A browser has six connections to a server for all its tabs, so those in the background release theirs.
+    // All tabs of a browser share six connections to a server, so background tabs release theirs.
     document.addEventListener('visibilitychange', () => this.#adjust(), { signal })
-    // Rows must not leave under somebody who goes through them by keyboard.
+    // Pause, so that rows do not disappear while the user navigates them by keyboard.
     this.#rows.addEventListener('focusin', ({ target }) => {
       if (target instanceof Element && target.matches(':focus-visible')) this.#pause(true)
     })
@@ -69,12 +69,12 @@ class Tail {
     const state = h('div', { class: 'actions' }, this.#state, this.#count)
     const top = h('div', { class: 'card-top' }, state, this.#button)
     fill(this.#element, top, eventTable(this.#rows), this.#nothing)
-    await this.#connect(AT_FIRST, this.#following.signal)
+    await this.#connect(INITIAL_EVENTS, this.#following.signal)
     return this.#element
   }
 
   /**
-   * Shows the newest events, and follows from there: after a long pause, that is less to read than all between.
+   * Shows the newest events, and follows from there: after a long pause, that is cheaper than catching up.
    * @param {number} count
    * @param {AbortSignal} signal
    */
@@ -86,14 +86,16 @@ class Tail {
     fill(this.#rows, events.map(eventRow))
     this.#nothing.hidden = events.length > 0
     const last = Math.max(head, events[0]?.position ?? -1)
-    this.#tell('Connecting…', 'plain')
+    this.#showStatus('Connecting…', 'plain')
     follow(
       {
         filters: this.#filters,
         after: last < 0 ? undefined : String(last),
         onEvent: (line) => this.#take(line),
         onConnection: (isConnected) =>
-          isConnected ? this.#tell('Following', 'good') : this.#tell('Reconnecting…', 'warning'),
+          isConnected
+            ? this.#showStatus('Following', 'good')
+            : this.#showStatus('Reconnecting…', 'warning'),
         onRefusal: (error) => this.#fail(error),
       },
       signal,
@@ -117,14 +119,14 @@ class Tail {
   #adjust() {
     this.#stop()
     if (this.#isPaused || document.hidden || this.#signal.aborted)
-      return this.#tell('Paused', 'plain')
+      return this.#showStatus('Paused', 'plain')
     this.#following = new AbortController()
     const { signal } = this.#following
     this.#connect(KEPT, signal).catch((error) => {
       if (signal.aborted) return
       if (!isOutage(error)) return this.#fail(error)
-      this.#tell('Reconnecting…', 'warning')
-      setTimeout(() => signal.aborted || this.#adjust(), AGAIN_MS)
+      this.#showStatus('Reconnecting…', 'warning')
+      setTimeout(() => signal.aborted || this.#adjust(), RECONNECT_MS)
     })
   }
 
@@ -158,7 +160,7 @@ class Tail {
    * @param {string} text
    * @param {Parameters<typeof badge>[1]} tone
    */
-  #tell(text, tone) {
+  #showStatus(text, tone) {
     if (this.#state.textContent !== text) fill(this.#state, badge(text, tone))
   }
 

@@ -89,7 +89,7 @@ async function read(kind, prefix, after, signal) {
   const content =
     rows.length > 0
       ? table(kind, 'names', columns, h('tbody', {}, rows))
-      : nothing(prefix === undefined ? `No ${kind}` : `No ${NAME_OF[kind]} begins so`)
+      : nothing(prefix === undefined ? `No ${kind}` : `No ${NAME_OF[kind]} has this prefix`)
   const hasMore = found.length > PAGE
   const steps = [
     step('First', after !== undefined && to(kind, { prefix })),

@@ -18,7 +18,7 @@ import { clusterCard } from './cluster.js'
 
 const NEWEST = 6
 const RANKED = 6
-/** Names come in the order of the alphabet, so the most frequent ones are only known among those that were read. */
+/** The server lists names alphabetically, so the ranking covers only this many of the first ones. */
 const NAMES_READ = 1000
 const PROBES = 32
 const PROBED_BYTES = 4_000_000
@@ -76,7 +76,7 @@ function emptyStore({ readOnly }) {
   ]
   const advice = !readOnly &&
     session.right !== 'read' && [
-      h('p', {}, 'Append the first one, and it shows here:'),
+      h('p', {}, 'Append the first one, and it will appear here:'),
       h('pre', {}, lines.join(' \\\n  ')),
     ]
   return h('div', { class: 'card' }, nothing('This store has no events yet', advice))
@@ -108,14 +108,14 @@ async function filled(stats, signal) {
     const { head, events, damage = [] } = pulse.stats ?? stats
     const state = `${head} ${events}`
     await Promise.all([
-      // Consumers may be lost with damage, which must not hide the rest.
+      // Damage may make the consumers unreadable. The rest of the page must still appear.
       getJson('consumers', signal)
         .catch(() => [])
         .then((/** @type {ConsumerInfo[]} */ all) => {
           const stuck = all.filter(({ parked, paused }) => parked > 0 || paused)
           showTroubles({ damage: damage.length, stuck: stuck.map(({ name }) => name) })
         }),
-      // Rows stay under somebody who goes through them by keyboard.
+      // Keep the rows while the user navigates them by keyboard.
       state !== newestOf && !rows.matches(':focus-within') && readNewest(state),
       state !== ranksOf && Date.now() > ranksAt + NAMES_EVERY_MS && readRanks(state),
     ])
@@ -170,7 +170,7 @@ function troublesOf({ damage, stuck }) {
 }
 
 /**
- * The counts and plots, which follow the pulse.
+ * The counts and plots, which are updated after each poll.
  * @param {Stats} first
  * @param {AbortSignal} signal
  */
@@ -227,7 +227,7 @@ function figures(first, signal) {
 }
 
 /**
- * Returns the growth of the log since its first event. Times of recording never decrease, so a few events are
+ * Returns the growth of the log since its first event. Recorded times never decrease, so a few samples are
  * enough.
  * @param {Stats} stats
  * @param {AbortSignal} signal
@@ -239,7 +239,7 @@ async function probe({ head, events, bytes }, signal) {
   )
   /** @type {Point[]} */
   const points = []
-  // One at a time, so that the reader's next click does not wait behind them.
+  // One at a time, so that the user's next click does not wait behind them.
   for (let step = 0; step <= steps && !signal.aborted; step++) {
     const position = Math.round((head * step) / steps)
     const query = new URLSearchParams(position > 0 ? { after: String(position - 1) } : {})

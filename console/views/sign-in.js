@@ -1,5 +1,5 @@
 // @ts-check
-// Signing in with a token, and out.
+// The form for signing in with a token, and the button for signing out.
 import { go, here, showAgain, to } from '../address.js'
 import { fill, h, say } from '../dom.js'
 import { messageOf } from '../parts.js'
@@ -42,7 +42,7 @@ export function signInView(query) {
       reason,
       ' ',
       h('code', {}, 'tetralog serve'),
-      ' prints one for admin when it starts; others are in the server’s token file.',
+      ' prints an admin token when it starts. Other tokens are in the server’s token file.',
     ),
     h('div', { class: 'field' }, h('label', { for: 'token' }, 'Token'), input),
     refusal,
