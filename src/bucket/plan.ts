@@ -80,6 +80,7 @@ export async function transfer<T>(
 export class Plan {
   readonly history: History
   readonly manifest: KeyedManifest
+  /** The number after that of the manifest's last increment. */
   readonly #end: number
   readonly #asOf: AsOf
   readonly #onProgress: (progress: TransferProgress) => void
@@ -170,6 +171,7 @@ export class Plan {
         INCREMENT_WEIGHT,
         ranges.reduce((sum, { size }) => sum + size, 0),
       )
+      // A restore must end at a restore point, so increments without one are held back until one follows.
       if (point === undefined) continue
       for (const [nth, part] of parts.splice(0).entries())
         await apply(part, keyOf(reached.span.end + nth))

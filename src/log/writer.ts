@@ -100,7 +100,7 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
    *
    * - `append`: the engine finds the deduplication token in the log.
    * - `once`: the writer records the client's id and sequence number with the effect.
-   * - `checkpoint`: it saves what can be computed again, and the handler keeps a newer one.
+   * - `checkpoint`: it saves a value that can be computed again, and the handler never replaces a newer value with it.
    */
   readonly writes?: 'append' | 'once' | 'checkpoint'
   /** Whether later calls of the same `Store` may run concurrently with it. If so, it uses a separate client id. */
@@ -109,14 +109,14 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   readonly appendsOf?: (args: Args) => Uint8Array | null
   /** Whether the handler acts on what it reads, in which case a node must first catch up with its journal. */
   readonly decides?: true
-  /** Whether it may hide events, or show them again. */
+  /** Whether it may change which events are visible, as a deletion or an undeletion does. */
   readonly hides?: true
-  /** Never set. It carries the types. */
+  /** Never set. It exists so that TypeScript can infer the types of the arguments and the result. */
   readonly signature?: (args: Args, call: C) => Result
 }
 
 export interface Writer {
-  /** Whether other processes call it too. */
+  /** Whether calls reach the writer over RPC, in which case other processes may call it too. */
   readonly isOverRpc: boolean
   /** Makes a call. Its arguments must stay as they are until it settles. */
   call<Args, Result, C>(

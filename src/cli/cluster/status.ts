@@ -26,7 +26,7 @@ export const savedIndexOf = (store: Store): Promise<AppliedIndex | undefined> =>
 export const isComplete = (store: Store): Promise<boolean> =>
   canResume(contextOf(store, 'stats').state)
 
-/** Returns the nodes as last reported to this copy. */
+/** Lists the cluster's nodes from their latest reports in this store's state log. */
 export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
   const members = new Members(contextOf(store, 'stats').state, '', undefined)
   await members.load()

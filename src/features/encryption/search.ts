@@ -1,6 +1,6 @@
 // The blind index, which makes encrypted fields searchable. An event has a tag for each value of a searchable field: a
 // keyed hash of the field's name and the value. So the engine can find values, and keep them unique, without ever
-// seeing one.
+// seeing one. These tags are called *entries*. A further tag, the *marker*, shows that an event's field was indexed.
 //
 // This file adds two things that the engine cannot do. An erasure leaves the tags in the log, so matches of erased
 // subjects are dropped here. And a search would miss events that were stored without tags, so it is refused while there
@@ -135,8 +135,8 @@ export class BlindIndexSearch implements BlindIndex {
         const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
         after = dropped.at(-1)?.position ?? after
         if (kept === undefined && !cursor.hasEnded) continue
-        // The erasure may have been made through another store. Bind to it, because an older vault would give the value
-        // two owners.
+        // This result depends on an erasure, which may have been made through another store. Record that, so that older
+        // copies of the vault are refused. With one of those, the erased subject would hold the unique value again.
         if (after > given) await this.#keys.relyOnAll()
         return after
       }

@@ -9,7 +9,7 @@ export function stringTableAt(view: DataView): number {
   return view.getUint32(view.byteLength - STRING_TABLE.bytes + STRING_TABLE.start, true)
 }
 
-/** Returns the first bytes of the link of the event at which a part ends. */
+/** Returns the first bytes of the link at which a `BatchPart` ends, from which that part's checkpoint is made. */
 export function partLink(view: DataView, part: number): Uint8Array {
   const at = view.byteOffset + stringTableAt(view) + part * PART_LINK_BYTES
   return new Uint8Array(view.buffer, at, PART_LINK_BYTES)
@@ -33,6 +33,7 @@ export class StringTable implements Texts {
     this.#decoded = new Array(this.#count)
   }
 
+  /** Finds a string by its segment's serial number, and its reference within that segment. */
   get(serial: number, reference: number): string | undefined {
     const view = this.#view
     for (let low = 0, high = this.#count; low < high; ) {

@@ -100,7 +100,10 @@ export class RuleRecords {
     return true
   }
 
-  /** Returns the names of the rules by which older versions cannot have hidden anything that this state needs. */
+  /**
+   * Returns the names of the rules that expire nothing that a state needs. It lists only rules with tombstones from older
+   * releases, because those tombstones do not record which facts expired.
+   */
   async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
     const isElsewhere = (filter: CheckedFilter): boolean =>

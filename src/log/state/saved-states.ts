@@ -21,9 +21,9 @@ export interface SavedHead {
   readonly metadata?: unknown
   /** Milliseconds since 1970. */
   readonly savedAt: number
-  /** The deletion epoch when the events were read, which counts deletions and undeletions. */
+  /** The deletion epoch at which the events were read. The field's name is stored, so it must not change. */
   readonly forgettings?: number
-  /** The filters that the events of a state match, if it is not of one entity. */
+  /** The filters that select the state's events. Undefined for the state of an entity. */
   readonly filters?: readonly CheckedFilter[]
   /** The facts that the state depends on, or undefined for all. */
   readonly facts?: readonly string[] | undefined
@@ -75,7 +75,7 @@ const ENCRYPTED = 'encrypted\0'
 /** The key of a fold's newest state with decrypted payloads. */
 export const encryptedKeyOf = (key: StateKey): StateKey => `${key}${ENCRYPTED}` as StateKey
 
-/** An unencrypted key has three parts, each ending in NUL. */
+/** An unencrypted key has three fields that each end in NUL, and `encryptedKeyOf()` adds a fourth. */
 export const isEncryptedKey = (key: StateKey): boolean => key.split('\0').length > 4
 
 /** Returns the unencrypted counterpart of an encrypted key. Any other key is returned unchanged. */
@@ -207,7 +207,7 @@ export function readCopy({ head, state }: CopiedState): SavedState | undefined {
   return decoded && { ...head, state: decoded.value }
 }
 
-/** Returns how the saved state of a key is divided. */
+/** Returns the parts of a saved state, or undefined if it is not split, or is missing or unreadable. */
 export async function partsOf(log: StateLog, key: StateKey): Promise<Parts | undefined> {
   const bytes = await log.get('snapshot', key).catch(() => undefined)
   return bytes && decodeHead(bytes)?.parts
@@ -238,7 +238,10 @@ const PART_BYTES = 16 << 20
 /** Begins each part. It reads as a head of length 0, so a part cannot be mistaken for a state. */
 const PART_MARK = new Uint8Array(4)
 
-/** Saves a serialised state of any size, and removes the parts `before` of its predecessor. Returns its own parts. */
+/**
+ * Saves a serialised state, split into parts if it is large, and returns those parts. `before` has the parts of the
+ * state that it replaces, which are then removed.
+ */
 export async function saveLarge(
   storage: StateStorage,
   key: StateKey,
@@ -283,7 +286,7 @@ export function stateOf({ head, state }: CopiedState): SavedState {
   return { ...head, state: deserialize(new Uint8Array(state)) }
 }
 
-/** Throws what `structuredClone()` throws if something cannot be copied. */
+/** Encodes a state with its head. Like `structuredClone()`, it throws for a value that cannot be copied. */
 export function encodeState({ state, ...head }: SavedState): Uint8Array {
   return withHead(head, serialize(state))
 }

@@ -27,7 +27,7 @@ export interface ListedEntry {
   readonly value: Uint8Array | undefined
 }
 
-/** Sets values, perhaps under a fencing token. */
+/** The state log itself, or the result of `fenced()`, whose writes are conditional on a fencing token. */
 export type ValueSetter = Pick<StateLog, 'set'>
 
 /** Sets values, all or none. */
@@ -142,13 +142,16 @@ export class StateLog {
     return this.#queue({ values: [value], fencingTokens: [] }, true)
   }
 
-  /** Sets values like `set`, all or none. A node rejects with an outdated decision if one of the fencing tokens does not hold. */
+  /**
+   * Sets values like `set`, all or none. On a node, it rejects if the value of a fencing token has changed.
+   * `isOutdatedDecision()` recognises that error.
+   */
   commit(values: readonly NewValue[], fencingTokens: readonly FencingToken[]): Promise<void> {
     if (values.length === 0) return Promise.resolve()
     return this.#queue({ values, fencingTokens: this.hasRivals ? fencingTokens : [] })
   }
 
-  /** Returns a `set` that rejects with an outdated decision if another node has changed a value. */
+  /** Returns a `set` that rejects like `commit()` if another node has changed the fencing token's value. */
   fenced(fencingToken: FencingToken | undefined): ValueSetter {
     if (fencingToken === undefined || !this.hasRivals) return this
     return {
@@ -265,7 +268,7 @@ export class StateLog {
     } while (after !== undefined)
   }
 
-  /** Resolves when every set has settled. */
+  /** Resolves when all queued writes have succeeded or failed. */
   async settled(): Promise<void> {
     await this.#writing
   }

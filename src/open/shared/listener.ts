@@ -140,8 +140,8 @@ export async function listenLocally({
     endpoint = await addressOf(directory, own)
     const { address } = endpoint
     await new Promise<void>((resolve, reject) => {
-      // Without `exclusive`, the primary process of `node:cluster` would listen instead of the worker. Importing that
-      // module also loads it early: listen() would otherwise load it later, and block the event loop for 6 ms.
+      // Without `exclusive`, the primary process of `node:cluster` would listen instead of the worker. This file imports
+      // `node:cluster` for a second reason: `listen()` would otherwise load it here, and block the event loop for 6 ms.
       server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })
     if (address.startsWith('/')) await restrictToWriters(directory, address)

@@ -11,7 +11,10 @@ import { canonicalUuid, isStream, UUID_LENGTH } from './uuids.js'
 
 const READ_LESS = 'read in parts, with a smaller max_count'
 
-/** A caller that reads a stream from a version has seen the one before. */
+/**
+ * Prepares a read on a node that may be behind. A caller that reads from a version is assumed to have seen the previous
+ * one, so a stale node that lacks that version refuses the read.
+ */
 export async function beforeStreamRead(
   store: Store,
   session: SessionRequest,

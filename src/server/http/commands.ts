@@ -64,7 +64,8 @@ export async function sendFoldEvents(call: Call): Promise<void> {
   await sendLines(exchange, read, async () => {
     // Events may have expired during the read. The response is then aborted, and the next request gets the error.
     await refuseHidden()
-    // Looked up last, so that a command never decides on a state that has its own events.
+    // Look for the receipt after the read. If the events include those of an earlier attempt of this command, the caller
+    // then gets its receipt, and does not decide again.
     const receipt = key && (await receiptFor(context.session, key, entity))
     return {
       ...(entity === undefined
@@ -95,7 +96,10 @@ function foldInputOf(
   return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')
 }
 
-/** Unlike `store.load()`, this also refuses a query whose events have expired, because there a snapshot might have had them. */
+/**
+ * Returns an error if the fold needs expired or lost events. Unlike `store.load()`, it also refuses a query with expired
+ * events: `store.load()` may have them in a snapshot, but folds over HTTP have no snapshots.
+ */
 async function hiddenIn(
   { session }: StoreContext,
   input: FoldInput<EventType>,

@@ -2,6 +2,7 @@
 import { writeLine } from '../../features/transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'
 
+// The cache holds this many messages, each of up to this many characters.
 const KEPT_MESSAGES = 1024
 const KEPT_LENGTH = 4096
 
@@ -26,7 +27,8 @@ export class Followers {
   }
 
   messageOf(event: RecordedEvent, isLimited: boolean): string {
-    // Only a redaction changes what is stored at a position. A limited token may see another previous link.
+    // An event is encoded alike for all subscribers, with two exceptions: a redaction changes it, and a limited token
+    // may get its `previousLink` blanked.
     const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
     const kept = isShared ? this.#messages.get(event.position) : undefined
     if (kept !== undefined) return kept

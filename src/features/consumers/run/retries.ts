@@ -69,7 +69,7 @@ export class Retries {
   readonly #onChange: () => void
   /** Whether the current outage has been announced. Retries are throttled only from then on. */
   #isAnnounced = false
-  /** During an outage, no throttled retry starts before this time. */
+  /** During an outage, no throttled retry (see `isThrottled()`) starts before this time. */
   #nextProbeAt = 0
   /** Whether a waiting key goes next, if one is due. This alternates, so that neither kind of key starves. */
   #prefersWaiting = true

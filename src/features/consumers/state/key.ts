@@ -65,6 +65,7 @@ export interface KeyRecord {
    * If such a key is parked, the consumer's next success unparks it, once.
    */
   readonly isAlone?: boolean | undefined
+  /** Set once the key was unparked because of `isAlone`, so that this does not happen again for the same event. */
   readonly hadSecondChance?: boolean | undefined
   readonly backfill?: Backfill | undefined
 }

@@ -10,15 +10,17 @@
 //
 // If event 11 failed and stayed open until its retry, the checkpoint would be stuck and the window would fill up. So
 // key b becomes a *waiting key* (`waiting-keys.ts`), whose own record says "continue at 11". Its events stop being
-// open, and are dropped from memory. They and the key's later events form its *backlog*, which is read from the log
-// again when the key is due. The same happens to a key whose handler is slow.
+// open, and leave memory as the checkpoint passes them. They and the key's later events form its *backlog*, which is
+// read from the log again when the key is due. The same happens to a key whose handler is slow.
 //
 // A caller uses the schedule like this:
 //
 // 1. `add()` each event that the log reader delivers, while `hasRoom`.
 // 2. `take()` a key. If it has no events in memory, read its backlog and `load()` it.
 // 3. Handle the key's first event.
-// 4. Report the result with `done()`, `postpone()` or `release()`.
+// 4. Report a success with `done()`, or a failure with `postpone()`. `release()` puts the key back without a result.
+//
+// `run/retries.ts` wraps steps 2 and 4, and supplies the times. docs/internals/consumers.md follows one retry.
 import { Heap } from '../../../base/heap.js'
 import { Queue } from '../../../base/queue.js'
 import type { DueEntry } from '../../../log/state/due-queue.js'
@@ -51,8 +53,8 @@ export class Schedule {
   readonly #windowKeys = new Map<string, Key>()
   /** The events from the oldest open one onwards. Finished events stay until they reach the front. */
   readonly #window = new Queue<HeldEvent>()
-  // The next three queues hold the keys that can run: keys that were put back, keys with new events, and due timers. An
-  // entry is not removed when its key changes, so the code that takes one checks the key's state.
+  // The next three queues hold the keys that can run: keys that `release()` put back, keys with new events, and due
+  // timers. An entry is not removed when its key changes, so the code that takes one checks the key's state.
   readonly #released = new Queue<Key>()
   readonly #ready = new Queue<Key>()
   readonly #timers = new Heap<Key>(
@@ -160,7 +162,7 @@ export class Schedule {
 
   /**
    * The timers that were added, and are neither finished nor waiting. Each save lists them, since they have left their
-   * queue.
+   * queue. A consumer with `due` gets all its events as timers, so these are all of `#windowKeys`.
    */
   get openTimers(): DueEntry[] {
     return [...this.#windowKeys.values()].map((key) => [key.timerDueAt ?? 0, key.nextPosition])
@@ -291,7 +293,7 @@ export class Schedule {
   }
 
   /**
-   * Stops slow keys, which are those started at or before `since`, from holding up the others. Each becomes a waiting
+   * Keeps slow keys from holding up the others. A key is slow if it started at or before `since`. It becomes a waiting
    * key, so that the checkpoint can pass it. Its handler keeps running, but no longer counts towards `concurrency`.
    *
    * Returns the earliest start time among the keys that may need this later, or undefined if there are none.

@@ -45,8 +45,8 @@ export class WaitingKeys {
   /** The names whose records have changed since the last save began. */
   readonly changed = new Set<string>()
   /**
-   * What the state log holds for each key in memory. A value of undefined means that it may hold an outdated record. A
-   * name without an entry has no record.
+   * The saved record of each key in memory. An entry of undefined means that the state log may hold an outdated record.
+   * A key without an entry has no saved record.
    */
   readonly stored = new Map<string, KeyRecord | undefined>()
   /** The waiting keys in memory that are not parked. */

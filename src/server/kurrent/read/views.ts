@@ -43,8 +43,8 @@ export interface View {
   /** Matches at least the view's events. */
   readonly filter: Filter
   /**
-   * Keeps the events that belong to the view. Metadata hides none after `joinedAt`, so a connected subscriber gets every new
-   * event.
+   * Keeps the events that belong to the view. A stream's metadata, such as `$maxCount`, does not hide events after `joinedAt`,
+   * so that a connected subscriber gets every new event.
    */
   select(events: Events, reader: Cancellable, joinedAt?: number): Events | Promise<Events>
   /** Returns the record that a computed stream shows for an event. Undefined means a link to the event itself. */
@@ -110,7 +110,7 @@ const referenceTo = ({ entity }: RecordedEvent): Entry => ({
   data: Buffer.from(entity),
 })
 
-/** Links are resolved only once, so a category points to the target of a stored link. */
+/** A link to a link would not be followed to its end. So a category shows a copy of a stored link, not a link to it. */
 const copyIfLink = (event: RecordedEvent): Entry | undefined =>
   event.fact === LINK_TYPE ? { type: LINK_TYPE, data: storedBytes(event).payload } : undefined
 
