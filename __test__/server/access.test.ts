@@ -221,9 +221,9 @@ describe('the file of tokens', () => {
 test('beyond loopback, options need TLS and tokens, or insecure', () => {
   const tls = { cert: 'c', key: 'k' }
   for (const host of ['0.0.0.0', '::', '192.0.2.1', 'store.example', '127.example']) {
-    expect(() => serveOptions({ host })).toThrow('give tls and tokens')
-    expect(() => serveOptions({ host, tls })).toThrow('give tokens')
-    expect(() => serveOptions({ host, tokens: 't' })).toThrow('give tls')
+    expect(() => serveOptions({ host })).toThrow('set tls and tokens')
+    expect(() => serveOptions({ host, tls })).toThrow('set tokens')
+    expect(() => serveOptions({ host, tokens: 't' })).toThrow('set tls')
     expect(serveOptions({ host, tls, tokens: 't' }).host).toBe(host)
     expect(serveOptions({ host, insecure: true }).host).toBe(host)
   }

@@ -78,7 +78,7 @@ test.each([
   [
     ['--create', '--host', '192.0.2.1'],
     2,
-    'give --tls-cert, --tls-key and --tokens too, or --insecure',
+    'pass --tls-cert, --tls-key and --tokens too, or --insecure',
   ],
   [['--create', '--port', '0', '--tls-cert', 'cert.pem'], 2, 'pass both'],
   [['--create', '--port', '70000'], 2, '--port must be an integer from 0 to 65535'],

@@ -85,7 +85,7 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     // src/cli/commands/serve.ts matches this wording, to name its flags instead of the options.
     throw invalidArgument(
       'options.host',
-      `is ${describe(host)}, which other machines may reach: give ${missing.join(' and ')} too, or insecure: true if the network protects the store`,
+      `is ${describe(host)}, which other machines may reach: set ${missing.join(' and ')} too, or insecure: true if the network protects the store`,
     )
   }
   return settings

@@ -433,8 +433,8 @@ function withServeFlags(error: unknown): string {
     .replace(/^options\.tls\./, '--tls-')
     .replace(/^options\.tls /, '--tls-cert and --tls-key ')
     .replace(/^options\./, '--')
-    .replace('give tls and tokens', 'give --tls-cert, --tls-key and --tokens')
-    .replace('give tls', 'give --tls-cert and --tls-key')
-    .replace('give tokens', 'give --tokens')
+    .replace('set tls and tokens', 'pass --tls-cert, --tls-key and --tokens')
+    .replace('set tls', 'pass --tls-cert and --tls-key')
+    .replace('set tokens', 'pass --tokens')
     .replace('insecure: true', '--insecure')
 }

@@ -164,7 +164,8 @@ impl Output {
             purge_stubs: &purge_stubs,
             tombstone: kept.map_or(&[], |kept| kept.tombstone),
         };
-        // References, and placeholder names, can be longer than before.
+        // A rewritten frame can grow, because its references to strings, and the placeholders for
+        // names, can be longer than the originals.
         let length = parts.length(self.checksum.mac_len());
         self.check_length(length, FRAME_MAX_BYTES)?;
         self.check_room(length)?;
@@ -243,7 +244,8 @@ fn check_length(segment: u64, actual: u64, limit: u64) -> Result<()> {
 
 /// Fails if a segment without MACs, or a frame of it, would be too long with them.
 pub(crate) fn check_room_for_macs(segment: &Arc<Segment>) -> Result<()> {
-    // The shortest definition has seven bytes.
+    // A small segment needs no scan. The item that grows most is the shortest definition, from 7
+    // bytes to 23, so MACs cannot make a segment four times as long.
     if segment.end() * 4 <= FRAME_MAX_BYTES {
         return Ok(());
     }

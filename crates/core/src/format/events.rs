@@ -1,4 +1,5 @@
-//! Assembles frames of events from their definitions and encoded records.
+//! Assembles frames of events from their encoded records, and from definitions, which store the
+//! strings that records refer to.
 
 use crate::chain::Hash;
 use crate::codec::{patch, put_bytes32, put_u32, u32_at};

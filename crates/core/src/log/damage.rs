@@ -69,8 +69,8 @@ impl FoundDamage {
         self.any.store(!known.is_empty(), Ordering::Release);
     }
 
-    /// Records the damage in an error, and returns the error. Damage that names only lost positions
-    /// is replaced by the known damage of a file that overlaps it.
+    /// Records the damage in an error, and returns the error. If an entry has positions but no
+    /// byte range, the error gets the known entries for those positions instead, which have one.
     pub(super) fn report_error(&self, error: Error) -> Error {
         let Error::Corrupt { damage } = error else { return error };
         self.report(&damage);

@@ -3,8 +3,9 @@
 //! Each [`Pass`] selects the next events in order into a bounded heap.
 //!
 //! The size of the heap bounds the memory, however large the log is. If clocks roughly follow
-//! positions, time is linear, because each pass visits only a few zones. This holds for any number
-//! of outliers. If clocks have no order at all, every pass reads all matching
+//! positions, time is linear, because each pass visits only a few zones: sequences of events for
+//! which the index has the range of clocks. This holds for any number of outliers, which the index
+//! lists separately. If clocks have no order at all, every pass reads all matching
 //! events, so n events cost n²/131,072 record reads.
 
 use std::cmp::Reverse;

@@ -1,4 +1,5 @@
-//! Reads one entity's events, part by part. Parts without the entity are left out.
+//! Reads one entity's events. It goes through the parts of the index, each of which covers a range of
+//! positions, and skips those without the entity. An event's local number is its index within its part.
 
 use std::ops::Range;
 
@@ -22,7 +23,7 @@ pub(super) struct Stream {
     entity: String,
     versions: Range<u64>,
     backwards: bool,
-    /// Whether the read has asked for the entity's newest event.
+    /// Whether the range of versions has no upper bound.
     has_open_end: bool,
     holders: EntityParts,
     /// For a forwards read, a stack of the parts still to read. A part that could not be searched is
@@ -142,7 +143,7 @@ impl Stream {
         }
     }
 
-    /// The rest of the stream after an event that it has returned, in another view.
+    /// Continues this read in another view. `last` is an event that it has already returned.
     pub(super) fn after(&self, last: &LastEvent, view: &View) -> Self {
         let Range { start, end } = self.versions;
         let versions = if self.backwards { start..last.version } else { last.version + 1..end };

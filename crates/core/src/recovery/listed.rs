@@ -28,8 +28,8 @@ pub(super) struct OpenedSegments {
     pub(super) corrected: Vec<Damage>,
 }
 
-/// Opens the segments that the catalog does not list, or all segments if the catalog is not of this
-/// log.
+/// Opens the segments that the catalog does not list, or all segments if the catalog does not match
+/// this log. `published` has the contents of `HEAD`, if they are available.
 pub(super) fn open_segments(
     shared: &Shared,
     manifest: &Manifest,

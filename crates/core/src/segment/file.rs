@@ -120,7 +120,8 @@ impl OpenFile {
 
 impl Segment {
     /// Opens a segment's file and reads its header page. `Ok(Err(page))` if the page holds no
-    /// usable header. With keys, only an authentic one is usable, or that of a legacy segment.
+    /// usable header. In a protected store, a header needs a valid MAC, unless its segment was
+    /// written before the store was protected.
     pub(crate) fn open(
         fs: &dyn Fs,
         path: &Path,
@@ -309,7 +310,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The mapped file, where it is open.
+    /// The file's memory map, if it is open and has one.
     pub(super) fn map(&self) -> Option<&Map> {
         self.opened.if_open().and_then(|opened| opened.map.as_ref())
     }
@@ -331,7 +332,7 @@ impl Segment {
         let file = self.held_file().map_or_else(|| self.file_by_name(), |file| Ok(Some(file)))?;
         let Some(file) = file else { return Ok(()) };
         let stored = file.stored_length().map_or_else(|| file.length(), Ok).at(&self.path)?;
-        // A cold file whose head was cut looks like a compressed one.
+        // The forms need not be equal, because a truncated cold file can look like a compressed one.
         let is_cut = form_of(&*file) <= form && stored < length;
         if is_cut {
             self.avoid_map();

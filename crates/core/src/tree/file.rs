@@ -31,11 +31,12 @@ pub(super) struct Roots {
     unwritten: HashMap<u64, Slot>,
 }
 
-/// Names a complete subtree of one history.
+/// Identifies a complete subtree, and the contents of the log that its root was computed from.
 pub(super) struct Subtree<'a> {
     pub(super) leaves: &'a Range<u64>,
     pub(super) last_link: Hash,
-    /// A link covers only its own entity, so the last one does not show that a repair has replaced others.
+    /// The number of lost events. `last_link` covers only its own entity, so it would not reveal that a repair has
+    /// replaced events of other entities.
     pub(super) lost: u64,
     pub(super) macs: &'a DerivedMacs,
 }
