@@ -131,11 +131,6 @@ export class Reader {
     else throw malformed(`field ${this.field} has the wire type ${this.#wireType}`)
   }
 
-  /** Passes all fields that are left. */
-  skipRest(): void {
-    while (this.next()) this.skip()
-  }
-
   #skipGroup(depth: number): void {
     if (depth > MAX_GROUP_DEPTH) throw malformed('its groups are nested too deeply')
     const { field } = this
