@@ -276,6 +276,8 @@ test('appends go on while an index waits for cold segments', async () => {
 })
 
 test('after an outage, a repeated retention.set() applies its rule, and upTo() of a table resolves', async () => {
+  // The rule may also run in the background during the outage.
+  allowWarnings('TETRALOG_RETENTION_FAILED')
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open()
   await store.upload()
