@@ -246,6 +246,10 @@ test('a node that runs goes on when its journal is restored from a copy like its
   const journal = new MemoryJournal()
   const { store } = await nodeOf(journal)
   await store.append(EVENT)
+  // The backup must have the newest applied index, even if the disk is slow to save it.
+  const { replica } = clusterOf(store)
+  const save = replica.save.bind(replica)
+  replica.save = () => new Promise((resolve) => setTimeout(resolve, 500)).then(save)
   journal.items = []
   await eventually(async () =>
     expect(await problemOf(store)).toMatchObject({ reason: 'shortened' }),

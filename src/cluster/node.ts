@@ -325,17 +325,18 @@ export class Node {
     // Keep reporting a fault in the journal's contents, even if the journal then becomes unavailable.
     const stays =
       problem.reason === 'away' && before !== undefined && before !== 'away' && before !== 'local'
+    const isNew = !stays && problem.reason !== before
+    // An operator who sees the problem compares or backs up the nodes, so save the applied index before reporting it.
+    if (isNew && problem.reason !== 'away') await this.#replica.save().catch(() => {})
     if (!stays) this.failure = error
     this.#checkAt = 0
     this.#rejectOverdue()
-    if (!stays && problem.reason !== before) {
+    if (isNew) {
       publishNodeChange({
         path: this.#dependencies.directory,
         item: this.#replica.appliedIndex.n,
         problem,
       })
-      // Save the applied index, because an operator who recovers the journal compares those of all nodes.
-      if (problem.reason !== 'away') await this.#replica.save().catch(() => {})
     }
     const isLasting =
       problem.reason !== 'away' || now() - this.#progressAt >= this.#dependencies.timeoutMs
