@@ -10,6 +10,20 @@ interface Effect {
 
 const timerOf = ({ payload }: RecordedEvent) => payload as { at: number; fate?: string }
 
+/**
+ * Maps the recorded time of each group to that of the next one. A group is stamped when it begins, and appends join it until
+ * it is written. So an event was appended between these two times, during which the clock may even have jumped.
+ */
+async function nextRecordedTimes(store: Store): Promise<Map<number, number>> {
+  const next = new Map<number, number>()
+  let previous = 0
+  for await (const { recordedAt } of store.all()) {
+    if (+recordedAt > previous) next.set(previous, +recordedAt)
+    previous = +recordedAt
+  }
+  return next
+}
+
 /** With `hasOneClock`, the clock that records events is also the one by which timers are due. */
 export async function checkTimers(
   store: Store,
@@ -27,6 +41,7 @@ export async function checkTimers(
   }
   const infoOf = async (name: string) => (await store.consumers.get(name)) as ConsumerInfo
   const timers = await store.query({ fact: 'set' }).toArray()
+  const nextTimes = await nextRecordedTimes(store)
 
   for (const name of ['timed', 'timed workers']) {
     const { scheduled, nextDueAt, parked, unfinished, missed } = await infoOf(name)
@@ -41,8 +56,9 @@ export async function checkTimers(
       const { at, fate } = timerOf(timer)
       if (fate === 'declined' || fate === 'deferred')
         expect(effect, 'a timer of next year').toBeUndefined()
-      if (effect && hasOneClock)
-        expect(+effect.recordedAt, `${name} is early`).toBeGreaterThanOrEqual(at)
+      const appendedBy = effect && nextTimes.get(+effect.recordedAt)
+      if (appendedBy !== undefined && hasOneClock)
+        expect(appendedBy, `${name} is early`).toBeGreaterThanOrEqual(at)
     }
   }
 

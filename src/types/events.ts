@@ -164,7 +164,10 @@ export interface EventView<F extends string, P, M, Erased = boolean> {
   readonly tags: readonly string[]
   /** The media type of the payload, or `''` if the event has no payload. */
   readonly contentType: string
-  /** When the store wrote the event, to the millisecond. It never decreases from one position to the next. */
+  /**
+   * When the store began to write the event, to the millisecond. Events that are committed together share this time. It never
+   * decreases from one position to the next.
+   */
   readonly recordedAt: Date
   /** When the store wrote the event, in microseconds since 1970. */
   readonly recordedAtUs: number
