@@ -17,8 +17,11 @@ export interface FileHolder {
 
 type Holders = readonly WeakRef<FileHolder>[]
 
-/** The pause before each attempt at a collection. If the last attempt fails, the program is evidently holding events. */
-const PAUSES_MS = [0, 500, 2000, 8000]
+/**
+ * The pause before each attempt at a collection. The later ones outlast a read that waits for a slow bucket. If the last
+ * attempt fails, the program is evidently holding events.
+ */
+const PAUSES_MS = [0, 500, 2000, 8000, 8000, 16_000, 32_000, 64_000]
 /** V8 begins a full collection when memory outside its heap has grown by about half of this. */
 const PRESSURE_BYTES = 128 << 20
 

@@ -93,16 +93,19 @@ export class DeliveredBatches {
     this.#current = []
   }
 
-  /** Detaches the outdated batches. Resolves with false if too many are left, which a garbage collection may change. */
+  /**
+   * Detaches the outdated batches. Resolves with false if one could not be copied yet, or if too many are left, which a
+   * garbage collection may change.
+   */
   async detach(): Promise<boolean> {
     this.#outdated = alive(this.#outdated)
     if (this.#outdated.length > MAX_DETACHED) return false
-    // A batch that cannot be copied keeps its files, and reports the damage when a field is read.
+    // A batch that cannot be copied keeps its files. If the cause is damage, it is reported when a field is read.
     for (const weak of this.#outdated.splice(0))
       await weak
         .deref()
         ?.detach()
-        .catch(() => {})
-    return true
+        .catch(() => this.#outdated.push(weak))
+    return this.#outdated.length === 0
   }
 }
