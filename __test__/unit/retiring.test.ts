@@ -10,7 +10,7 @@ import { memoryStore } from '../helpers/stores.js'
 test('a batch that could not be copied is detached by a later attempt', async () => {
   const store = await memoryStore()
   await store.append({ entity: 'a', fact: 'f' })
-  const { source } = contextOf(store).session
+  const { source } = contextOf(store, 'test').session
   const event = vi.fn((position: number) => source.event(position))
   event.mockImplementationOnce(() => {
     throw new Error('the bucket is away')
