@@ -319,3 +319,23 @@ test('a worker that is terminated while it waits for the bucket releases the sto
   await worker.terminate()
   await vi.waitFor(open, 20_000)
 }, 60_000)
+
+test("a reader's events keep their names when their segment becomes cold and is then compacted", async () => {
+  const [folder, options] = [temporaryFolder(), coldIn(new FolderBucket())]
+  const writer = await openStore(folder, options)
+  await writer.append([
+    { entity: 'kept', fact: 'first', tags: ['tag'] },
+    { entity: 'gone', fact: 'second' },
+  ])
+  const reader = await openStore(folder, { readOnly: true, bucket: options.bucket })
+  const [event] = await reader.all().toArray()
+  await fillSegments(writer)
+  await offloading(folder)
+  await reader.latest('order:1')
+  // The reader also checks its files by itself, every two seconds.
+  await sleep(2500)
+  await writer.delete('gone')
+  await writer.compact()
+  await reader.stream('order:1').toArray()
+  expect([event?.fact, event?.tags]).toEqual(['first', ['tag']])
+}, 60_000)

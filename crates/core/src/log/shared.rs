@@ -203,7 +203,7 @@ impl Shared {
     pub(crate) fn recheck_forms(&self, latest: SegmentForm) {
         self.has_cold.fetch_or(latest == SegmentForm::Cold, Ordering::Relaxed);
         if latest != SegmentForm::Plain {
-            self.layout().segments.iter().for_each(|segment| segment.recheck_form(latest));
+            self.layout().segments.iter().for_each(|segment| segment.follow_form(latest));
         }
     }
 

@@ -103,4 +103,16 @@ impl Segment {
             self.opened.close();
         }
     }
+
+    /// Like [`Segment::recheck_form`], but a file that was open is opened again in its new form.
+    /// Events that were read from it look up their strings later, and by then a compaction in
+    /// another process may have removed the file.
+    pub(crate) fn follow_form(&self, latest: SegmentForm) {
+        let was_open = self.opened.is_open();
+        self.recheck_form(latest);
+        if was_open {
+            // Reads report what is wrong with a file that cannot be opened.
+            let _ = borrowing(|| self.opened().map(drop));
+        }
+    }
 }
