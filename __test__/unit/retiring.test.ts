@@ -13,7 +13,7 @@ test('a batch that could not be copied is detached by a later attempt', async ()
   const { source } = contextOf(store, 'test').session
   const event = vi.fn((position: number) => source.event(position))
   event.mockImplementationOnce(() => {
-    throw new Error('the bucket is away')
+    throw new Error('the bucket is unreachable')
   })
   const failingOnce: BatchSource = {
     texts: source.texts,

@@ -1,4 +1,4 @@
-// The package with bundlers and test runners. Their settings stand in docs/reference/platforms.md.
+// The package with bundlers and test runners. Their settings are in docs/reference/platforms.md.
 
 import { copyFileSync, cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
