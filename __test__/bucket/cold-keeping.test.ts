@@ -201,6 +201,24 @@ test('a repair replaces a damaged cold file, and gives up a lost object only in 
   expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
 })
 
+test('a repair restores a damaged tombstone in a cold file from its local copy', async () => {
+  const bucket = new FolderBucket()
+  const { folder, open } = await coldStore(bucket, {}, async (store) => {
+    await store.append({ entity: 'cart:1', fact: 'opened' })
+    await store.delete({ entity: 'cart:1' })
+  })
+  // In the copy, the tombstone follows 32 bytes of header and 28 bytes that locate it.
+  const copy = readFileSync(join(folder, 'segments/deletions')).subarray(60)
+  const path = coldFiles(folder)[0] as string
+  const bytes = readFileSync(path)
+  const at = bytes.indexOf(copy.subarray(0, 16))
+  writeFileSync(path, bytes.fill(0x55, at, at + 16))
+  const { steps, lost } = await Store.repair(folder, { bucket: bucket.quiet })
+  expect([steps[0]?.action, lost.events]).toEqual(['deletions', 0])
+  const store = await open()
+  expect([await store.all().count(), (await store.verify()).ok]).toEqual([3500, true])
+})
+
 test('commands read and purge a cold store, and info and the metrics show what is cold', async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)

@@ -1,5 +1,5 @@
 // One run of the simulation: a new store, its processes, and all that happens to them from outside.
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, vi } from 'vitest'
@@ -333,16 +333,16 @@ export class Run {
 
   /** Overwrites more bytes than checksums can correct. */
   async #damageAndFetch(folder: string): Promise<void> {
-    // The middle of a small cold file is the padding of its segment's header, which a repair restores without the bucket.
-    const cold = coldFiles(folder).filter((one) => statSync(one).size > 16_384)
-    const path = this.pick([...this.#segmentsWithSecrets(folder), ...cold])
+    const path = this.pick([...this.#segmentsWithSecrets(folder), ...coldFiles(folder)])
     const bytes = readFileSync(path)
     const at = path.endsWith('.seg') ? bytes.indexOf(this.pick(secrets(path))) : bytes.length >> 1
     writeFileSync(path, bytes.fill(0x55, at, at + 16))
     const options = { keys: this.keys.join(' '), bucket: this.buckets.of(folder).quiet }
     const { steps, lost } = await Store.repair(folder, options)
-    expect([steps[0]?.action, lost.events]).toEqual(['fetch', 0])
-    this.count('repair from the bucket')
+    // A cold file also has its segment's header, tombstones and seal, which a repair restores without the bucket.
+    const actions = path.endsWith('.cold') ? ['fetch', 'correct', 'deletions', 'seal'] : ['fetch']
+    expect([steps[0]?.action, lost.events]).toEqual([expect.toBeOneOf(actions), 0])
+    this.count(`repair that begins with ${steps[0]?.action}`)
   }
 
   async #damageAndRepair(folder: string): Promise<void> {
