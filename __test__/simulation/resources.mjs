@@ -1,5 +1,6 @@
 // What a process holds of the machine. Only Linux tells.
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
@@ -25,14 +26,17 @@ export function heldFiles(folder) {
   return [...new Set([...descriptors(), ...mapped].filter(isHeld))]
 }
 
-export function resources() {
+/** `mallocAddon` is the path of the compiled `malloc.c`. */
+export function resources(mallocAddon) {
   collectGarbage()
+  const allocated = createRequire(import.meta.url)(mallocAddon)()
   const { heapUsed, external } = process.memoryUsage()
   const status = readFileSync('/proc/self/status', 'utf8')
   return {
     descriptors: descriptors(),
     threads: Number(/Threads:\s+(\d+)/.exec(status)[1]),
     heapMiB: (heapUsed + external) / 2 ** 20,
+    allocatedMiB: allocated / 2 ** 20,
     anonymousMiB: Number(/RssAnon:\s+(\d+)/.exec(status)[1]) / 1024,
   }
 }

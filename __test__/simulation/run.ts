@@ -19,6 +19,7 @@ import { Buckets } from './buckets.js'
 import { secretsIn, TENANTS } from './domain.mjs'
 import { contentOf, hasZstd } from './files.mjs'
 import { now, readNotes, writeNote } from './notes.mjs'
+import { compileMallocAddon, expectReleased, type Resources } from './resources-check.js'
 
 export const WAYS = ['embedded', 'shared', 'connected', 'nodes'] as const
 export type Way = (typeof WAYS)[number]
@@ -85,6 +86,7 @@ export class Run {
   readonly outputs: string[] = []
   hasFaults = true
   readonly #scratch = temporaryFolder()
+  readonly #mallocAddon = compileMallocAddon()
   readonly #tokens = tokensFile()
   readonly #jwt = { secret: secretFile(this.jwtKey) }
   readonly #failure: Promise<never>
@@ -201,7 +203,8 @@ export class Run {
     const begin = async (): Promise<void> => {
       running.url = await child.run<string>(`
         scope.module = await import('${PROCESS}')
-        scope.before = module.resources()
+        scope.resources = () => module.resources(${JSON.stringify(this.#mallocAddon)})
+        scope.before = resources()
         scope.work = await module.simulate(given, ${isNode ? 'journal' : 'undefined'})
         return work.url`)
       const before = relay ?? (slot.folder === undefined ? undefined : this.#toServer)
@@ -278,10 +281,7 @@ export class Run {
   async close(slot: Slot): Promise<void> {
     await this.in(slot, 'await work.endWork(); await work.close(); scope.work = undefined')
     await vi.waitFor(async () => {
-      const [before, after] = await this.in<Resources[]>(
-        slot,
-        'return [before, module.resources()]',
-      )
+      const [before, after] = await this.in<Resources[]>(slot, 'return [before, resources()]')
       expectReleased(before as Resources, after as Resources)
     }, SETTLING)
     await this.kill(slot)
@@ -392,18 +392,3 @@ const secrets = (path: string): string[] => secretsIn(contentOf(path).toString('
 
 /** Files are freed, and sockets closed, in the background. */
 export const SETTLING = { timeout: 20_000, interval: 200 }
-
-interface Resources {
-  readonly descriptors: string[]
-  readonly threads: number
-  readonly heapMiB: number
-  readonly anonymousMiB: number
-}
-
-function expectReleased(before: Resources, after: Resources): void {
-  expect(after.descriptors.filter((one) => !before.descriptors.includes(one))).toEqual([])
-  expect(after.threads).toBeLessThanOrEqual(before.threads)
-  // Compiled code and the reusable buffers of the package stay.
-  expect(after.heapMiB - before.heapMiB).toBeLessThan(32)
-  expect(after.anonymousMiB - before.anonymousMiB).toBeLessThan(200)
-}
