@@ -17,6 +17,12 @@ const ISOLATED = ALL.filter(
     NEEDS_OWN_PROCESS.test(readFileSync(new URL(path, import.meta.url), 'utf8')),
 )
 
+/**
+ * The simulation runs last, and alone. Its processes work for as long as a run lasts, so beside other tests its stores
+ * grow until single steps exceed their time limit.
+ */
+const SIMULATION = '__test__/simulation/simulation.test.ts'
+
 function testsBelow(folder: string): string[] {
   return readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' })
     .map((name) => `${folder}/${name.replaceAll('\\', '/')}`)
@@ -76,9 +82,14 @@ export default defineConfig({
       {
         extends: true,
         ...LOADING,
-        test: { name: 'default', include: ALL, exclude: ISOLATED, isolate: false },
+        test: { name: 'default', include: ALL, exclude: [...ISOLATED, SIMULATION], isolate: false },
       },
       { extends: true, test: { name: 'isolated', include: ISOLATED } },
+      {
+        extends: true,
+        ...LOADING,
+        test: { name: 'simulation', include: [SIMULATION], sequence: { groupOrder: 1 } },
+      },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         extends: true as const,
         ...LOADING,

@@ -65,6 +65,13 @@ const DISTURBANCES = {
 
   'journal out of reach': (run, slot) => run.cutOffJournal(slot),
 
+  /** Requests are retried for ten seconds, so only the longer outage makes calls fail. */
+  async 'bucket out of reach'(run) {
+    await run.everywhere('')
+    const outage = run.buckets.cutOff(run.pick(run.folders), run.isCold ? 12_000 : 2000)
+    await run.watch('the outage', outage)
+  },
+
   async 'older disk'(run, slot) {
     const backups = run.allNotes().filter(({ is }) => is === 'backup')
     const older =
@@ -103,6 +110,7 @@ const EVERYWHERE: Kind[] = [
   'kill during an erasure',
   'intruding tenant',
   'kill during a compaction or backup',
+  'bucket out of reach',
 ]
 const KINDS: Record<Way, Kind[]> = {
   embedded: [...EVERYWHERE, 'close'],

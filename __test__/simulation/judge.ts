@@ -10,6 +10,7 @@ import { folders } from '../helpers/cleanup.js'
 import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { OUTAGE_CODE } from './buckets.js'
 import { secretsIn } from './domain.mjs'
 import { contentOf, hasZstd } from './files.mjs'
 import { historyOf } from './lanes.mjs'
@@ -92,7 +93,8 @@ export class Judge {
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
     this.#checkNoPlaintext(warnings)
     expect(warnings.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
-    expect(warnings.filter(({ message }) => message.includes('falling behind'))).toEqual([])
+    const lagging = warnings.filter(({ message }) => message.includes('falling behind'))
+    expect(lagging.filter(({ message }) => !message.includes(OUTAGE_CODE))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
     for (const folder of hasZstd ? run.folders : [])
       await this.#checkFinal(await run.buckets.restore(folder), run.buckets.of(folder).path)
