@@ -41,7 +41,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use cold::{ColdFileBuilder, as_one_step, block_start};
+pub(crate) use cold::{ColdFileBuilder, as_one_step, block_start, waited_for_bucket};
 pub use cold::{ColdSegment, ObjectStore, Reply, without_fetching};
 pub use compressed::CompressedMap;
 pub(crate) use compressed::{Encoder, decompressed_blocks};

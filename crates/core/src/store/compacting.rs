@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Store;
 use crate::compact::{Compacted, Compaction, MacRenewal, Task, compress, due_for_compression, run};
 use crate::error::{Error, KeyFault, Result};
-use crate::fs::SegmentForm;
+use crate::fs::{SegmentForm, waited_for_bucket};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
 use crate::replication::Node;
 use crate::segment::Segment;
@@ -50,6 +50,26 @@ impl CompactionLock {
     }
 }
 
+/// The start of a step of throttled work.
+#[derive(Debug, Clone, Copy)]
+struct Step {
+    began: Instant,
+    waited: Duration,
+    end_of_log: u64,
+}
+
+impl Step {
+    fn begin(store: &Store) -> Self {
+        let end_of_log = store.raw.shared.watermark();
+        Self { began: Instant::now(), waited: waited_for_bucket(), end_of_log }
+    }
+
+    /// How long the step has worked. Waiting for the bucket takes nothing from reads and appends.
+    fn work(&self) -> Duration {
+        self.began.elapsed().saturating_sub(waited_for_bucket() - self.waited)
+    }
+}
+
 /// Throttles a compaction in favour of reads and appends. After each step it sleeps for half of the
 /// step's duration, or three times that long if events were appended meanwhile. It cancels the
 /// compaction when the store closes.
@@ -57,8 +77,7 @@ impl CompactionLock {
 struct Throttle<'a> {
     store: &'a Store,
     observer: &'a dyn Progress,
-    /// When the current step began, and where the log ended then.
-    step: Cell<(Instant, u64)>,
+    step: Cell<Step>,
 }
 
 impl Progress for Throttle<'_> {
@@ -67,14 +86,14 @@ impl Progress for Throttle<'_> {
             return ControlFlow::Break(());
         }
         self.observer.progress(progress)?;
-        let (began, end) = self.step.get();
+        let step = self.step.get();
         // Sleeping while the state log is locked would only delay its writers.
         if !self.store.state().is_held() {
-            let rest = began.elapsed() / 2;
-            let grows = self.store.raw.shared.watermark() != end;
+            let rest = step.work() / 2;
+            let grows = self.store.raw.shared.watermark() != step.end_of_log;
             thread::sleep(if grows { 3 * rest } else { rest });
         }
-        self.step.set((Instant::now(), self.store.raw.shared.watermark()));
+        self.step.set(Step::begin(self.store));
         ControlFlow::Continue(())
     }
 }
@@ -185,7 +204,7 @@ impl Store {
         progress: &dyn Progress,
         work: impl FnOnce(&WorkCounter<'_>) -> Result<T>,
     ) -> Result<T> {
-        let step = Cell::new((Instant::now(), self.raw.shared.watermark()));
+        let step = Cell::new(Step::begin(self));
         let observer = Throttle { store: self, observer: progress, step };
         match work(&WorkCounter::new(&observer)) {
             Err(Error::Cancelled) if self.compacting.is_ending.load(Ordering::Acquire) => {

@@ -15,5 +15,5 @@ pub use fetcher::{ObjectStore, Reply};
 pub(super) use file::ColdFile;
 pub use file::ColdSegment;
 pub(crate) use format::{ColdFileBuilder, block_start};
-pub(crate) use patience::as_one_step;
 pub use patience::without_fetching;
+pub(crate) use patience::{as_one_step, waited_for_bucket};

@@ -21,6 +21,7 @@ thread_local! {
         Cell::new(FetchPolicy { may_fetch: true, is_in_step: false, has_failed: false, left: None })
     };
     static FAILURE: RefCell<Option<Error>> = const { RefCell::new(None) };
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 #[inline]
@@ -64,8 +65,14 @@ pub(super) fn check() -> Result<Option<Duration>> {
     FAILURE.with_borrow(|failure| failure.clone().filter(|_| has_failed)).map_or(Ok(left), Err)
 }
 
+/// The total time for which this thread has waited for a bucket.
+pub(crate) fn waited_for_bucket() -> Duration {
+    WAITED.get()
+}
+
 /// Records how long the thread waited for a request, and whether the request failed.
 pub(super) fn note(waited: Duration, failure: Option<&Error>) {
+    WAITED.set(WAITED.get() + waited);
     let policy = POLICY.get();
     let has_failed = policy.is_in_step && failure.is_some();
     if has_failed {
