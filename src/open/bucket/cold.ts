@@ -48,8 +48,9 @@ export async function openFiles(
 ): Promise<NativeStore> {
   const { bucket } = options
   const [isNode, origin] = [node !== undefined, node?.origin]
+  // The spread comes last, because V8 is several times slower at adding members to a copied object.
   const open = (objects?: NativeObjects): Promise<NativeStore> =>
-    nativeStore.open({ ...options, path, isNode, origin, objects, opening, onOutcomes })
+    nativeStore.open({ path, isNode, origin, objects, opening, onOutcomes, ...options })
   if (bucket === undefined) return open()
   const { objects, start } = objectsIn(bucket.location)
   try {
