@@ -1,4 +1,5 @@
 // A bucket in a folder.
+import { once } from 'node:events'
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -85,15 +86,28 @@ test('a put that fails or is aborted leaves no temporary file', async () => {
   await expect.poll(() => fs.readdirSync(path), { timeout: 20_000 }).toEqual(['file'])
 })
 
-test("a crash's temporary file is removed, but not one that may still be written", async () => {
-  const path = temporaryFolder()
-  const [old, recent] = ['.tetralog-0000000000000000.tmp', '.tetralog-1111111111111111.tmp']
-  for (const name of [old, recent, 'other.tmp']) fs.writeFileSync(join(path, name), '')
-  for (const name of [old, 'other.tmp']) fs.utimesSync(join(path, name), 1000, 1000)
+test("a delete removes a crash's temporary file, but a put does not", async () => {
+  const [path, left] = [temporaryFolder(), '.tetralog-0000000000000000.tmp']
+  for (const name of [left, 'other.tmp']) fs.writeFileSync(join(path, name), '')
   const bucket = await inFolder(path)
   expect(await bucket.list('')).toEqual(['other.tmp'])
   await bucket.put('object', body)
-  expect(fs.readdirSync(path).sort()).toEqual([recent, 'object', 'other.tmp'])
+  expect(fs.readdirSync(path).sort()).toEqual([left, 'object', 'other.tmp'])
+  await bucket.delete('object')
+  expect(fs.readdirSync(path)).toEqual(['other.tmp'])
+})
+
+test("a put succeeds although another client's delete has removed its temporary file", async () => {
+  const path = temporaryFolder()
+  const [writer, other, large] = [await inFolder(path), await inFolder(path), patterned(9_000_000)]
+  const watcher = fs.watch(path)
+  const putting = writer.put('large', large)
+  await once(watcher, 'change').finally(() => watcher.close())
+  await Promise.all([other.delete('absent'), putting])
+  expect([fs.readdirSync(path), (await other.get('large'))?.equals(large)]).toEqual([
+    ['large'],
+    true,
+  ])
 })
 
 test('a delete removes the folders that it empties, also beside puts into them', async () => {

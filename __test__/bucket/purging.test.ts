@@ -30,6 +30,8 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     const store = await bucket.open()
     await uploadAndDelete(store)
     writeFileSync(join(bucket.path, 'manifests', 'README'), 'Not ours.')
+    // A kill in the middle of an upload leaves such a file.
+    writeFileSync(join(bucket.path, '.tetralog-0000000000000000.tmp'), SECRET)
     expect(bucket.objectsWith(SECRET)).not.toEqual([])
     await store.compact()
     expect(bucket.objectsWith(SECRET)).toEqual([])

@@ -16,7 +16,7 @@ import {
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
-import { dateNow, platform } from '../../base/platform.js'
+import { platform } from '../../base/platform.js'
 import type { Backend, Call } from './backend.js'
 import type { ByteRange } from './bucket.js'
 import { FileCalls } from './file-calls.js'
@@ -25,8 +25,6 @@ import { type Attempt, Refusal } from './retries.js'
 /** Files are read, written and synced in pieces, so that a slow disk shows progress. */
 const PIECE_BYTES = 2 * 1024 * 1024
 const TEMPORARY_NAME = /^\.tetralog-[\da-f]{16}\.tmp$/
-/** A temporary file that has not changed for this long was left by a crash. */
-const ABANDONED_MS = 10 * 60_000
 
 const ACCESS = 'give this user access to the folder'
 /** Advice for the errors that a retry cannot fix. */
@@ -63,9 +61,10 @@ export class FolderBackend implements Backend {
   readonly hedges = false
   readonly #root: string
   readonly #calls = new FileCalls()
+  /** The temporary files of the puts that are running. */
+  readonly #writing = new Set<string>()
   #hasExisted = false
   #isRootSynced = false
-  #sweptAt = 0
 
   constructor(root: string) {
     this.#root = root
@@ -74,9 +73,9 @@ export class FolderBackend implements Backend {
   put(key: string, body: Uint8Array, call: Call): Promise<void> {
     return this.#retry(call, async (io) => {
       await this.#createRoot(io)
-      await this.#removeAbandoned(io)
       const temporary = join(this.#root, `.tetralog-${randomBytes(8).toString('hex')}.tmp`)
       const folders = this.#foldersOf(key)
+      this.#writing.add(temporary)
       try {
         await this.#withFile(io, temporary, 'wx', (file) => writeAll(io, file, body))
         // Not recursive, because that would recreate the root if it has disappeared.
@@ -85,6 +84,8 @@ export class FolderBackend implements Backend {
       } catch (error) {
         await this.#calls.run(() => unlink(temporary)).catch(() => {})
         throw error
+      } finally {
+        this.#writing.delete(temporary)
       }
       // Sync every folder on the path, because a concurrent put may have created one without syncing it yet.
       for (const folder of [this.#root, ...folders]) await this.#sync(io, folder)
@@ -134,8 +135,10 @@ export class FolderBackend implements Backend {
         if (!isGone) break
         folders.pop()
       }
+      if (!(await this.#checkRoot(io))) return
       // Erased data must not come back after a power cut.
-      if (await this.#checkRoot(io)) await this.#sync(io, folders.at(-1) ?? this.#root)
+      await this.#sync(io, folders.at(-1) ?? this.#root)
+      await this.#removeAbandoned(io)
     })
   }
 
@@ -190,15 +193,17 @@ export class FolderBackend implements Backend {
     this.#isRootSynced = true
   }
 
+  /**
+   * Removes the temporary files that a crash or an outage has left, because they may hold data that a purge must remove.
+   * Every purge deletes some object, and only the holder of the lease does. If another client is still writing such a
+   * file, it retries its put.
+   */
   async #removeAbandoned(io: Io): Promise<void> {
-    if (Math.abs(dateNow() - this.#sweptAt) < ABANDONED_MS) return
-    this.#sweptAt = dateNow()
     for (const name of await io(() => readdir(this.#root))) {
-      if (!TEMPORARY_NAME.test(name)) continue
       const path = join(this.#root, name)
-      const found = await io(() => stat(path)).catch(ignoring('ENOENT'))
-      if (found === undefined || dateNow() - found.mtimeMs < ABANDONED_MS) continue
+      if (!TEMPORARY_NAME.test(name) || this.#writing.has(path)) continue
       await io(() => unlink(path)).catch(ignoring('ENOENT'))
+      await this.#sync(io, this.#root)
     }
   }
 
