@@ -1,6 +1,7 @@
 // Removes the traces of deleted and expired events from the records of consumers. Those records can hold entity names,
 // error messages that quote payloads, and filters that name an entity or a tag.
 
+import { hasCode } from '../../../base/errors.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
@@ -69,17 +70,44 @@ export async function passDeletedEvents(context: ConsumerContext): Promise<void>
         page.map(([key, record]) => changeOf(context, name, consumer, key, record)),
       )
       const unhandled = changes.filter((change) => change !== undefined)
-      if (unhandled.length === 0) continue
-      await dropSummary(
-        context,
-        name,
-        unhandled.reduce((sum, { expired }) => sum + expired, 0),
-      )
-      await state.commit(
-        unhandled.map(({ value }) => value),
-        [],
-      )
+      if (unhandled.length > 0) await changeKeys(context, name, unhandled)
     }
+  }
+}
+
+interface KeyChange {
+  readonly key: string
+  readonly value: NewValue
+  /** How many of the key's events have expired while it waited. */
+  readonly expired: number
+}
+
+/**
+ * Changes the keys of a consumer that is not running. Its owner may only be disconnected, and would later save the erased
+ * names and messages from its memory. Reserving the consumer makes that owner load its state again.
+ */
+async function changeKeys(
+  context: ConsumerContext,
+  name: string,
+  changes: readonly KeyChange[],
+): Promise<void> {
+  const { state, owners } = context
+  const write = async (some: readonly KeyChange[]): Promise<void> => {
+    const expired = some.reduce((sum, change) => sum + change.expired, 0)
+    const values = some.map(({ value }) => value)
+    await dropSummary(context, name, expired)
+    await state.commit(values, [])
+  }
+  try {
+    await owners.whileStopped(name, () => write(changes))
+  } catch (error) {
+    if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+    // The consumer has just started, or its process is frozen. A compaction does not wait for the latter.
+    const replies = await Promise.all(
+      changes.map(({ key }) => owners.ask(name, 'passDeleted', key)),
+    )
+    const unanswered = changes.filter((_, index) => replies[index] === undefined)
+    if (unanswered.length > 0) await write(unanswered)
   }
 }
 
@@ -93,7 +121,7 @@ async function changeOf(
   consumer: ConsumerRecord,
   key: string,
   record: KeyRecord,
-): Promise<{ readonly value: NewValue; readonly expired: number } | undefined> {
+): Promise<KeyChange | undefined> {
   const { session, owners } = context
   const left = await withoutDeleted(context, consumer, key, record)
   if (left === record || (await owners.ask(name, 'passDeleted', key)) !== undefined)
@@ -105,6 +133,7 @@ async function changeOf(
   }
   const value = left && encodeKey(left, consumer.since)
   return {
+    key,
     value: { kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 },
     expired: await countMissed(session, eventsOfKey(session, consumer, key, {}).filters, passed),
   }
@@ -112,14 +141,16 @@ async function changeOf(
 
 /**
  * Removes the summary from a stopped consumer's record, and adds `expired` to its missed events. The summary holds key
- * names and a message, and must match the keys. The next run rebuilds it.
+ * names and a message, and must match the keys. The next run rebuilds it. The holder is removed too, so that it starts a
+ * new run even if it reconnects to another writer.
  */
 async function dropSummary({ state }: StoreContext, name: string, expired: number): Promise<void> {
   for (;;) {
     const bytes = await state.get('consumer', name)
     const record = bytes && decodeConsumer(bytes)
-    if (!bytes || !record || (record.waiting === undefined && expired === 0)) return
-    const next = { ...record, waiting: undefined, missed: (record.missed ?? 0) + expired }
+    if (!bytes || !record || (!record.waiting && !record.holder && expired === 0)) return
+    const missed = (record.missed ?? 0) + expired
+    const next = { ...record, waiting: undefined, holder: undefined, missed }
     if (await state.replace('consumer', name, bytes, encodeConsumer(next))) return
   }
 }

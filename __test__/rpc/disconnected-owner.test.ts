@@ -1,0 +1,48 @@
+// A compaction while the process that runs a consumer has lost its connection.
+import { expect, onTestFinished, test } from 'vitest'
+import { Store } from '../../index.js'
+import { filesWith } from '../cluster/nodes.js'
+import { Relay } from '../helpers/relay.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { eventually, TOKENS, tokensFile } from '../server/servers.js'
+
+async function serve(folder: string, relay: Relay): Promise<Store> {
+  const store = await openStore(folder)
+  const { url } = await store.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
+  relay.target = Number(new URL(url).port)
+  return store
+}
+
+test.each(['the same server', 'a restarted server'])(
+  'a consumer that reconnects to %s does not save a dead letter that was purged meanwhile',
+  async (returnsTo) => {
+    const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
+    onTestFinished(() => relay.close())
+    let store = await serve(folder, relay)
+    await using client = await Store.connect(relay.url, { token: TOKENS.admin })
+    const welcome = ({ entity }: { entity: string }): void => {
+      if (entity === 'user:ada') throw new Error(`cannot welcome ${entity}`)
+    }
+    const consumer = await client.consume('welcome', {}, welcome, { attempts: 1, onParked() {} })
+    await store.append(['user:bob', 'user:ada'].map((entity) => ({ entity, fact: 'registered' })))
+    await eventually(async () =>
+      expect(await store.consumers.parked('welcome').toArray()).toHaveLength(1),
+    )
+
+    const { target } = relay
+    relay.target = undefined
+    for (const passage of relay.passages) passage.cut()
+    await eventually(async () =>
+      expect((await store.consumers.get('welcome'))?.running).toBe(false),
+    )
+    await store.delete('user:ada')
+    await store.compact()
+    if (returnsTo === 'the same server') relay.target = target
+    else store = await store.close().then(() => serve(folder, relay))
+
+    await consumer.upTo((await store.append({ entity: 'user:eve', fact: 'registered' })).position)
+    await consumer.close()
+    expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, lag: 0 })
+    expect(filesWith(folder, 'user:ada')).toEqual([])
+  },
+)
