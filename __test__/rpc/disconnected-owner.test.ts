@@ -1,4 +1,4 @@
-// A compaction while the process that runs a consumer has lost its connection.
+// A compaction while the process that runs a consumer cannot be reached.
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
 import { filesWith } from '../cluster/nodes.js'
@@ -13,9 +13,9 @@ async function serve(folder: string, relay: Relay): Promise<Store> {
   return store
 }
 
-test.each(['the same server', 'a restarted server'])(
-  'a consumer that reconnects to %s does not save a dead letter that was purged meanwhile',
-  async (returnsTo) => {
+test.each(['reconnects', 'finds a restarted server', 'was frozen'])(
+  'a consumer that %s does not save a dead letter that was purged meanwhile',
+  async (how) => {
     const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
     onTestFinished(() => relay.close())
     let store = await serve(folder, relay)
@@ -30,14 +30,18 @@ test.each(['the same server', 'a restarted server'])(
     )
 
     const { target } = relay
-    relay.target = undefined
-    for (const passage of relay.passages) passage.cut()
-    await eventually(async () =>
-      expect((await store.consumers.get('welcome'))?.running).toBe(false),
-    )
+    if (how === 'was frozen') relay.partition()
+    else {
+      relay.target = undefined
+      for (const passage of relay.passages) passage.cut()
+      await eventually(async () =>
+        expect((await store.consumers.get('welcome'))?.running).toBe(false),
+      )
+    }
     await store.delete('user:ada')
     await store.compact()
-    if (returnsTo === 'the same server') relay.target = target
+    if (how === 'was frozen') relay.heal()
+    else if (how === 'reconnects') relay.target = target
     else store = await store.close().then(() => serve(folder, relay))
 
     await consumer.upTo((await store.append({ entity: 'user:eve', fact: 'registered' })).position)
@@ -45,4 +49,5 @@ test.each(['the same server', 'a restarted server'])(
     expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, lag: 0 })
     expect(filesWith(folder, 'user:ada')).toEqual([])
   },
+  60_000,
 )

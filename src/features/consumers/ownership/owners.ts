@@ -223,6 +223,26 @@ export class ConsumerOwners {
   }
 
   /**
+   * Like `whileStopped()`, but also overrules an owner in another process, which may be frozen. That owner's saves are
+   * rejected until it has discarded its state in memory. Then it runs again.
+   */
+  async whileInterrupted(name: string, change: () => Promise<void>): Promise<void> {
+    const lease = this.#taken.get(name)
+    const { holder, call } = lease ?? {}
+    if (!holder || !call?.isOverRpc || !this.#isHere(name)) return this.whileStopped(name, change)
+    const restart = async (): Promise<void> => {
+      await call.ask?.({ to: 'standBy' })
+      if (this.#taken.get(name) !== lease) return
+      this.#last.set(name, holder.holding)
+      // A node that has lost the lease meanwhile starts the owner when it gets it back.
+      if (this.#isHere(name)) await call.ask?.({ to: 'run' })
+    }
+    this.#last.set(name, '')
+    // If the connection is lost meanwhile, `hold()` restarts the owner when it is back.
+    return change().finally(() => void restart().catch(() => {}))
+  }
+
+  /**
    * Calls a method of a consumer, wherever it runs. Returns undefined if it is not running, or does not reply within a
    * few seconds. Only `upTo` has no timeout.
    */

@@ -83,8 +83,8 @@ interface KeyChange {
 }
 
 /**
- * Changes the keys of a consumer that is not running. Its owner may only be disconnected, and would later save the erased
- * names and messages from its memory. Reserving the consumer makes that owner load its state again.
+ * Changes the keys of a consumer that has not replied. Its owner may only be disconnected or frozen, and must then load
+ * its state again. Otherwise it would save the erased names and messages from its memory.
  */
 async function changeKeys(
   context: ConsumerContext,
@@ -99,10 +99,10 @@ async function changeKeys(
     await state.commit(values, [])
   }
   try {
-    await owners.whileStopped(name, () => write(changes))
+    await owners.whileInterrupted(name, () => write(changes))
   } catch (error) {
     if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
-    // The consumer has just started, or its process is frozen. A compaction does not wait for the latter.
+    // The consumer has just started, or runs on a node that does not reply, for which a compaction cannot wait.
     const replies = await Promise.all(
       changes.map(({ key }) => owners.ask(name, 'passDeleted', key)),
     )
