@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tetralog_core::fs::{Fs, Kind, MemoryFs, ObjectStore, OpenMode, Reply};
 use tetralog_core::{
-    AppendOptions, Batch, Coordinate, Filter, NewEvent, Read, ReadSpec, Result, Store,
+    AppendOptions, Batch, Coordinate, Filter, Host, NewEvent, Read, ReadSpec, Result, Store,
     StoreOptions, Subject, SystemHost, Unobserved,
 };
 
@@ -39,12 +40,34 @@ impl ObjectStore for FirstSegmentBucket {
     }
 }
 
+/// Gives the example the same ids and times in every process. Otherwise the files in the corpus
+/// would belong to another store, and be rejected before their content is read.
+#[derive(Debug, Default)]
+struct RepeatableHost {
+    draws: AtomicU8,
+}
+
+impl Host for RepeatableHost {
+    fn unix_ns(&self) -> u64 {
+        1_700_000_000_000_000_000
+    }
+
+    fn random(&self, bytes: &mut [u8]) {
+        bytes.fill(self.draws.fetch_add(1, Ordering::Relaxed) ^ 0xa5);
+    }
+
+    fn boot_id(&self) -> [u8; 16] {
+        [0; 16]
+    }
+}
+
 /// A closed store with sealed segments, runs of the active one, and all kinds of fields.
 pub fn example() -> &'static Files {
     static EXAMPLE: OnceLock<Files> = OnceLock::new();
     EXAMPLE.get_or_init(|| {
         let fs = Arc::new(MemoryFs::default());
-        let store = open(&fs).expect("an empty directory becomes a store");
+        let store = open_on(&fs, Arc::new(RepeatableHost::default()))
+            .expect("an empty directory becomes a store");
         let large = vec![7; 20 << 10];
         for n in 0..12_u8 {
             let entity = format!("entity:{}", n % 3);
@@ -192,8 +215,11 @@ fn explain(_: &Store, read: &Read) {
 }
 
 fn open(fs: &Arc<MemoryFs>) -> Result<Store> {
-    let fs = Arc::clone(fs) as Arc<dyn Fs>;
-    Store::open_with(fs, Arc::new(SystemHost), PathBuf::from(ROOT), options())
+    open_on(fs, Arc::new(SystemHost))
+}
+
+fn open_on(fs: &Arc<MemoryFs>, host: Arc<dyn Host>) -> Result<Store> {
+    Store::open_with(Arc::clone(fs) as Arc<dyn Fs>, host, PathBuf::from(ROOT), options())
 }
 
 fn put(fs: &MemoryFs, path: &Path, bytes: &[u8]) {
