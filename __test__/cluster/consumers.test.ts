@@ -1,6 +1,6 @@
 // A consumer runs on one node at a time, and is managed from any.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
 import { embeddedContextOf, eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -39,7 +39,9 @@ test('a node that was killed has its consumer again when it is back', async () =
     `await (await store.consume('work', { entity: 'e', fact: 'f' }, () => {})).upTo()`,
   )
   await child.kill()
-  expect((await noting((await nodeOf(journal, { folder })).store)).consumer.active).toBe(true)
+  const { consumer } = await noting((await nodeOf(journal, { folder })).store)
+  // It stands by until its first heartbeat has ended its earlier run, but not for the 10 seconds in which a lease expires.
+  await vi.waitFor(() => expect(consumer.active).toBe(true), 5000)
 })
 
 test('a silent node loses its consumer; when it is back it saves nothing, and its effect is not stored again', async () => {
