@@ -66,7 +66,7 @@ impl Step {
 
     /// How long the step has worked. Waiting for the bucket takes nothing from reads and appends.
     fn work(&self) -> Duration {
-        self.began.elapsed().saturating_sub(waited_for_bucket() - self.waited)
+        (self.began.elapsed() + self.waited).saturating_sub(waited_for_bucket())
     }
 }
 
