@@ -13,7 +13,7 @@ async function serve(folder: string, relay: Relay): Promise<Store> {
   return store
 }
 
-test.each(['reconnects', 'finds a restarted server', 'was frozen'])(
+test.each(['reconnects', 'finds a restarted server', 'was frozen', 'is closing'])(
   'a consumer that %s does not save a dead letter that was purged meanwhile',
   async (how) => {
     const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
@@ -40,13 +40,18 @@ test.each(['reconnects', 'finds a restarted server', 'was frozen'])(
     }
     await store.delete('user:ada')
     await store.compact()
+    // Its last save now waits for the connection.
+    const closing = how === 'is closing' ? consumer.close() : undefined
     if (how === 'was frozen') relay.heal()
-    else if (how === 'reconnects') relay.target = target
+    else if (how !== 'finds a restarted server') relay.target = target
     else store = await store.close().then(() => serve(folder, relay))
 
-    await consumer.upTo((await store.append({ entity: 'user:eve', fact: 'registered' })).position)
+    await store.append({ entity: 'user:eve', fact: 'registered' })
+    const expectStatus = async (status: object) =>
+      expect(await store.consumers.get('welcome')).toMatchObject(status)
+    if (closing === undefined) await eventually(() => expectStatus({ running: true, lag: 0 }))
     await consumer.close()
-    expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, lag: 0 })
+    await expectStatus({ parked: 0 })
     expect(filesWith(folder, 'user:ada')).toEqual([])
   },
   60_000,

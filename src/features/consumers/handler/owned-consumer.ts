@@ -185,7 +185,8 @@ export class OwnedConsumer implements Consumer {
 
   async #standBy(): Promise<void> {
     const running = this.#running
-    if (this.#ending !== undefined) return
+    // Once this resolves, the writer may accept saves again. So the outdated last save of a closing run must come first.
+    if (this.#ending !== undefined) return running?.end()
     this.#position = this.position
     this.#running = undefined
     this.#applyKeepsAlive()
