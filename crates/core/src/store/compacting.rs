@@ -71,7 +71,7 @@ impl Step {
 }
 
 /// Throttles a compaction in favour of reads and appends. After each step it sleeps for half of the
-/// step's duration, or three times that long if events were appended meanwhile. It cancels the
+/// time that the step has worked, or three times that long if events were appended. It cancels the
 /// compaction when the store closes.
 #[derive(Debug)]
 struct Throttle<'a> {
