@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use hashbrown::{HashMap, HashSet};
 use parking_lot::{Condvar, Mutex};
 
+use super::fetch_policy;
 use super::file::ColdSegment;
 use super::format::Row;
-use super::patience;
 use crate::codec::crc_of;
 use crate::error::{BucketFault, Error, Result};
 use crate::fs::block_cache::{Block, BlockCache};
@@ -136,7 +136,7 @@ impl Fetcher {
     pub(super) fn announce(&self, segment: &Arc<ColdSegment>, mut blocks: Vec<usize>) -> bool {
         let is_long = blocks.len() >= LONG_RANGE;
         blocks.retain(|block| !self.has(segment, *block));
-        if blocks.is_empty() || patience::check().is_err() {
+        if blocks.is_empty() || fetch_policy::check().is_err() {
             return false;
         }
         let mut requests = self.received.requests.lock();
@@ -162,7 +162,7 @@ impl Fetcher {
             .filter_map(|(block, frame)| frame.is_none().then_some(*block))
             .collect();
         let Some((first, last)) = missing.first().zip(missing.last()) else { return Ok(found) };
-        patience::check()?;
+        fetch_policy::check()?;
         if self.objects.is_none() {
             let message = "These events are in a cold segment, which is stored only in the bucket. Open the store with the option bucket, or pass --bucket.";
             return Err(Error::bucket(BucketFault::Unconfigured, message));
@@ -293,7 +293,7 @@ impl Fetcher {
         };
         let is_down =
             self.received.requests.lock().failed_at.is_some_and(|at| at.elapsed() < OUTAGE);
-        let limit = patience::check()?.map(|left| if is_down { Duration::ZERO } else { left });
+        let limit = fetch_policy::check()?.map(|left| if is_down { Duration::ZERO } else { left });
         let began = Instant::now();
         let frame = match request.wait(block, limit) {
             Some(Ok(None)) if !self.reports_damage => Err(damaged(segment.key())),
@@ -309,7 +309,7 @@ impl Fetcher {
                 Err(too_slow())
             }
         };
-        patience::note(began.elapsed(), frame.as_ref().err());
+        fetch_policy::note(began.elapsed(), frame.as_ref().err());
         frame
     }
 }

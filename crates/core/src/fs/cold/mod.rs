@@ -5,15 +5,15 @@
 //! Invariant: a failed request is reported as an [`Error::Bucket`](crate::Error::Bucket), never as damage to the
 //! log.
 
+mod fetch_policy;
 mod fetcher;
 mod file;
 mod format;
-mod patience;
 
+pub use fetch_policy::without_fetching;
+pub(crate) use fetch_policy::{as_one_step, waited_for_bucket};
 pub(super) use fetcher::Fetcher;
 pub use fetcher::{ObjectStore, Reply};
 pub(super) use file::ColdFile;
 pub use file::ColdSegment;
 pub(crate) use format::{ColdFileBuilder, block_start};
-pub use patience::without_fetching;
-pub(crate) use patience::{as_one_step, waited_for_bucket};
