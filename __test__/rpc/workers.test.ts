@@ -8,7 +8,7 @@ import { generateKey, type Store } from '../../index.js'
 import { DELETE_CONSUMER } from '../../src/features/consumers/calls.js'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
-import { clusterOf, gate, nodeOf, servedNode } from '../cluster/nodes.js'
+import { clusterOf, gate, hold, nodeOf, servedNode, twoNodes } from '../cluster/nodes.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
@@ -107,6 +107,46 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
     expect(await a.consumers.delete('c')).toBe(true)
     await stopped
     expect(await b.consumers.get('c')).toBeUndefined()
+  })
+})
+
+describe('a node that has not heard of a change hands out no leases of its earlier run', () => {
+  /** Runs a consumer on `a`, and changes it on `b`. Then `a` is asked for events before it hears of the change. */
+  async function receiveAfter(change: (b: Store) => Promise<unknown>) {
+    const { a, b } = await twoNodes()
+    await a.store.consumers.create('c', JOB)
+    await a.store.append(jobs('x'))
+    await b.store.sync()
+    const resume = hold(a.way)
+    // Before `b` takes the lease, it asks `a` to save, and would wait seconds for the reply.
+    const ask = vi.spyOn(clusterOf(b.store).requests, 'ask').mockResolvedValue(undefined)
+    await change(b.store)
+    ask.mockRestore()
+    const received = a.store.consumers.receive('c')
+    setTimeout(resume, 100)
+    return { a: a.store, b: b.store, received }
+  }
+
+  test('after new options', async () => {
+    const { a, b, received } = await receiveAfter(({ consumers }) =>
+      consumers.create('c', JOB, { attempts: 1 }),
+    )
+    expect(await received).toMatchObject([{ event: { position: 0 }, attempt: 1 }])
+    expect(await b.consumers.receive('c')).toEqual([])
+    expect(await a.consumers.settle('c', { retry: [0] })).toEqual({ ignored: [] })
+    expect(await a.consumers.parked('c').toArray()).toMatchObject([{ position: 0 }])
+  })
+
+  test('after a reset', async () => {
+    const { received } = await receiveAfter(({ consumers }) =>
+      consumers.reset('c', { from: 'now' }),
+    )
+    expect(await received).toEqual([])
+  })
+
+  test('after a deletion', async () => {
+    const { received } = await receiveAfter(({ consumers }) => consumers.delete('c'))
+    await rejectedArgument(() => received, 'name')
   })
 })
 

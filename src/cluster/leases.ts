@@ -68,6 +68,12 @@ export class Leases {
     return this.#held.get(name)?.fencingToken
   }
 
+  /** Returns the id of a lease, whichever node holds it. */
+  async idOf(name: string): Promise<string | undefined> {
+    const value = await this.#options.state.get('node', LEASES + name)
+    return value && (decodeRecord(value) as LeaseRecord).lease
+  }
+
   /** Returns the id of the lease if another live node holds it, and undefined otherwise. */
   async heldElsewhere(name: string): Promise<string | undefined> {
     return this.#liveLease(await this.#options.state.get('node', LEASES + name))

@@ -119,6 +119,10 @@ export class PullForwarder implements OtherNodes {
     }
   }
 
+  leaseOf(name: string): Promise<string | undefined> {
+    return this.#cluster.leases.idOf(CONSUMER_LEASES + name)
+  }
+
   async preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
     const lease = await this.#cluster.leases.take(CONSUMER_LEASES + name, { preempt: true })
     try {

@@ -77,6 +77,8 @@ export interface ReceiveReply extends PullStatus {
   readonly generation: number
   /** Missing if the dispatcher belongs to a release without `RetryLater`. */
   readonly canDefer?: true
+  /** In a cluster, the id of the lease under which the granting node runs the consumer. Earlier releases omit it. */
+  readonly nodeLease?: string | undefined
 }
 
 /** Waits for events and leases them. Returns undefined if no run of the consumer could be reached during the wait. */

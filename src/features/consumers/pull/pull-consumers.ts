@@ -48,6 +48,8 @@ export interface OtherNodes {
    * Returns undefined if no other node replies for the consumer. A `receive` may return empty before its wait is over.
    */
   request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply>
+  /** Returns the id of the lease under which a node runs the consumer, as far as this node has applied the journal. */
+  leaseOf(name: string): Promise<string | undefined>
   /** Takes the consumer's lease from the node that holds it, and keeps it during `work`. */
   preempt<T>(name: string, work: () => Promise<T>): Promise<T>
 }
@@ -129,7 +131,11 @@ export class PullConsumers {
     for (const until = now() + receive.waitMs; ; ) {
       const waitMs = Math.max(Math.ceil(until - now()), 0)
       const received = await this.#request({ ...receive, to: 'receive', upTo, waitMs }, signal)
-      if (received?.grants.length) return this.#handOut(receive.name, received, signal)
+      if (received?.grants.length) {
+        if (await this.#confirm(receive.name, received, signal)) return received
+        await this.settle({ name: receive.name, entries: releasesOf(received.grants) }, signal)
+        continue
+      }
       signal?.throwIfAborted()
       if (now() >= until) return received
       if (received === undefined) await this.#beforeRetry()
@@ -137,20 +143,19 @@ export class PullConsumers {
   }
 
   /**
-   * On a node, catches up with the journal before it returns the leases. The caller must be able to read their events,
-   * and whatever the handlers of earlier events have appended.
+   * On a node, catches up with the journal before leases are handed out. The caller must be able to read their events,
+   * and whatever the handlers of earlier events have appended. Returns false if that shows that the run which granted
+   * them has been replaced.
    */
-  async #handOut(
-    name: string,
-    received: ReceiveReply,
-    signal?: AbortSignal,
-  ): Promise<ReceiveReply> {
+  async #confirm(name: string, received: ReceiveReply, signal?: AbortSignal): Promise<boolean> {
     try {
       const context = this.#contextOf()
       if (context.session.catchUp)
         await whileRenewing(context, name, received, context.session.catchUp())
+      const { nodeLease } = received
+      const isCurrent = nodeLease === undefined || nodeLease === (await this.nodes?.leaseOf(name))
       signal?.throwIfAborted()
-      return received
+      return isCurrent
     } catch (error) {
       // Release the leases, so that their events need not wait for the expiry.
       await this.#request({ to: 'settle', name, entries: releasesOf(received.grants) }).catch(

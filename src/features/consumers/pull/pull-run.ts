@@ -22,7 +22,7 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'canDefer'>
+  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'canDefer' | 'nodeLease'>
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
@@ -39,9 +39,12 @@ export class PullRun {
       const definition = await define()
       const { order, due, pull } = definition
       const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
+      // `prepare()` saves under this lease, so it fails if another node has taken over.
+      const nodeLease = await context.pullConsumers.nodes?.leaseOf(name)
       const { state, origin, earlier } = await prepare({ ...definition, context, holder, options })
       consumer = new LogConsumer(state, pull, (own) => new LeaseDispatcher(own, pull, earlier))
-      const started = new PullRun(consumer, definition, origin.generation, hold)
+      const { generation } = origin
+      const started = new PullRun(consumer, definition, { generation, nodeLease }, hold)
       if (earlier === undefined) return started
       await consumer.catchUp(context.session.native.newest())
       await consumer.delivery.inherit()
@@ -70,12 +73,12 @@ export class PullRun {
   private constructor(
     consumer: LogConsumer<LeaseDispatcher>,
     definition: PullDefinition,
-    generation: number,
+    run: Pick<ReceiveReply, 'generation' | 'nodeLease'>,
     hold: AbortController,
   ) {
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
-    this.#terms = { leaseMs: definition.pull.leaseMs, generation, canDefer: true }
+    this.#terms = { ...run, leaseMs: definition.pull.leaseMs, canDefer: true }
     consumer.keepAlive(false)
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()
