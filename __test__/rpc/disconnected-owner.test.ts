@@ -1,16 +1,34 @@
 // A compaction while the process that runs a consumer cannot be reached.
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
-import { filesWith } from '../cluster/nodes.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { filesWith, gate, nodeOf } from '../cluster/nodes.js'
 import { Relay } from '../helpers/relay.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 
-async function serve(folder: string, relay: Relay): Promise<Store> {
-  const store = await openStore(folder)
+allowWarnings('TETRALOG_CONSUMER_TWICE')
+
+async function serve(store: Store, relay: Relay): Promise<Store> {
   const { url } = await store.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
   relay.target = Number(new URL(url).port)
   return store
+}
+
+function welcomeUsers(store: Store, onWelcome = (_entity: string): unknown => undefined) {
+  const welcome = ({ entity }: { entity: string }): unknown => {
+    if (entity === 'user:ada') throw new Error(`cannot welcome ${entity}`)
+    return onWelcome(entity)
+  }
+  return store.consume('welcome', {}, welcome, { attempts: 1, onParked() {} })
+}
+
+async function parkAda(store: Store): Promise<void> {
+  await store.append(['user:bob', 'user:ada'].map((entity) => ({ entity, fact: 'registered' })))
+  await eventually(async () =>
+    expect(await store.consumers.parked('welcome').toArray()).toHaveLength(1),
+  )
 }
 
 test.each(['reconnects', 'finds a restarted server', 'was frozen', 'is closing'])(
@@ -18,16 +36,11 @@ test.each(['reconnects', 'finds a restarted server', 'was frozen', 'is closing']
   async (how) => {
     const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
     onTestFinished(() => relay.close())
-    let store = await serve(folder, relay)
+    const start = async () => serve(await openStore(folder), relay)
+    let store = await start()
     await using client = await Store.connect(relay.url, { token: TOKENS.admin })
-    const welcome = ({ entity }: { entity: string }): void => {
-      if (entity === 'user:ada') throw new Error(`cannot welcome ${entity}`)
-    }
-    const consumer = await client.consume('welcome', {}, welcome, { attempts: 1, onParked() {} })
-    await store.append(['user:bob', 'user:ada'].map((entity) => ({ entity, fact: 'registered' })))
-    await eventually(async () =>
-      expect(await store.consumers.parked('welcome').toArray()).toHaveLength(1),
-    )
+    const consumer = await welcomeUsers(client)
+    await parkAda(store)
 
     const { target } = relay
     if (how === 'was frozen') relay.partition()
@@ -44,7 +57,7 @@ test.each(['reconnects', 'finds a restarted server', 'was frozen', 'is closing']
     const closing = how === 'is closing' ? consumer.close() : undefined
     if (how === 'was frozen') relay.heal()
     else if (how !== 'finds a restarted server') relay.target = target
-    else store = await store.close().then(() => serve(folder, relay))
+    else store = await store.close().then(start)
 
     await store.append({ entity: 'user:eve', fact: 'registered' })
     const expectStatus = async (status: object) =>
@@ -55,4 +68,51 @@ test.each(['reconnects', 'finds a restarted server', 'was frozen', 'is closing']
     expect(filesWith(folder, 'user:ada')).toEqual([])
   },
   60_000,
+)
+
+test.each([
+  ['the same node', 0, false],
+  ['another node', 1, false],
+  ['another node that has a standby', 1, true],
+])(
+  'a frozen client of a node does not save a dead letter that was purged from %s',
+  async (_, compacting, hasStandby) => {
+    const [journal, relay] = [new MemoryJournal(), await Relay.to(undefined)]
+    onTestFinished(() => relay.close())
+    const nodes = [await nodeOf(journal), await nodeOf(journal)] as const
+    await serve(nodes[0].store, relay)
+    const { store } = nodes[compacting as 0 | 1]
+    // Like a frozen process, this client does not replace its silent connection.
+    await using client = await Store.connect(relay.url, { token: TOKENS.admin, timeoutMs: 600_000 })
+    const frozen = gate()
+    let isFirst = true
+    const consumer = await welcomeUsers(client, (entity) => {
+      if (entity !== 'user:cy' || !isFirst) return
+      isFirst = false
+      relay.partition()
+      frozen.resolve()
+    })
+    await parkAda(nodes[0].store)
+    const standby = hasStandby ? await welcomeUsers(store) : undefined
+
+    // The save that follows this event names the dead letter, and arrives after the compaction.
+    await store.append({ entity: 'user:cy', fact: 'registered' })
+    await frozen.promise
+    await store.delete('user:ada')
+    await store.compact()
+    relay.heal()
+
+    const { position } = await store.append({ entity: 'user:eve', fact: 'registered' })
+    await standby?.close()
+    await eventually(async () =>
+      expect(await store.consumers.get('welcome')).toMatchObject({ running: true, position }),
+    )
+    await consumer.close()
+    await store.sync()
+    expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0 })
+    await eventually(() =>
+      expect(nodes.flatMap(({ folder }) => filesWith(folder, 'user:ada'))).toEqual([]),
+    )
+  },
+  90_000,
 )

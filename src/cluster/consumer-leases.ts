@@ -44,6 +44,8 @@ export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
   /** Maps the ownership id of each owner on this node to the controller that ends its lease. */
   readonly #endings = new Map<string, AbortController>()
+  /** The consumers whose leases `whileInterrupted()` holds. Nothing else on this node may share those leases. */
+  readonly #interrupted = new Set<string>()
 
   constructor(
     cluster: Cluster,
@@ -124,12 +126,26 @@ export class NodeConsumerLeases implements ConsumerLeases {
 
   /** Tries to acquire the lease. Returns undefined if another node holds it, or if this node cannot write. */
   async #take(name: string): Promise<Lease | undefined> {
-    const { leases, node } = this.#cluster
+    const { node } = this.#cluster
     try {
-      return node.failure === undefined ? await leases.take(CONSUMER_LEASES + name) : undefined
+      return node.failure === undefined ? await this.#takeIfFree(name) : undefined
     } catch (error) {
       if (hasCode(error, 'ERR_JOURNAL') || node.failure !== undefined) return undefined
       throw error
+    }
+  }
+
+  async #takeIfFree(name: string): Promise<Lease | undefined> {
+    if (this.#interrupted.has(name)) return undefined
+    return this.#cluster.leases.take(CONSUMER_LEASES + name)
+  }
+
+  async whileInterrupted(name: string, change: () => Promise<void>): Promise<void> {
+    this.#interrupted.add(name)
+    try {
+      await this.#cluster.leases.preempt(CONSUMER_LEASES + name, change)
+    } finally {
+      this.#interrupted.delete(name)
     }
   }
 
@@ -150,7 +166,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
     const { leases } = this.#cluster
     const request = { to: 'progress', given: undefined } as const
     for (const since = now(); ; await leases.waitForChange(CONSUMER_LEASES + name, undefined)) {
-      const lease = await leases.take(CONSUMER_LEASES + name)
+      const lease = await this.#takeIfFree(name)
       if (lease !== undefined) return lease
       const waitedMs = now() - since
       if (waitedMs < ASK_AFTER_MS) continue

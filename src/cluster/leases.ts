@@ -103,6 +103,16 @@ export class Leases {
     })
   }
 
+  /** Runs `work` while holding a lease, which is taken from another node if necessary. */
+  async preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const lease = await this.take(name, { preempt: true })
+    try {
+      return await work()
+    } finally {
+      await lease?.release()
+    }
+  }
+
   /** Waits for a lease, and runs `work` while holding it. If the lease is lost meanwhile, it starts again. */
   async during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void> {
     for (;;) {

@@ -123,12 +123,7 @@ export class PullForwarder implements OtherNodes {
     return this.#cluster.leases.idOf(CONSUMER_LEASES + name)
   }
 
-  async preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const lease = await this.#cluster.leases.take(CONSUMER_LEASES + name, { preempt: true })
-    try {
-      return await work()
-    } finally {
-      await lease?.release()
-    }
+  preempt<T>(name: string, work: () => Promise<T>): Promise<T> {
+    return this.#cluster.leases.preempt(CONSUMER_LEASES + name, work)
   }
 }

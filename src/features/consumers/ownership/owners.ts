@@ -66,6 +66,8 @@ export interface ConsumerLeases {
   run(name: string, holding: string, call: OwnerCall, begin: () => Promise<void>): Promise<void>
   /** Changes a consumer that is not running on any node, and prevents it from starting meanwhile. */
   whileStopped<T>(name: string, change: () => Promise<T>): Promise<T>
+  /** Like `whileStopped()`, but takes the lease from another node, whose owner must then load its state again. */
+  whileInterrupted(name: string, change: () => Promise<void>): Promise<void>
   /** Calls a consumer on another node. Returns undefined if it is not running there, or does not reply in time. */
   ask(name: string, request: ConsumerRequest, timeoutMs: number | undefined): Promise<OwnerReply>
 }
@@ -227,6 +229,7 @@ export class ConsumerOwners {
    * rejected until it has discarded its state in memory. Then it runs again.
    */
   async whileInterrupted(name: string, change: () => Promise<void>): Promise<void> {
+    if (await this.#nodes?.runsElsewhere(name)) return this.#nodes?.whileInterrupted(name, change)
     const lease = this.#taken.get(name)
     const { holder, call } = lease ?? {}
     if (!holder || !call?.isOverRpc || !this.#isHere(name)) return this.whileStopped(name, change)

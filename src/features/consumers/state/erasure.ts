@@ -102,7 +102,7 @@ async function changeKeys(
     await owners.whileInterrupted(name, () => write(changes))
   } catch (error) {
     if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
-    // The consumer has just started, or runs on a node that does not reply, for which a compaction cannot wait.
+    // The consumer has just started. If it does not reply either, the compaction cannot wait for it.
     const replies = await Promise.all(
       changes.map(({ key }) => owners.ask(name, 'passDeleted', key)),
     )
