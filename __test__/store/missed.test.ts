@@ -110,3 +110,25 @@ test('a read model counts those that it came too late for', async () => {
   expect([early.missed, early.state]).toEqual([0, 40])
   expect([late.missed, late.state]).toEqual([18, 2])
 })
+
+test.each([
+  ['deleted', (store: Store) => store.delete('order:0', { upTo: 3 }), false],
+  ['expired', (store: Store) => store.retention.set(keepOne), true],
+])(
+  'a subscription passes events that were %s and purged while it was busy',
+  async (_, hide, isMissed) => {
+    const store = await openStore(temporaryFolder())
+    const placed = { entity: 'order:0', fact: 'placed' }
+    await store.append({ ...placed, entity: 'first' })
+    await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
+      await using subscription = store.subscribe({ fact: 'placed' })
+      const events = subscription[Symbol.asyncIterator]()
+      expect((await events.next()).value).toMatchObject({ position: 0 })
+      await store.append([placed, placed, placed, placed])
+      await hide(store)
+      await store.compact()
+      expect((await events.next()).value).toMatchObject({ position: 4 })
+      expect(subscription.missed > 0).toBe(isMissed)
+    })
+  },
+)

@@ -43,7 +43,7 @@ impl Interests {
         waiting_followers: &WaitingFollowers,
     ) -> Result<bool> {
         for position in next..view.end() {
-            if matches_at(view, position, filters)? {
+            if needs_reading(view, position) || matches_at(view, position, filters)? {
                 return Ok(false);
             }
         }
@@ -94,6 +94,10 @@ impl Interests {
                 return Ok(false);
             }
             read += 1;
+            if needs_reading(view, position) {
+                self.wake_all(waiting_followers);
+                break;
+            }
             let candidates = match found {
                 Some(ids) => ids,
                 None => wanted_by(view, position, waiting_followers)?,
@@ -134,6 +138,12 @@ impl Interests {
     }
 }
 
+/// Whether an event must be left to the followers' own reads. A hidden event may have been purged, so
+/// its record cannot be matched, and yet a follower may have to count it as missed.
+fn needs_reading(view: &View, position: u64) -> bool {
+    view.hides(position)
+}
+
 /// Reads an event's record, and returns the followers that it may match.
 fn wanted_by(
     view: &View,
@@ -141,7 +151,7 @@ fn wanted_by(
     waiting_followers: &WaitingFollowers,
 ) -> Result<FollowerIds> {
     let mut ids = FollowerIds::new();
-    let Some(found) = view.record_left(position)? else { return Ok(ids) };
+    let found = view.record(position)?;
     keys_of(found.segment, &found.parse()?, position, |event| {
         ids = waiting_followers.wanted_by(event);
     })?;
