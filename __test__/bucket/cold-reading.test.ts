@@ -10,6 +10,7 @@ import { verifyEvent } from '../../src/proof/index.js'
 import { projectInto } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
+import { run } from '../helpers/child.js'
 import { coldFiles, fillSegments, offloading, SMALL } from '../helpers/compression.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -339,3 +340,28 @@ test("a reader's events keep their names when their segment becomes cold and is 
   await reader.stream('order:1').toArray()
   expect([event?.fact, event?.tags]).toEqual(['first', ['tag']])
 }, 60_000)
+
+const OPEN_BRIEFLY = `
+  import { readdirSync, readlinkSync } from 'node:fs'
+  import { setTimeout as sleep } from 'node:timers/promises'
+  const [path, url] = process.argv.slice(-2)
+  for (let ms = 0; ms < 200; ms += 5) {
+    const store = await Store.open(path, { readOnly: true, bucket: { url } })
+    await sleep(ms)
+    await store.close()
+  }
+  process.once('beforeExit', () => {
+    const targetOf = (descriptor) => { try { return readlinkSync('/proc/self/fd/' + descriptor) } catch { return '' } }
+    console.log(JSON.stringify(readdirSync('/proc/self/fd').map(targetOf).filter((path) => /js$/.test(path))))
+  })`
+
+test.runIf(process.platform === 'linux')(
+  "a store that closes while the bucket's thread is loading leaves no file open",
+  async () => {
+    const bucket = new FolderBucket()
+    const { folder } = await coldStore(bucket)
+    const ended = await run(OPEN_BRIEFLY, [folder, bucket.url], [], 60_000)
+    expect(ended).toMatchObject({ code: 0, stdout: '[]\n' })
+  },
+  90_000,
+)

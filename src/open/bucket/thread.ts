@@ -39,7 +39,7 @@ const stop = new AbortController()
 const { signal } = stop
 const opening = openBucket(workerData as BucketLocation)
 // Each call that needs the bucket reports this error.
-opening.catch(() => {})
+void opening.catch(() => {}).then(() => link.notify('loaded', undefined))
 let engine: NativeStore | undefined
 let uploader: Uploader | undefined
 let lease: Lease | undefined

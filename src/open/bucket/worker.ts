@@ -1,6 +1,7 @@
 // Starts the thread that talks to a bucket, so that hashing and TLS never block the program.
 import { fromData } from '../../base/error-data.js'
 import { closed } from '../../base/errors.js'
+import { within } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { TransferProgress } from '../../bucket/plan.js'
@@ -10,8 +11,12 @@ import { startThread } from '../threads.js'
 import { Link } from './link.js'
 import type { BucketThread } from './thread.js'
 
+/** How long `end()` waits for a thread that is still loading its modules. */
+const LOADING_MS = 2000
+
 /** The calls that the bucket's thread can make to its parent. */
 export interface BucketParent {
+  loaded(nothing: undefined): void
   report(status: UploadStatus): void
   savedIndex(nothing: undefined): EntryId | undefined
   noteBackup(index: EntryId): Promise<void>
@@ -31,8 +36,14 @@ export function startBucketThread(
   onFailure?: (error: Error) => void,
 ): BucketWorker {
   const worker = startThread('bucket', location)
+  let onLoaded = (): void => {}
+  const loaded = new Promise<void>((resolve) => {
+    onLoaded = resolve
+    worker.once('exit', () => resolve())
+  })
   const link = new Link<BucketThread>(worker, {
     ...parent,
+    loaded: onLoaded,
     warn: (message: string) => warn('TETRALOG_BUCKET', message),
   })
   let hasEnded = false
@@ -52,7 +63,10 @@ export function startBucketThread(
     async end() {
       hasEnded = true
       link.fail(closed())
+      link.onWaiting = undefined
       worker.ref()
+      // If a thread is terminated while it loads a module, Node.js never closes that module's file.
+      await within(LOADING_MS, loaded, undefined)
       await worker.terminate()
     },
   }
