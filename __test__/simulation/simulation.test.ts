@@ -23,10 +23,12 @@ const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 const WAY_MS = IS_FULL
   ? (Number(process.env.TETRALOG_STRESS_SECONDS ?? 600) * 1000) / WAYS.length
   : 0
+/** Each fourth run of a long simulation has this many rounds, so that its store has more segments and older processes. */
+const MOST_ROUNDS = IS_FULL ? 4 : 1
+const ROUND_TIMEOUT_MS = 600_000
 
 async function simulate(run: Run): Promise<void> {
-  // Each fourth run of a long simulation is longer, so that its store has more segments and older processes.
-  const rounds = IS_FULL && run.seed % 4 === 0 ? 4 : 1
+  const rounds = run.seed % 4 === 0 ? MOST_ROUNDS : 1
   const disturbances = Array.from({ length: rounds }, () => disturbancesOf(run)).flat()
   const half = Math.ceil(disturbances.length / 2)
   if (run.way !== 'nodes' && run.random(2) === 0) await run.convertOlderStore()
@@ -96,5 +98,6 @@ test.runIf(IS_LINUX).each(WAYS)(
     expect(counts.register, 'the lanes have worked').toBeGreaterThan(0)
     expect(counts.erased, 'members were erased').toBeGreaterThan(0)
   },
-  WAY_MS + 600_000 * SCALE,
+  // The last run may begin just before the time is up.
+  WAY_MS + ROUND_TIMEOUT_MS * MOST_ROUNDS * SCALE,
 )
