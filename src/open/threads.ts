@@ -2,9 +2,9 @@
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
-import { type TransferListItem, Worker } from 'node:worker_threads'
+import type { TransferListItem, Worker } from 'node:worker_threads'
 import { requireInstalled } from '../base/installed.js'
-import { emitWarning } from '../base/platform.js'
+import { emitWarning, getBuiltinModule } from '../base/platform.js'
 
 /** A warning that a thread forwards, because the program's listeners would not see it there. */
 export interface ThreadWarning {
@@ -58,7 +58,9 @@ export function startThread(
   // The program's Node.js options, such as loaders and `--input-type`, must not apply to these threads. The exception
   // is Yarn Plug'n'Play, which needs its loader to find packages.
   const { NODE_OPTIONS: _, ...env } = process.env
-  const worker = new Worker(programOf(name), {
+  // If Turbopack sees an imported `Worker` with a computed path, it compiles every file nearby, and fails on the types.
+  const threads = getBuiltinModule('node:worker_threads')
+  const worker = new threads.Worker(programOf(name), {
     workerData,
     transferList,
     execArgv: [],
