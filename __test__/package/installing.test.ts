@@ -35,7 +35,7 @@ beforeAll(async () => {
   packed = project()
   await run(packed, 'npm', 'install', file)
 }, 180_000)
-afterAll(removeProjects, 60_000)
+afterAll(removeProjects, 300_000)
 
 test.each(['20', '22', '24', '26'])('the packed file runs on Node.js %s', async (major) => {
   const node = await nodeOf(major)
