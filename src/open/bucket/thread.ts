@@ -175,3 +175,4 @@ const thread = {
 export type BucketThread = typeof thread
 
 const link: Link<BucketParent> = new Link<BucketParent>(parent, thread)
+link.notify('started', undefined)

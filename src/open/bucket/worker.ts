@@ -1,4 +1,5 @@
 // Starts the thread that talks to a bucket, so that hashing and TLS never block the program.
+import type { Worker } from 'node:worker_threads'
 import { fromData } from '../../base/error-data.js'
 import { closed } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
@@ -11,11 +12,14 @@ import { startThread } from '../threads.js'
 import { Link } from './link.js'
 import type { BucketThread } from './thread.js'
 
-/** How long `end()` waits for a thread that is still loading its modules. */
+/** How long `end()` waits for the backend to load. The limit is for a user's module, which may never finish. */
 const LOADING_MS = 2000
 
 /** The calls that the bucket's thread can make to its parent. */
 export interface BucketParent {
+  /** The thread has loaded its own modules. */
+  started(nothing: undefined): void
+  /** It has also loaded the bucket's backend, or failed to. */
   loaded(nothing: undefined): void
   report(status: UploadStatus): void
   savedIndex(nothing: undefined): EntryId | undefined
@@ -29,6 +33,16 @@ export interface BucketWorker {
   end(): Promise<void>
 }
 
+/** A step of the thread's start. It also counts as reached when the thread exits. */
+function milestoneOf(worker: Worker): { reached: Promise<void>; reach(): void } {
+  let reach = (): void => {}
+  const reached = new Promise<void>((resolve) => {
+    reach = () => resolve()
+  })
+  worker.once('exit', reach)
+  return { reached, reach }
+}
+
 /** Starts the thread. It keeps the process alive only while a call is waiting for it. */
 export function startBucketThread(
   location: BucketLocation,
@@ -36,14 +50,11 @@ export function startBucketThread(
   onFailure?: (error: Error) => void,
 ): BucketWorker {
   const worker = startThread('bucket', location)
-  let onLoaded = (): void => {}
-  const loaded = new Promise<void>((resolve) => {
-    onLoaded = resolve
-    worker.once('exit', () => resolve())
-  })
+  const [started, loaded] = [milestoneOf(worker), milestoneOf(worker)]
   const link = new Link<BucketThread>(worker, {
     ...parent,
-    loaded: onLoaded,
+    started: started.reach,
+    loaded: loaded.reach,
     warn: (message: string) => warn('TETRALOG_BUCKET', message),
   })
   let hasEnded = false
@@ -66,7 +77,8 @@ export function startBucketThread(
       link.onWaiting = undefined
       worker.ref()
       // If a thread is terminated while it loads a module, Node.js never closes that module's file.
-      await within(LOADING_MS, loaded, undefined)
+      await started.reached
+      await within(LOADING_MS, loaded.reached, undefined)
       await worker.terminate()
     },
   }
