@@ -1,4 +1,4 @@
-// The program behind `npm run bench emmett`. It measures the processor time of the adapter, beside Emmett's own stores.
+// The program behind `npm run bench emmett`. It compares the adapter's processor time with Emmett's PostgreSQL store.
 import { randomUUID } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,10 +10,9 @@ import type { Contender } from '../measurement.js'
 import { runProgram } from '../program.js'
 
 type Added = { type: 'Added'; data: { item: string; quantity: number } }
-type Factories = Record<
-  'getSQLiteEventStore' | 'getPostgreSQLEventStore',
-  (given: unknown) => EmmettStore & { close(): Promise<void> }
->
+interface EmmettPostgres {
+  getPostgreSQLEventStore(connectionString: string): EmmettStore & { close(): Promise<void> }
+}
 type Work = (events: EmmettStore, count: number) => Promise<unknown>
 
 const added: Added = { type: 'Added', data: { item: 'x'.repeat(150), quantity: 1 } }
@@ -67,17 +66,12 @@ await runProgram({
   events: 'calls of a round, a multiple of 16',
   usual: { events: 800, rounds: 5, smoke: 16 },
   async work({ events: count, folder }, measure) {
-    const peer = (name: string) => installedPackage(`@event-driven-io/${name}`) as Factories
-    const inSqlite = peer('emmett-sqlite').getSQLiteEventStore({
-      fileName: join(folder, 'events.db'),
-    })
+    const peer = installedPackage('@event-driven-io/emmett-postgresql') as EmmettPostgres
     await using store = await Store.open(join(folder, 'store'))
     const postgres = await startPostgres()
-    const inPostgres = peer('emmett-postgresql').getPostgreSQLEventStore(postgres.connectionString)
-    const concurrent = { 'tetralog/emmett': emmettStore(store), 'emmett-postgresql': inPostgres }
-    // With concurrent callers, it fails with SQLITE_BUSY.
-    const all = { ...concurrent, 'emmett-sqlite': inSqlite }
-    const row = (name: string, stores: Record<string, EmmettStore>, work: Work) => {
+    const inPostgres = peer.getPostgreSQLEventStore(postgres.connectionString)
+    const stores = { 'tetralog/emmett': emmettStore(store), 'emmett-postgresql': inPostgres }
+    const row = (name: string, work: Work) => {
       const contenders = Object.entries(stores).map(
         ([name, events], index): Contender => ({
           name,
@@ -99,13 +93,13 @@ await runProgram({
       })
     }
     try {
-      for (const events of Object.values(all))
+      for (const events of Object.values(stores))
         await events.appendToStream('cart-long', Array(100).fill(added))
-      await row('a command, 1 caller', all, commands)
-      await row('a command, 16 callers', concurrent, (events) =>
+      await row('a command, 1 caller', commands)
+      await row('a command, 16 callers', (events) =>
         Promise.all(Array.from({ length: 16 }, () => commands(events, count / 16))),
       )
-      await row('aggregating 100 events', all, aggregations)
+      await row('aggregating 100 events', aggregations)
     } finally {
       await inPostgres.close()
       await postgres.stop()
