@@ -150,6 +150,20 @@ describe('a node that has not heard of a change hands out no leases of its earli
   })
 })
 
+test('create() on a node that has not heard of a change restores the earlier options', async () => {
+  const { a, b } = await twoNodes()
+  const create = (store: Store, owner: string) =>
+    store.consumers.create('c', JOB, { metadata: { owner } })
+  await create(a.store, 'first')
+  await b.store.sync()
+  const resume = hold(b.way)
+  await create(a.store, 'second')
+  setTimeout(resume, 100)
+  await create(b.store, 'first')
+  await a.store.sync()
+  expect((await a.store.consumers.get('c'))?.pull?.metadata).toEqual({ owner: 'first' })
+})
+
 test('linked nodes send no requests through the journal', async () => {
   const [a, b] = await PAIRS.linked()
   await a.consumers.create('c', JOB)
