@@ -345,8 +345,10 @@ const OPEN_BRIEFLY = `
   import { readdirSync, readlinkSync } from 'node:fs'
   import { setTimeout as sleep } from 'node:timers/promises'
   const [path, url] = process.argv.slice(-2)
+  // Opening makes no request, so the address needs no server.
+  const s3 = { url: 's3://bucket/store?endpoint=http://127.0.0.1:1', credentials: { accessKeyId: 'id', secretAccessKey: 'secret' } }
   for (let ms = 0; ms < 200; ms += 5) {
-    const store = await Store.open(path, { readOnly: true, bucket: { url } })
+    const store = await Store.open(path, { readOnly: true, bucket: ms % 10 === 0 ? { url } : s3 })
     await sleep(ms)
     await store.close()
   }

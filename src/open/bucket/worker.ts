@@ -12,7 +12,7 @@ import { startThread } from '../threads.js'
 import { Link } from './link.js'
 import type { BucketThread } from './thread.js'
 
-/** How long `end()` waits for the backend to load. The limit is for a user's module, which may never finish. */
+/** How long `end()` waits for a user's module to load, since it may never finish. */
 const LOADING_MS = 2000
 
 /** The calls that the bucket's thread can make to its parent. */
@@ -78,7 +78,8 @@ export function startBucketThread(
       worker.ref()
       // If a thread is terminated while it loads a module, Node.js never closes that module's file.
       await started.reached
-      await within(LOADING_MS, loaded.reached, undefined)
+      if (location.kind === 'module') await within(LOADING_MS, loaded.reached, undefined)
+      else await loaded.reached
       await worker.terminate()
     },
   }
