@@ -128,18 +128,29 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     samples: projections[0],
     stopped: Promise.all(running),
     pull,
-    /** Resolves with whether all jobs are done. */
+    /** Resolves with a description of the jobs that remain, or with undefined if all are done. */
     async catchUp(tracked) {
+      const statusOf = (name) => tracked(`the status of ${name}`, store.consumers.get(name))
+      const count = (filter) =>
+        tracked(`counting ${JSON.stringify(filter)}`, store.query(filter).count())
       const all = [...consumers, ...projections]
       await Promise.all(all.map((one, nth) => tracked(`follower ${nth}`, one.upTo())))
-      const members = await store.query({ fact: 'joined' }).count()
-      for (const name of GREETERS)
-        if ((await store.consumers.get(name)).parked < members) return false
-      const { unfinished, position } = await store.consumers.get('refusing')
-      const newest = await store.query(SET, { backwards: true }).first()
-      const deferred = await store.query({ ...SET, payload: { fate: 'deferred' } }).count()
-      if (unfinished > deferred || position < (newest?.position ?? -1)) return false
-      return (await pull()) === 0 && (await store.consumers.get('pulled')).unfinished === 0
+      const members = await count({ fact: 'joined' })
+      for (const name of GREETERS) {
+        const status = await statusOf(name)
+        if (status.parked < members) return `${members} members for ${JSON.stringify(status)}`
+      }
+      const status = await statusOf('refusing')
+      const newest = await tracked(
+        'the newest timer',
+        store.query(SET, { backwards: true }).first(),
+      )
+      const deferred = await count({ ...SET, payload: { fate: 'deferred' } })
+      if (status.unfinished > deferred || status.position < (newest?.position ?? -1))
+        return `${deferred} deferred timers up to ${newest?.position} for ${JSON.stringify(status)}`
+      const handled = await tracked('pull', pull())
+      const pulled = await statusOf('pulled')
+      return handled > 0 || pulled.unfinished > 0 ? JSON.stringify(pulled) : undefined
     },
   }
 }

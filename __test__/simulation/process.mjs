@@ -200,7 +200,10 @@ export async function simulate(given, journal) {
 
     async catchUp() {
       await tracked('sync', store.sync())
-      while (followers !== undefined && !(await followers.catchUp(tracked))) await sleep(100)
+      for (let left = await followers?.catchUp(tracked); left !== undefined; ) {
+        const again = sleep(100).then(() => followers.catchUp(tracked))
+        left = await tracked(`waiting for ${left}`, again)
+      }
       if (table) await tracked('the table', table.checkTable())
     },
 
