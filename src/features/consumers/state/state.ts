@@ -266,7 +266,8 @@ export class ConsumerState {
     const hasMoved = left?.position !== record.position
     if (hasMoved && key.events.length === 0)
       await this.#passExpired(key, Math.min((left?.position ?? Infinity) - 1, backlogEnd))
-    if (left === record || key.record !== record) return left
+    // The key may have failed again or finished during the reads. The next save then writes that change.
+    if (left === record || key.record !== record || key.state === 'gone') return left
     if (left?.error === ERASED) this.waiting.put(key, left)
     else if (left !== undefined && key.state === 'idle')
       this.waiting.resume(key, Math.min(left.position, backlogEnd + 1))
