@@ -1,9 +1,7 @@
 // Signs of work that a consumer has not done.
 import { setImmediate } from 'node:timers/promises'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { manualTime, type RecordedEvent, Store } from '../../index.js'
-import { contextOf } from '../../src/store.js'
-import { gate } from '../cluster/nodes.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, testWithFiles } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
@@ -144,40 +142,3 @@ test.each(['runs', 'is closed', 'still has the event'])(
     expect(await store.consumers.get('mails')).toMatchObject({ parked: 1, error })
   },
 )
-
-test('an entity whose retry succeeds while a save erases its error gets its later events', async () => {
-  const store = await memoryStore()
-  const booked = { entity: 'booking:1', fact: 'booked', payload: { email: 'ada@example.org' } }
-  await store.append(booked)
-  const [checking, checked] = [gate(), gate()]
-  const { native } = contextOf(store).session
-  const isChangedSince = native.isChangedSince.bind(native)
-  // The save asks this to decide whether the error must be erased.
-  vi.spyOn(native, 'isChangedSince').mockImplementationOnce(async (...args) => {
-    checking.resolve()
-    await checked.promise
-    return isChangedSince(...args)
-  })
-  const handled: number[] = []
-  const consumer = await store.consume(
-    'mails',
-    {},
-    async ({ position }, { attempt }) => {
-      if (position === 0 && attempt === 1) {
-        await store.redact({ entity: 'booking:1' }, { members: ['email'] })
-        throw new Error('bounces')
-      }
-      await checking.promise
-      handled.push(position)
-    },
-    { retryDelayMs: [1, 1], onRetry() {} },
-  )
-  await consumer.upTo(0)
-  checked.resolve()
-  // This waits for the save.
-  await store.compact()
-  expect(await store.consumers.get('mails')).toMatchObject({ unfinished: 0 })
-  const { position } = await store.append(booked)
-  await consumer.upTo(position)
-  expect(handled).toEqual([0, position])
-})

@@ -232,11 +232,16 @@ export class ConsumerState {
       entries: [...queue.entries, ...(hooks?.openTimers() ?? [])],
     }
     const pages = new Map([...this.pendingWrites.pages, ...this.timers.unsavedPages])
+    const backlogEndOf = (name: string): number => waiting.get(name)?.backlogEnd ?? -1
+    const backlogEnds = names.map(backlogEndOf)
     const visible = await Promise.all(names.map((name) => this.#visibleRecordOf(name)))
 
     const keys: Changes = new Map(this.pendingWrites.keys)
     for (const [index, name] of names.entries()) {
       const left = visible[index]
+      // An event arrived for the key during the reads, so it needs a record after all.
+      if (left === undefined && backlogEndOf(name) > (backlogEnds[index] as number))
+        waiting.changed.add(name)
       // Removing a record also writes its name to the state log, and a compaction may just have erased that name.
       if (left === undefined && !waiting.stored.has(name)) continue
       waiting.stored.set(name, left)
@@ -271,8 +276,6 @@ export class ConsumerState {
     if (left?.error === ERASED) this.waiting.put(key, left)
     else if (left !== undefined && key.state === 'idle')
       this.waiting.resume(key, Math.min(left.position, backlogEnd + 1))
-    // An event arrived for the key during the read, so it needs a record after all.
-    else if (key.backlogEnd > backlogEnd) this.waiting.changed.add(name)
     return left
   }
 

@@ -108,9 +108,12 @@ export class WaitingKeys {
       retries.clear()
       // If the listing fails, the counts are incomplete and must not be saved.
       this.#isIndexed = false
+      // The keys that are already in memory must stay there. A later page would count them again, and a save that is
+      // under way may not have written them yet.
+      const kept = new Set(this.stored.keys())
       for await (const page of listKeys(context.state, name, record.since)) {
         for (const [key, found] of page) if (!this.#isInMemory(key)) this.#cache(key, found)
-        this.evict()
+        this.evict(kept)
       }
       this.#isIndexed = true
     })
@@ -385,15 +388,18 @@ export class WaitingKeys {
     return key
   }
 
-  /** Evicts saved, idle keys from memory if there are too many. The caller must hold the lock. */
-  evict(): void {
-    const isSaved = ({ name, state }: Key): boolean =>
-      state === 'idle' && !this.changed.has(name) && this.stored.get(name) !== undefined
+  /** Evicts saved, idle keys from memory if there are too many, except those in `kept`. The caller must hold the lock. */
+  evict(kept?: ReadonlySet<string>): void {
+    const mayEvict = ({ name, state }: Key): boolean =>
+      state === 'idle' &&
+      !this.changed.has(name) &&
+      this.stored.get(name) !== undefined &&
+      !kept?.has(name)
     if (this.#parked.size > CACHE.keys)
-      for (const key of [...this.#parked.values()].filter(isSaved).slice(0, -CACHE.keys))
+      for (const key of [...this.#parked.values()].filter(mayEvict).slice(0, -CACHE.keys))
         this.#evict(key)
     for (const due of Object.values(this.#due))
-      for (const key of due.removeAfter(CACHE.keys, isSaved)) this.#evict(key)
+      for (const key of due.removeAfter(CACHE.keys, mayEvict)) this.#evict(key)
   }
 
   #evict(key: Key): void {

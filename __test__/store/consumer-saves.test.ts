@@ -1,0 +1,117 @@
+// A consumer keeps working while it saves or counts its waiting keys. What changes meanwhile must not be lost.
+import { setImmediate } from 'node:timers/promises'
+import { expect, test, vi } from 'vitest'
+import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import { contextOf } from '../../src/store.js'
+import { gate } from '../cluster/nodes.js'
+import { memoryStore } from '../helpers/stores.js'
+
+const QUIET = { retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
+
+const booked = (entity: string) => ({
+  entity,
+  fact: 'booked',
+  payload: { email: 'ada@example.org' },
+})
+
+/** Pauses the next save at the point where it checks whether a key's error must be erased. */
+function pauseNextSave(store: Store): { paused: Promise<void>; resume(): void } {
+  const [paused, resumed] = [gate(), gate()]
+  const { native } = contextOf(store, 'test').session
+  const isChangedSince = native.isChangedSince.bind(native)
+  vi.spyOn(native, 'isChangedSince').mockImplementationOnce(async (...args) => {
+    const isChanged = await isChangedSince(...args)
+    paused.resolve()
+    await resumed.promise
+    return isChanged
+  })
+  return { paused: paused.promise, resume: resumed.resolve }
+}
+
+test('an entity whose retry succeeds while a save erases its error gets its later events', async () => {
+  const store = await memoryStore()
+  await store.append(booked('a'))
+  const save = pauseNextSave(store)
+  const handled: number[] = []
+  const consumer = await store.consume(
+    'mails',
+    {},
+    async ({ position }, { attempt }) => {
+      if (position === 0 && attempt === 1) {
+        await store.redact({ entity: 'a' }, { members: ['email'] })
+        throw new Error('bounces')
+      }
+      await save.paused
+      handled.push(position)
+    },
+    QUIET,
+  )
+  await consumer.upTo(0)
+  save.resume()
+  // This waits for the save.
+  await store.compact()
+  expect(await store.consumers.get('mails')).toMatchObject({ unfinished: 0 })
+  const { position } = await store.append(booked('a'))
+  await consumer.upTo(position)
+  expect(handled).toEqual([0, position])
+})
+
+test("an event that arrives while a save removes its deleted entity's record survives a restart", async () => {
+  const store = await memoryStore()
+  await store.append([booked('a'), booked('b')])
+  const deleted = gate()
+  const consumer = await store.consume(
+    'mails',
+    { fact: 'booked' },
+    async (_, { attempt }) => {
+      if (attempt === 1) throw new Error('bounces')
+      await deleted.promise
+      throw new PermanentError('bounces')
+    },
+    { ...QUIET, concurrency: 2 },
+  )
+  const { state } = contextOf(store, 'test')
+  const savedKeys = async () => (await state.list('waiting', 'mails').next()).value?.length
+  await vi.waitFor(async () => expect(await savedKeys()).toBe(2), 20_000)
+  await store.delete('a')
+
+  // Both keys are parked in the same turn, so one save has both. It finds `a` deleted, and pauses at `b`.
+  const save = pauseNextSave(store)
+  deleted.resolve()
+  await save.paused
+  await store.stream('a').toArray()
+  await setImmediate()
+  const { position } = await store.append(booked('a'))
+  await consumer.upTo(position)
+  save.resume()
+  await consumer.close()
+
+  const handled: number[] = []
+  const handle = (event: RecordedEvent) => void handled.push(event.position)
+  const restarted = await store.consume('mails', { fact: 'booked' }, handle, QUIET)
+  await restarted.upTo(position)
+  expect(handled).toEqual([position])
+})
+
+test('an event that is parked while retry() counts thousands of others leaves the count right', async () => {
+  const store = await memoryStore()
+  let isDown = true
+  const handle = ({ entity }: RecordedEvent): void => {
+    if (isDown || entity === 'late') throw new PermanentError('bounces')
+  }
+  const consumer = await store.consume('mails', {}, handle, QUIET)
+  // The listing has several pages, and the keys that stay in memory are on its last.
+  await store.append(Array.from({ length: 2500 }, (_, nth) => booked(`booking:${1000 + nth}`)))
+  await consumer.upTo()
+  isDown = false
+
+  const { state } = contextOf(store, 'test')
+  const find = state.find.bind(state)
+  vi.spyOn(state, 'find').mockImplementationOnce(async function* (...args) {
+    yield* find(...args)
+    await consumer.upTo((await store.append(booked('late'))).position)
+  })
+  expect(await store.consumers.retry('mails')).toBe(2500)
+  await consumer.upTo()
+  expect(await store.consumers.get('mails')).toMatchObject({ parked: 1, unfinished: 0 })
+})
