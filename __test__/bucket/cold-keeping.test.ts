@@ -1,5 +1,6 @@
 // Offloading, purging, restoring and repairing a store whose old segments are only in its bucket.
 import { spawnSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
@@ -57,6 +58,48 @@ test('a segment stays on the disk if its manifest is not stored, or its lease is
     expect(coldFiles(folder)).toEqual([])
   }
 })
+
+test('offloading continues after one failure, without waiting for a long interval', async () => {
+  const folder = temporaryFolder()
+  const url = moduleWith(`${IN_MEMORY}
+    let hasFailed = false
+    async function put(key, body) {
+      if (hasFailed || !key.includes('.cold')) return backend.put(key, body)
+      hasFailed = true
+      throw Object.assign(new Error('denied'), { retryable: false })
+    }
+    export default { ...backend, put }`)
+  const bucket = { url, localBytes: 0, intervalMs: 3_600_000 }
+  const store = await openStore(folder, { ...SMALL, bucket })
+  await fillSegments(store)
+  await offloading(folder)
+  await eventually(async () => expect((await store.stats()).bucket?.problem).toBeUndefined())
+}, 60_000)
+
+test('a compaction of cold segments rejects if the thread that offloads has stopped', async () => {
+  const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
+  const signal = join(temporaryFolder(), 'stop')
+  const url = moduleWith(`import { existsSync } from 'node:fs'
+    import backend from ${JSON.stringify(bucket.url)}
+    const put = (key, body) => existsSync(${JSON.stringify(signal)}) ? process.exit() : backend.put(key, body)
+    export default { ...backend, put }`)
+  const store = await openStore(folder, coldIn({ url }))
+  // These do not compress, so the compaction writes more than it may keep on the disk.
+  for (let batch = 0; batch < 66; batch++) {
+    const eventOf = (_: unknown, nth: number) => ({
+      entity: `order:${nth}`,
+      fact: 'placed',
+      payload: randomBytes(1000),
+    })
+    await store.append(Array.from({ length: 100 }, eventOf))
+  }
+  await offloading(folder, 6)
+  writeFileSync(signal, '')
+  await store.delete('order:1')
+  const stopped = { code: 'ERR_BUCKET', message: expect.stringContaining('stopped') }
+  await expect(store.upload()).rejects.toMatchObject(stopped)
+  await expect(store.compact()).rejects.toMatchObject(stopped)
+}, 60_000)
 
 describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
   test('deletions, redactions and retention rules reach cold segments and their objects', async () => {

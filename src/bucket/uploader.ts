@@ -144,7 +144,7 @@ export class Uploader {
     const { intervalMs, localBytes, times } = this.#settings
     // Start a round early when offloading is due, so that the disk does not fill up during a long interval.
     const hurry = (): void =>
-      void (this.#problems.size === 0 && this.#isOffloadingDue && this.#pause.abort())
+      void (!this.#isBackingOff && this.#isOffloadingDue && this.#pause.abort())
     const hurrying = localBytes === undefined ? undefined : setInterval(hurry, times.pollMs / 10)
     for (let failures = 0; ; ) {
       const [isLast, beganAt] = [this.#closing.signal.aborted, now()]
@@ -178,6 +178,13 @@ export class Uploader {
 
   get #isPurgeWanted(): boolean {
     return this.#wantedPurge > this.#status.purged
+  }
+
+  /** Whether a task has failed, and must wait for its retry. */
+  get #isBackingOff(): boolean {
+    return [...this.#problems.keys()].some(
+      (task) => task !== 'manifest' || now() < this.#failed.until,
+    )
   }
 
   get #isOffloadingDue(): boolean {

@@ -137,8 +137,19 @@ class ThreadBackup implements BucketBackup {
         savedIndex: () => context.cluster?.savedIndex,
         noteBackup: async (index) => context.cluster?.noteBackup(index),
       },
-      (error) => this.#report({ ...this.#status, isBehind: true, problem: toData(error) }),
+      (error) => this.#onThreadFailure(error),
     )
+  }
+
+  #onThreadFailure(error: Error): void {
+    const { localBytes } = this.#record
+    // Nothing offloads any more, so a compaction must not wait for that.
+    if (localBytes !== undefined)
+      this.#context.addon.noteOffloading(localBytes, {
+        reason: 'unreachable',
+        message: error.message,
+      })
+    this.#report({ ...this.#status, isBehind: true, problem: toData(error) })
   }
 
   stats(): UploadStats {
