@@ -1,10 +1,11 @@
-// A consumer keeps working while it saves or counts its waiting keys. What changes meanwhile must not be lost.
+// Saves, counts and compactions read a consumer's waiting keys in several steps. What changes meanwhile must not be lost.
 import { setImmediate } from 'node:timers/promises'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import { SAVE_CONSUMER } from '../../src/features/consumers/calls.js'
 import { contextOf } from '../../src/store.js'
-import { gate } from '../cluster/nodes.js'
-import { memoryStore } from '../helpers/stores.js'
+import { filesWith, gate } from '../cluster/nodes.js'
+import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const QUIET = { retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
 
@@ -14,8 +15,8 @@ const booked = (entity: string) => ({
   payload: { email: 'ada@example.org' },
 })
 
-/** Pauses the next save at the point where it checks whether a key's error must be erased. */
-function pauseNextSave(store: Store): { paused: Promise<void>; resume(): void } {
+/** Pauses the next save or compaction at the point where it checks whether a key's error must be erased. */
+function pauseNextCheck(store: Store): { paused: Promise<void>; resume(): void } {
   const [paused, resumed] = [gate(), gate()]
   const { native } = contextOf(store, 'test').session
   const isChangedSince = native.isChangedSince.bind(native)
@@ -31,7 +32,7 @@ function pauseNextSave(store: Store): { paused: Promise<void>; resume(): void } 
 test('an entity whose retry succeeds while a save erases its error gets its later events', async () => {
   const store = await memoryStore()
   await store.append(booked('a'))
-  const save = pauseNextSave(store)
+  const save = pauseNextCheck(store)
   const handled: number[] = []
   const consumer = await store.consume(
     'mails',
@@ -76,7 +77,7 @@ test("an event that arrives while a save removes its deleted entity's record sur
   await store.delete('a')
 
   // Both keys are parked in the same turn, so one save has both. It finds `a` deleted, and pauses at `b`.
-  const save = pauseNextSave(store)
+  const save = pauseNextCheck(store)
   deleted.resolve()
   await save.paused
   await store.stream('a').toArray()
@@ -114,4 +115,63 @@ test('an event that is parked while retry() counts thousands of others leaves th
   expect(await store.consumers.retry('mails')).toBe(2500)
   await consumer.upTo()
   expect(await store.consumers.get('mails')).toMatchObject({ parked: 1, unfinished: 0 })
+})
+
+describe('a compaction that erases the error of a stopped consumer', () => {
+  const MESSAGE = 'ada@example.org bounces'
+  const bounce = (): void => {
+    throw new PermanentError(MESSAGE)
+  }
+
+  async function storeWithDeadLetter() {
+    const folder = temporaryFolder()
+    const store = await openStore(folder)
+    await store.append(booked('a'))
+    const consumer = await store.consume('mails', { fact: 'booked' }, bounce, QUIET)
+    await consumer.upTo()
+    await consumer.close()
+    await store.redact('a', { members: ['email'] })
+    return { store, folder }
+  }
+
+  test.each(['retry', 'skip'] as const)('does not undo %s()', async (call) => {
+    const { store } = await storeWithDeadLetter()
+    const check = pauseNextCheck(store)
+    const compacting = store.compact()
+    await check.paused
+    await store.consumers[call]('mails', 'a')
+    check.resume()
+    await compacting
+    expect(await store.consumers.parked('mails').toArray()).toEqual([])
+  })
+
+  test('also erases it if the consumer is just starting', async () => {
+    const { store, folder } = await storeWithDeadLetter()
+    const { writer } = contextOf(store, 'test')
+    const call = writer.call.bind(writer)
+    const [loaded, asked] = [gate(), gate()]
+    // The consumer's first save comes after it has loaded its keys, and before it runs.
+    vi.spyOn(writer, 'call').mockImplementation(async (declared, ...args) => {
+      if (declared === SAVE_CONSUMER) {
+        loaded.resolve()
+        await asked.promise
+      }
+      return call(declared, ...args)
+    })
+    const { owners } = embeddedContextOf(store)
+    const ask = owners.ask.bind(owners)
+    vi.spyOn(owners, 'ask').mockImplementation((name, to, ...args) => {
+      if (to === 'passDeleted') setTimeout(asked.resolve, 100)
+      return ask(name, to, ...args)
+    })
+    const starting = store.consume('mails', { fact: 'booked' }, bounce, QUIET)
+    await loaded.promise
+    await Promise.all([store.compact(), starting])
+    expect(await store.consumers.get('mails')).toMatchObject({
+      parked: 1,
+      error: expect.stringContaining('was erased'),
+    })
+    await store.close()
+    expect(filesWith(folder, MESSAGE)).toEqual([])
+  })
 })

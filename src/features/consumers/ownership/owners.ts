@@ -80,6 +80,8 @@ interface NameLease {
   /** Undefined if the name is reserved for a change. */
   readonly holder?: Owner
   readonly call?: OwnerCall
+  /** Settles when the owner has loaded its state and is running. */
+  started?: Promise<void>
 }
 
 export class ConsumerOwners {
@@ -136,7 +138,7 @@ export class ConsumerOwners {
     }
   }
 
-  async #run(name: string, own: Required<NameLease>): Promise<void> {
+  async #run(name: string, own: NameLease & { holder: Owner; call: OwnerCall }): Promise<void> {
     const { holder, call } = own
     this.#taken.set(name, own)
     this.#last.set(name, holder.holding)
@@ -144,10 +146,14 @@ export class ConsumerOwners {
     const release = (): void => this.#release(name, own)
     onAbort(call.signal, release)
     try {
-      const begin = async (): Promise<void> => {
+      const start = async (): Promise<void> => {
         // The new owner must be able to read everything that the previous one saved.
         await this.#state.settled()
         if (!call.signal?.aborted) await call.ask?.({ to: 'run' })
+      }
+      const begin = (): Promise<void> => {
+        own.started = start()
+        return own.started
       }
       if (this.#nodes !== undefined) return await this.#nodes.run(name, holder.holding, call, begin)
       await begin()
@@ -271,17 +277,20 @@ export class ConsumerOwners {
   }
 
   async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {
-    const call = this.#taken.get(name)?.call
+    const { call, started } = this.#taken.get(name) ?? {}
     if (call === undefined) return undefined
-    // Owners recognise these requests by the property `given`. If it is undefined, it is lost between nodes, so restore
-    // it.
-    const answer = Promise.resolve(call.ask?.({ ...request, given: request.given })).catch(
-      (error: unknown) => {
-        // These errors mean that the owner has lost the name, which is the same as not running.
-        if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
-        return undefined
-      },
-    )
+    const ask = async (): Promise<OwnerReply> => {
+      // An owner that is starting may already have loaded what must be erased, but cannot erase it until it runs.
+      if (request.to === 'passDeleted') await started?.catch(() => {})
+      // Owners recognise these requests by the property `given`. If it is undefined, it is lost between nodes, so
+      // restore it.
+      return call.ask?.({ ...request, given: request.given })
+    }
+    const answer = ask().catch((error: unknown) => {
+      // These errors mean that the owner has lost the name, which is the same as not running.
+      if (!call.signal?.aborted && !hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
+      return undefined
+    })
     return request.to === 'upTo' || !call.isOverRpc
       ? answer
       : within(answerMs(request), answer, undefined)

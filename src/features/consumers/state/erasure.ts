@@ -21,6 +21,8 @@ import {
   keyRecordName,
   listKeys,
   listRecords,
+  readKeys,
+  readRecord,
   readSummarizedKeys,
 } from './records.js'
 
@@ -66,17 +68,20 @@ export async function passDeletedEvents(context: ConsumerContext): Promise<void>
     if (isRunning) await owners.ask(name, 'passDeleted')
     else if (!(await readSummarizedKeys(state, name, consumer))) await dropSummary(context, name, 0)
     for await (const page of listKeys(state, name, consumer.since)) {
-      const changes = await Promise.all(
-        page.map(([key, record]) => changeOf(context, name, consumer, key, record)),
+      const needsChange = await Promise.all(
+        page.map(
+          async ([key, record]) =>
+            (await withoutDeleted(context, consumer, key, record)) !== record &&
+            (await owners.ask(name, 'passDeleted', key)) === undefined,
+        ),
       )
-      const unhandled = changes.filter((change) => change !== undefined)
+      const unhandled = page.filter((_, index) => needsChange[index]).map(([key]) => key)
       if (unhandled.length > 0) await changeKeys(context, name, unhandled)
     }
   }
 }
 
 interface KeyChange {
-  readonly key: string
   readonly value: NewValue
   /** How many of the key's events have expired while it waited. */
   readonly expired: number
@@ -89,43 +94,53 @@ interface KeyChange {
 async function changeKeys(
   context: ConsumerContext,
   name: string,
-  changes: readonly KeyChange[],
+  keys: readonly string[],
 ): Promise<void> {
-  const { state, owners } = context
-  const write = async (some: readonly KeyChange[]): Promise<void> => {
-    const expired = some.reduce((sum, change) => sum + change.expired, 0)
-    const values = some.map(({ value }) => value)
-    await dropSummary(context, name, expired)
-    await state.commit(values, [])
-  }
+  const { owners } = context
   try {
-    await owners.whileInterrupted(name, () => write(changes))
+    await owners.whileInterrupted(name, () => rewriteKeys(context, name, keys))
   } catch (error) {
     if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
     // The consumer has just started. If it does not reply either, the compaction cannot wait for it.
-    const replies = await Promise.all(
-      changes.map(({ key }) => owners.ask(name, 'passDeleted', key)),
-    )
-    const unanswered = changes.filter((_, index) => replies[index] === undefined)
-    if (unanswered.length > 0) await write(unanswered)
+    const replies = await Promise.all(keys.map((key) => owners.ask(name, 'passDeleted', key)))
+    const unanswered = keys.filter((_, index) => replies[index] === undefined)
+    if (unanswered.length > 0) await rewriteKeys(context, name, unanswered)
   }
 }
 
-/**
- * Returns the new value for a key's record. Returns undefined if it needs no change, or if the running consumer has
- * made it.
- */
+/** Reads the records again before it changes them, because a run, `retry()` or `skip()` may have come in between. */
+async function rewriteKeys(
+  context: StoreContext,
+  name: string,
+  keys: readonly string[],
+): Promise<void> {
+  const { state } = context
+  await state.settled()
+  const consumer = await readRecord(state, name)
+  if (consumer === undefined) return
+  const page = await readKeys(state, name, consumer.since, keys)
+  const found = await Promise.all(
+    page.map(([key, record]) => changeOf(context, name, consumer, key, record)),
+  )
+  const changes = found.filter((change) => change !== undefined)
+  if (changes.length === 0) return
+  const expired = changes.reduce((sum, change) => sum + change.expired, 0)
+  const values = changes.map(({ value }) => value)
+  await dropSummary(context, name, expired)
+  await state.commit(values, [])
+}
+
+/** Returns the new value for a key's record, or undefined if it needs no change. */
 async function changeOf(
-  context: ConsumerContext,
+  context: StoreContext,
   name: string,
   consumer: ConsumerRecord,
   key: string,
   record: KeyRecord,
 ): Promise<KeyChange | undefined> {
-  const { session, owners } = context
+  const { session } = context
   const left = await withoutDeleted(context, consumer, key, record)
-  if (left === record || (await owners.ask(name, 'passDeleted', key)) !== undefined)
-    return undefined
+  if (left === record) return undefined
   const end = consumer.order === 'none' ? Number(key) : positionOf(consumer.after)
   const passed = {
     after: record.position - 1,
@@ -133,7 +148,6 @@ async function changeOf(
   }
   const value = left && encodeKey(left, consumer.since)
   return {
-    key,
     value: { kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 },
     expired: await countMissed(session, eventsOfKey(session, consumer, key, {}).filters, passed),
   }
