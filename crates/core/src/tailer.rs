@@ -16,7 +16,7 @@ use crate::log::{
     End, FrameAddress, Layout, LogPoint, Refresh, Shared, TombstoneSet, hide_removed,
     restore_deletions,
 };
-use crate::maintenance::{load_key_index, take_joined, take_rewritten};
+use crate::maintenance::{load_key_index, sealed_index, take_joined, take_rewritten};
 use crate::segment::{ELSEWHERE, HEADER_PAGE, HeaderPage, MISSING, Segment, file_name};
 
 /// Reason for damage: a segment that replaces several is read by its index.
@@ -519,6 +519,12 @@ impl TailerState {
                 return Ok(());
             }
         };
+        if segment.is_cold()?
+            && let Some(index) = sealed_index(shared, &segment)
+        {
+            self.skip_cold(shared, index);
+            return Ok(());
+        }
         let last_crc = segment.crc_before(HEADER_PAGE)?;
         let next = self.end.next_position();
         self.end.rotate(Arc::clone(&segment))?.may_close(&shared.fs, Some(next));
@@ -526,6 +532,19 @@ impl TailerState {
         shared.change_layout(|layout| layout.segments.push(segment));
         self.add_tail(shared);
         Ok(())
+    }
+
+    /// Passes a segment that was offloaded before the tailer reached it. Scanning its frames would
+    /// make every read of this store wait for the bucket, so its local index is used instead.
+    fn skip_cold(&mut self, shared: &Shared, index: Arc<IndexFile>) {
+        self.end.segment().may_close(&shared.fs, Some(self.end.next_position()));
+        self.end.skip_to(&index);
+        self.last_crc = Some(index.extent().last_frame_crc);
+        self.has_finished_tails = true;
+        shared.change_layout(|layout| {
+            layout.segments.push(Arc::clone(index.segment()));
+            layout.parts.push(Part::File(index));
+        });
     }
 }
 

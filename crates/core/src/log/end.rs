@@ -115,7 +115,7 @@ impl End {
         }
     }
 
-    /// Skips to the end of a sealed segment that replaced the one being read and extends beyond it.
+    /// Skips to the end of a sealed segment that is read by its index instead of its frames.
     pub(crate) fn skip_to(&mut self, index: &IndexFile) {
         self.segment = Arc::clone(index.segment());
         self.offset = index.extent().end;

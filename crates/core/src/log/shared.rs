@@ -202,9 +202,14 @@ impl Shared {
     /// Makes the segments check whether they were compressed or offloaded, up to the form `latest`.
     pub(crate) fn recheck_forms(&self, latest: SegmentForm) {
         self.has_cold.fetch_or(latest == SegmentForm::Cold, Ordering::Relaxed);
-        if latest != SegmentForm::Plain {
-            self.layout().segments.iter().for_each(|segment| segment.follow_form(latest));
+        if latest == SegmentForm::Plain {
+            return;
         }
+        let layout = self.layout();
+        // A tailer keeps the local file of its segment until it has read all frames, so that it never needs the bucket.
+        let unfinished = layout.segments.last().is_some_and(|last| !last.is_sealed());
+        let finished = layout.segments.len() - usize::from(unfinished);
+        layout.segments.iter().take(finished).for_each(|segment| segment.follow_form(latest));
     }
 
     /// Begins to keep the segments that are replaced from now on.

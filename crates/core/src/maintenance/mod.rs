@@ -12,7 +12,7 @@ pub(crate) mod thread;
 
 pub(crate) use declared::{add_value_files, remove_value_files};
 pub(crate) use rebuild::{index_rewritten, part_from, rebuild, with_view};
-pub(crate) use rewritten::{catch_up, take_joined, take_rewritten, was_replaced};
+pub(crate) use rewritten::{catch_up, sealed_index, take_joined, take_rewritten, was_replaced};
 
 use std::collections::HashSet;
 use std::ffi::OsStr;

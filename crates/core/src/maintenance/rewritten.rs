@@ -108,14 +108,18 @@ fn open_rewritten(
             && first.is_some_and(|first| first.header.base_position == new.header.base_position)
     };
     let Some(segment) = opened.ok().filter(is_next).map(Arc::new) else { return Ok(None) };
+    Ok(sealed_index(shared, &segment))
+}
+
+/// Opens the index of a segment that the writer has sealed, and prepares the segment for reads
+/// through it. Returns `None` if the index is missing or does not match.
+pub(crate) fn sealed_index(shared: &Shared, segment: &Arc<Segment>) -> Option<Arc<IndexFile>> {
     segment.set_sealed();
-    let index = IndexFile::open(&shared.fs, &segment.index_path(), &segment, HEADER_PAGE);
-    let Some(index) = index.filter(|index| index.matches_log().unwrap_or(false)) else {
-        return Ok(None);
-    };
+    let index = IndexFile::open(&shared.fs, &segment.index_path(), segment, HEADER_PAGE)
+        .filter(|index| index.matches_log().unwrap_or(false))?;
     segment.advance(index.extent().end);
     segment.may_close(&shared.fs, Some(index.summary().next_position()));
-    Ok(Some(Arc::new(index)))
+    Some(Arc::new(index))
 }
 
 /// Whether a read failed only because a file was replaced meanwhile, so that it can be retried with

@@ -486,3 +486,38 @@ fn the_writer_and_its_readers_let_go_of_the_local_files() {
     assert!((0..200).any(is_released));
     assert_eq!(reader.stats().unwrap().cold_bytes, store.stats().unwrap().cold_bytes);
 }
+
+#[test]
+fn a_reader_that_falls_behind_the_offloading_catches_up_without_the_bucket() {
+    for (options, compacts) in
+        [(small(), false), (small(), true), (keyed(&[1]), false), (keyed(&[1]), true)]
+    {
+        let (directory, objects) = (tempfile::tempdir().unwrap(), Arc::<Objects>::default());
+        let open = |read_only| {
+            let options = objects.with(StoreOptions { read_only, ..options.clone() });
+            Store::open(directory.path(), options).unwrap()
+        };
+        let store = open(false);
+        append(&store, &[event("early", "noted", b"x")]).unwrap();
+        let reader = open(true);
+        fill(&store, 0..1500);
+        delete(&store, "early").unwrap();
+        delete(&store, "order:07").unwrap();
+        fill(&store, 1500..EVENTS);
+        if compacts {
+            store.compact(Compaction::All, false, &Unobserved).unwrap();
+        }
+        while files(directory.path(), ".cold").len() < 3 {
+            objects.offload_all(&store).unwrap();
+        }
+        append(&store, &[event("recent", "noted", b"x")]).unwrap();
+
+        let requests = objects.requests();
+        assert_eq!(reader.head().unwrap(), Some(EVENTS + 1));
+        assert_eq!(stream(&reader, "recent").unwrap().len(), 1);
+        assert_eq!(reader.last_version("order:08").unwrap(), Some(31));
+        assert_eq!(objects.requests(), requests);
+        assert!(all(&reader).unwrap() == all(&store).unwrap() && verify(&reader).ok);
+        assert_eq!(stream(&reader, "order:07").unwrap().len(), 17);
+    }
+}
