@@ -367,3 +367,19 @@ test.runIf(process.platform === 'linux')(
   },
   90_000,
 )
+
+test('a reader that has fallen behind the offloading reads recent events without the bucket', async () => {
+  const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
+  const store = await openStore(folder, coldIn(bucket))
+  await store.append(EVENT)
+  const reader = await openStore(folder, { readOnly: true, bucket: { url: bucket.url } })
+  await fillSegments(store)
+  await offloading(folder)
+  const { position } = await store.append(EVENT)
+  const reads = bucket.reads
+  const heads = await Promise.all(Array.from({ length: 8 }, () => reader.head()))
+  expect(heads).toEqual(Array(8).fill(position))
+  expect(await reader.latest(EVENT.entity)).toMatchObject({ position })
+  expect(bucket.reads).toBe(reads)
+  expect(await reader.stream('order:1').toArray()).toHaveLength(350)
+}, 60_000)
