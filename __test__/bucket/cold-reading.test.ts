@@ -368,7 +368,8 @@ test.runIf(process.platform === 'linux')(
   90_000,
 )
 
-test('a reader that has fallen behind the offloading reads recent events without the bucket', async () => {
+/** Returns a reader that has not caught up since its store's first segments were filled and offloaded. */
+async function laggingReader() {
   const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
   const store = await openStore(folder, coldIn(bucket))
   await store.append(EVENT)
@@ -376,10 +377,23 @@ test('a reader that has fallen behind the offloading reads recent events without
   await fillSegments(store)
   await offloading(folder)
   const { position } = await store.append(EVENT)
+  return { reader, bucket, position }
+}
+
+test('a reader that has fallen behind the offloading reads recent events without the bucket', async () => {
+  const { reader, bucket, position } = await laggingReader()
   const reads = bucket.reads
   const heads = await Promise.all(Array.from({ length: 8 }, () => reader.head()))
   expect(heads).toEqual(Array(8).fill(position))
   expect(await reader.latest(EVENT.entity)).toMatchObject({ position })
   expect(bucket.reads).toBe(reads)
   expect(await reader.stream('order:1').toArray()).toHaveLength(350)
+}, 60_000)
+
+test("backups by a reader that has fallen behind the offloading leave Node's pool to the bucket", async () => {
+  const { reader, position } = await laggingReader()
+  const targets = Array.from({ length: 4 }, () => temporaryFolder())
+  await Promise.all(targets.map((target) => reader.backup(target)))
+  const copy = await openStore(targets[0] as string)
+  expect(await copy.verify()).toMatchObject({ ok: true, events: position + 1 })
 }, 60_000)

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::interests::Interests;
 use super::watch::WriterWatch;
 use crate::error::{Error, Result};
-use crate::fs::wait_policy;
+use crate::fs::{wait_policy, without_fetching};
 use crate::log::{Listener, Shared};
 use crate::maintenance::with_present_view;
 use crate::outcome::OutcomeSink;
@@ -77,7 +77,8 @@ impl Followers {
         let waiting_followers = &self.listener.waiting_followers;
         loop {
             match with_present_view(&self.shared, |view| {
-                self.interests.lock().check_new_events(view, waiting_followers)
+                // The followers' own thread takes this lock too, so it must not be held during a request.
+                without_fetching(|| self.interests.lock().check_new_events(view, waiting_followers))
             }) {
                 Ok(false) => {}
                 Err(Error::WouldWait) => return Ok(None),
@@ -85,7 +86,7 @@ impl Followers {
                 result => {
                     let mut interests = self.interests.lock();
                     if result.is_err() {
-                        // Each follower then gets the error from its own read.
+                        // Each follower's own read then gets the error, or the cold events that it needs.
                         interests.wake_all(waiting_followers);
                     }
                     let (next, ids) = interests.take_woken();

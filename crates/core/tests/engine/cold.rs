@@ -500,6 +500,9 @@ fn a_reader_that_falls_behind_the_offloading_catches_up_without_the_bucket() {
         let store = open(false);
         append(&store, &[event("early", "noted", b"x")]).unwrap();
         let reader = open(true);
+        let followers = reader.followers();
+        let recent = ReadSpec { from: Some(1), ..ReadSpec::new(Subject::All) };
+        assert_eq!(followers.wait_for_events(1, &recent).unwrap(), Some(1));
         fill(&store, 0..1500);
         delete(&store, "early").unwrap();
         delete(&store, "order:07").unwrap();
@@ -513,6 +516,7 @@ fn a_reader_that_falls_behind_the_offloading_catches_up_without_the_bucket() {
         append(&store, &[event("recent", "noted", b"x")]).unwrap();
 
         let requests = objects.requests();
+        assert_eq!(followers.woken().unwrap().unwrap().ids, [1]);
         assert_eq!(reader.head().unwrap(), Some(EVENTS + 1));
         assert_eq!(stream(&reader, "recent").unwrap().len(), 1);
         assert_eq!(reader.last_version("order:08").unwrap(), Some(31));
