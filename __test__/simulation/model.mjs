@@ -57,8 +57,18 @@ export const withoutErased = (events, erased) =>
     erased.includes(event.subject) ? { ...event, payload: { floor: event.payload.floor } } : event,
   )
 
+/**
+ * Reads a lane's events. A read applies new tombstones before each batch, so one that overlaps an expiry may have old
+ * events and lack later ones. It is therefore repeated if any of its events have expired by its end.
+ */
 export async function readEvents(store, lane) {
-  return (await store.query({ entity: `${lane}/*` }).toArray()).map(describe)
+  const [entity, fact] = [`${lane}/*`, Object.keys(EMPTY.expirable)]
+  for (;;) {
+    const events = await store.query({ entity }).toArray()
+    const expirable = events.filter((event) => fact.includes(event.fact))
+    if ((await store.query({ entity, fact }).count()) >= expirable.length)
+      return events.map(describe)
+  }
 }
 
 /** Returns the events in the export for a subject. They are decrypted, so they go to no file. */
