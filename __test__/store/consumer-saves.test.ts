@@ -174,4 +174,43 @@ describe('a compaction that erases the error of a stopped consumer', () => {
     await store.close()
     expect(filesWith(folder, MESSAGE)).toEqual([])
   })
+
+  test('also erases it if the consumer is starting again after an outage', async () => {
+    const folder = temporaryFolder()
+    const store = await openStore(folder)
+    await store.append(booked('a'))
+    const handle = ({ entity }: RecordedEvent) => (entity === 'a' ? bounce() : undefined)
+    const consumer = await store.consume('mails', { fact: 'booked' }, handle, QUIET)
+    await consumer.upTo()
+    expect(await store.consumers.parked('mails').toArray()).toMatchObject([{ error: MESSAGE }])
+
+    const { writer } = contextOf(store, 'test')
+    const call = writer.call.bind(writer)
+    const [loaded, compacted] = [gate(), gate()]
+    let isBack = false
+    // Saves fail until the run has ended. The next run has then loaded its keys when it first saves.
+    vi.spyOn(writer, 'call').mockImplementation(async (declared, ...args) => {
+      if (declared === SAVE_CONSUMER) {
+        if (consumer.active && !isBack)
+          throw Object.assign(new Error('The journal is down.'), { code: 'ERR_JOURNAL' })
+        isBack = true
+        loaded.resolve()
+        await compacted.promise
+      }
+      return call(declared, ...args)
+    })
+    await store.append(booked('b'))
+    await loaded.promise
+    await store.redact('a', { members: ['email'] })
+    await store.compact()
+    compacted.resolve()
+
+    await consumer.upTo((await store.append(booked('b'))).position)
+    expect(await store.consumers.get('mails')).toMatchObject({
+      parked: 1,
+      error: expect.stringContaining('was erased'),
+    })
+    await store.close()
+    expect(filesWith(folder, MESSAGE)).toEqual([])
+  })
 })

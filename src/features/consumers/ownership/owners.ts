@@ -231,14 +231,14 @@ export class ConsumerOwners {
   }
 
   /**
-   * Like `whileStopped()`, but also overrules an owner in another process, which may be frozen. That owner's saves are
-   * rejected until it has discarded its state in memory. Then it runs again.
+   * Like `whileStopped()`, but also overrules an owner that does not reply, because it is frozen or between two runs. Its
+   * saves are rejected until it has discarded its state in memory. Then it runs again.
    */
   async whileInterrupted(name: string, change: () => Promise<void>): Promise<void> {
     if (await this.#nodes?.runsElsewhere(name)) return this.#nodes?.whileInterrupted(name, change)
     const lease = this.#taken.get(name)
     const { holder, call } = lease ?? {}
-    if (!holder || !call?.isOverRpc || !this.#isHere(name)) return this.whileStopped(name, change)
+    if (!holder || !call || !this.#isHere(name)) return this.whileStopped(name, change)
     const restart = async (): Promise<void> => {
       await call.ask?.({ to: 'standBy' })
       if (this.#taken.get(name) !== lease) return
