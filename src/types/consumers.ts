@@ -106,7 +106,10 @@ export interface ConsumerOptions {
    * up to a day. Raise it if handlers block the event loop. Requires `distribute`. Default: 5000.
    */
   readonly leaseMs?: number | undefined
-  /** The number of keys to handle at once, from 1 to 1024. With `distribute`, it applies to each worker. Default: 1. */
+  /**
+   * The number of keys to handle at once, from 1 to 1024. With `distribute`, it applies to each worker. Without it, a
+   * handler that has run for a second no longer counts, and up to 64 such handlers can run besides. Default: 1.
+   */
   readonly concurrency?: number | undefined
   /** The maximum number of attempts for each event. Retries during an outage do not count. Default: 10. */
   readonly attempts?: number | undefined
