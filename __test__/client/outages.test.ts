@@ -166,6 +166,51 @@ test.each([
   },
 )
 
+test('after a lost answer, an error of the token function still says that the append may be stored', async () => {
+  let requests = 0
+  const url = await mock((request, response) => {
+    if (requests++ === 0) return void request.socket.destroy()
+    response.writeHead(401, { 'content-type': 'application/problem+json' })
+    response.end(JSON.stringify({ status: 401, code: 'ERR_FORBIDDEN', detail: 'It has expired.' }))
+  })
+  const client = connect(url, { token: () => (requests === 0 ? 'first' : '') })
+  await expect(client.append({ entity: 'a', fact: 'f' })).rejects.toMatchObject({
+    code: 'ERR_INVALID_ARGUMENT',
+    argument: 'options.token',
+    written: 'unknown',
+  })
+})
+
+test("a gateway's problem details are not taken for the server's", async () => {
+  const statuses = [502, 429, 401, 403]
+  const tokens: unknown[] = []
+  const gateway = await mock((request, response) => {
+    const status = statuses[tokens.push(request.headers.authorization) - 1] as number
+    response.writeHead(status, { 'content-type': 'application/problem+json' })
+    response.end(JSON.stringify({ status, title: 'The gateway has refused.' }))
+  })
+  let asked = 0
+  const client = connect(gateway, { token: () => String(asked++) })
+  const error = await rejected(() => client.latest('a'), 'ERR_FORMAT')
+  expect(error.message).toContain('status 403')
+  expect(tokens).toEqual(['Bearer 0', 'Bearer 0', 'Bearer 0', 'Bearer 1'])
+})
+
+test("an append waits for a subscription from 'now', even if another one was just closed", async () => {
+  const steps: string[] = []
+  const url = await mock(async (request, response) => {
+    const isHead = request.url === '/queries'
+    if (isHead) await sleep(200)
+    steps.push(isHead ? 'head' : 'append')
+    response.writeHead(404).end()
+  })
+  const client = connect(url)
+  client.subscribe({}, { from: 'now' }).close()
+  client.subscribe({}, { from: 'now' })
+  await rejected(() => client.append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT')
+  expect([steps[0], steps.at(-1)]).toEqual(['head', 'append'])
+})
+
 test('an older server, and something that is no server, get ERR_FORMAT', async () => {
   const page = await mock((_, response) =>
     response.setHeader('content-type', 'text/html').end('<p>\n'),

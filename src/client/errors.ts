@@ -17,6 +17,17 @@ export function errorOf(problem: Problem, cause?: unknown): CodedError {
   return new CodedError({ code, message: detail, written, retryable }, fields, options)
 }
 
+/** Whether a response's body is an error from Tetralog. Gateways send problem details too. */
+export function isOwnProblem(body: unknown): body is Problem {
+  return /^ERR_/.test(Object(body).code)
+}
+
+/** Corrects `written` in an error that was raised without knowledge of the call's earlier attempts. */
+export function withWritten(error: unknown, written: boolean | 'unknown'): unknown {
+  if (!(error instanceof CodedError) || error.written === written) return error
+  return errorOf({ ...error, detail: error.message, retryable: error.retryable, written }, error)
+}
+
 /** Translates ERR_NOT_FOUND, which exists only in HTTP, to the code that a `Store` uses for the same mistake. */
 export function withStoreErrorCode(problem: Problem, url: string): Problem {
   if (problem.code !== 'ERR_NOT_FOUND') return problem

@@ -4,7 +4,7 @@ import { CodedError, invalidArgument } from '../base/coded-error.js'
 import { messageOf } from '../base/describe.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { jsonOf } from './encode.js'
-import { errorOf, type Problem, withStoreErrorCode } from './errors.js'
+import { errorOf, isOwnProblem, type Problem, withStoreErrorCode, withWritten } from './errors.js'
 
 const FIRST_DELAY_MS = 50
 const LONGEST_DELAY_MS = 2000
@@ -121,7 +121,7 @@ export class Transport {
     let claims = ''
     try {
       if (isWrite && this.starting.size > 0)
-        await sleep(this.#timeoutMs, signal, Promise.all(this.starting))
+        await sleep(this.#timeoutMs, signal, Promise.allSettled(this.starting))
       for (;;) {
         signal?.throwIfAborted()
         const index = this.#current
@@ -169,7 +169,7 @@ export class Transport {
         await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
       }
     } catch (error) {
-      if (!signal?.aborted) throw error
+      if (!signal?.aborted) throw withWritten(error, written)
       if (!isWrite) throw signal.reason
       const detail = `The append was aborted, and ${written ? 'may be stored: repeat it with the same ids' : 'is not stored'}.`
       throw errorOf({ code: 'ERR_ABORTED', detail, written, retryable: true }, signal.reason)
@@ -224,8 +224,9 @@ export class Transport {
       const counts = response.headers.get(SESSION)?.split('.')
       if (counts)
         this.#session = counts.map((count, nth) => Math.max(+count, this.#session[nth] ?? 0))
-      if (type.includes('problem+json')) {
-        const problem = withStoreErrorCode((await watched(response.json())) as Problem, url)
+      const details: unknown = type.includes('problem+json') && (await watched(response.json()))
+      if (isOwnProblem(details)) {
+        const problem = withStoreErrorCode(details, url)
         isComplete = true
         const isTransient =
           status === 503 && (request.isEndless || problem.retryable || this.#urls.length > 1)
@@ -236,7 +237,7 @@ export class Transport {
       if (!response.ok || !/json|event-stream/.test(type) || !response.body) {
         const detail = `The response from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
         return {
-          problem: { code: 'ERR_FORMAT', detail, path: url, written: false },
+          problem: { code: 'ERR_FORMAT', detail, status, path: url, written: false },
           isTransient: false,
         }
       }

@@ -34,7 +34,7 @@ export interface ClientOptions {
    * server has rejected one, and whenever a subscription reconnects.
    *
    * If a new token arrives during a call and differs in more than its times and `jti`, that call rejects with
-   * ERR_FORBIDDEN.
+   * ERR_FORBIDDEN. A subscription instead continues from its checkpoint, with the limits of the new token.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
   /**
