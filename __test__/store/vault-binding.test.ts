@@ -16,6 +16,7 @@ import {
   withEmail,
 } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
 
@@ -199,7 +200,41 @@ test('a store that has reused an erased value refuses a vault without that erasu
   await expect(open(path, older)).rejects.toMatchObject(OLDER)
 })
 
+test('a client binds a restored store again before it uses a cached key', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const portOf = async (served: Store) =>
+    Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
+  const [served, vault] = [await openStore(temporaryFolder()), await openStore(temporaryFolder())]
+  const relay = await relayTo(await portOf(served))
+  const client = await connect(relay.url, { encryption: { keys, vault } })
+  await client.append(secretOf('a'))
+  const [backup, older] = [await backupOf(served), await openStore(await backupOf(vault))]
+  await client.append(secretOf('b'))
+
+  const restored = await openStore(backup)
+  relay.target = await portOf(restored)
+  relay.reset()
+  await vi.waitFor(async () => expect(await client.head()).toBe(0), 20_000)
+  await client.append(secretOf('b'))
+  await client.close()
+  await restored.close()
+  await expect(open(backup, older)).rejects.toMatchObject(OLDER)
+})
+
 describe('acceptVault()', () => {
+  test('lists a subject apart if it has a key, because erasing that would lose its readable events', async () => {
+    const [path, vault] = [temporaryFolder(), await memoryVault()]
+    const store = await open(path, vault)
+    await store.append([secretOf('mixed'), secretOf('readable')])
+    const other = await open(temporaryFolder(), await memoryVault())
+    await other.append(['mixed', 'unknown'].map((subject) => secretOf(subject, 1, 'x')))
+    await store.import(other.all())
+    expect(await store.acceptVault({ keys, vault })).toEqual({
+      subjectsWithoutKeys: ['unknown'],
+      subjectsWithOtherKeys: ['mixed'],
+    })
+  })
+
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
     const declaring = (one: Store) =>
@@ -250,6 +285,7 @@ describe('acceptVault()', () => {
     await expect(reader.acceptVault(encryption)).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })
     expect(await reader.acceptVault(encryption, { dryRun: true })).toEqual({
       subjectsWithoutKeys: ['a'],
+      subjectsWithOtherKeys: [],
     })
     const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
     const client = await connect(url, { token: signed({ tetralog: { right: 'append' } }) })

@@ -146,9 +146,14 @@ export interface AcceptVaultOptions {
 /** The result of {@link Store.acceptVault}. */
 export interface AcceptedVault {
   /**
-   * The subjects whose events this vault cannot decrypt, and which it does not record as erased. Their payloads throw
+   * The subjects for which this vault has no key, and which it does not record as erased. Their payloads throw
    * `ERR_KEY`, and an append would create a second key for them. If you have no better backup, erase them before you
    * start the service.
    */
   readonly subjectsWithoutKeys: readonly string[]
+  /**
+   * The subjects for which this vault has a key that does not decrypt all their events, for example because some were
+   * imported from a store with another vault. Erasing such a subject also makes its other events unreadable.
+   */
+  readonly subjectsWithOtherKeys: readonly string[]
 }

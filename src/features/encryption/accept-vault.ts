@@ -26,12 +26,18 @@ export async function acceptVault(
   }
   return await store.order.runBeside('\0vault', async () => {
     await store.session.catchUp?.()
-    const subjects = new Set<string>()
+    const [withoutKey, withOtherKey] = [new Set<string>(), new Set<string>()]
     const all = new LogQuery(store.session, EVERYTHING, { decrypt: false })
-    for await (const events of all.batches())
-      for (const subject of await inVault(vault.subjectsWithoutKeys(events))) subjects.add(subject)
+    for await (const events of all.batches()) {
+      const unreadable = await inVault(vault.unreadableSubjects(events))
+      for (const subject of unreadable.withoutKey) withoutKey.add(subject)
+      for (const subject of unreadable.withOtherKey) withOtherKey.add(subject)
+    }
     if (!isDry) await bind(store, vault)
-    return { subjectsWithoutKeys: [...subjects].sort() }
+    return {
+      subjectsWithoutKeys: [...withoutKey].sort(),
+      subjectsWithOtherKeys: [...withOtherKey].sort(),
+    }
   })
 }
 

@@ -197,7 +197,8 @@ export class VaultBinding {
     }
     const bound = await newestEnvelopeBound(this.#store)
     if (bound === -1) return
-    const [subject] = await inVault(vault.subjectsWithoutKeys(await this.#sample(bound)))
+    const unreadable = await inVault(vault.unreadableSubjects(await this.#sample(bound)))
+    const subject = unreadable.withoutKey[0] ?? unreadable.withOtherKey[0]
     // Deleted events cannot be compared, but may be undeleted, so an empty vault is refused for them too.
     const isEmpty = bound !== undefined && (await inVault(newestPosition(vault.store.session))) < 0
     if (subject === undefined && !isEmpty) return

@@ -33,10 +33,12 @@ export async function erasedAmong(
 }
 
 export class VaultGate {
+  readonly #session: StoreContext['session']
   readonly #vault: Vault
   readonly #binding: VaultBinding
 
   constructor(store: StoreContext, vault: Vault) {
+    this.#session = store.session
     this.#vault = vault
     this.#binding = new VaultBinding(store, vault)
   }
@@ -93,9 +95,14 @@ export class VaultGate {
     return this.#vault
   }
 
-  /** Records that the store relies on the vault up to a position, so that an older copy of it is refused. */
-  async relyOn(position: number): Promise<void> {
+  /**
+   * Records that the store relies on the vault up to a position, so that an older copy of it is refused. Returns a
+   * function that throws once the store has been restored, and may have lost that record.
+   */
+  async relyOn(position: number): Promise<() => void> {
+    const refuseRestoredStore = this.#session.guardLog()
     await this.#binding.establish()
     await this.#binding.advance(position)
+    return refuseRestoredStore
   }
 }

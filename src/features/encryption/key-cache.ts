@@ -38,6 +38,7 @@ export class KeyCache implements DataKeys {
   #newestSeen = -1
   /** The store's binding covers the vault up to this position, so appends may use those keys. */
   #reliedOn = -1
+  #refuseRestoredStore = (): void => {}
   #refuseOtherLog = (): void => {}
   #isClosed = false
 
@@ -63,7 +64,14 @@ export class KeyCache implements DataKeys {
 
   provided(subject: string): DataKey | undefined {
     const key = subject === INDEX_KEY ? undefined : this.cached(subject)
-    return key !== undefined && key.position <= this.#reliedOn ? key : undefined
+    if (key === undefined || key.position > this.#reliedOn) return undefined
+    try {
+      this.#refuseRestoredStore()
+      return key
+    } catch {
+      // The store's binding may be older now. `provide()` advances it again.
+      return undefined
+    }
   }
 
   async fetch(subjects: readonly string[]): Promise<DataKey[]> {
@@ -95,8 +103,10 @@ export class KeyCache implements DataKeys {
   /** Records in the store's binding all keys and erasures that this cache has seen. */
   async relyOnAll(): Promise<void> {
     const [position, follower] = [this.#newestSeen, this.#follower]
-    await this.gate.relyOn(position)
-    if (follower === this.#follower) this.#reliedOn = Math.max(this.#reliedOn, position)
+    const refuseRestoredStore = await this.gate.relyOn(position)
+    if (follower !== this.#follower) return
+    this.#reliedOn = Math.max(this.#reliedOn, position)
+    this.#refuseRestoredStore = refuseRestoredStore
   }
 
   /** Returns the keys of the subjects. `missing` lists those for which the vault has no event. */

@@ -98,7 +98,9 @@ export class Vault {
   }
 
   /** Returns the subjects of the events for which the vault has neither the right key nor an erasure. */
-  async subjectsWithoutKeys(events: readonly RecordedEvent[]): Promise<string[]> {
+  async unreadableSubjects(
+    events: readonly RecordedEvent[],
+  ): Promise<{ withoutKey: string[]; withOtherKey: string[] }> {
     const bySubject = new Map<string, RecordedEvent[]>()
     for (const event of events) {
       const { subject } = event
@@ -111,14 +113,16 @@ export class Vault {
       await newestPosition(this.store.session)
       newest = await this.newest(subjects)
     }
-    return subjects.filter((subject, nth) => {
+    const withoutKey = subjects.filter((_, nth) => newest[nth] === undefined)
+    const withOtherKey = subjects.filter((subject, nth) => {
       const bytes = newest[nth] && this.unwrap(newest[nth])
-      // An erased subject, or a key under an unknown master key, does not count as missing.
-      if (bytes === undefined) return newest[nth] === undefined
+      // An erased subject, or a key under an unknown master key, is not a mismatch.
+      if (bytes === undefined) return false
       const key = new DataKey(subject)
       key.set(bytes)
       return bySubject.get(subject)?.some((event) => !opensWith(event, key))
     })
+    return { withoutKey, withOtherKey }
   }
 
   /** Whether this store is itself bound to a vault, which means that it is not a vault. */
