@@ -115,6 +115,16 @@ describe('Store.restore()', () => {
     }
   }, 120_000)
 
+  test('says how to get around a damaged manifest', async () => {
+    const { bucket, points } = await history()
+    const path = join(bucket.path, bucket.keys('manifests/').at(-1) as string)
+    writeFileSync(path, 'damaged')
+    const { message } = await failsAs('missing', () => bucket.restored({ asOf: 700 }))
+    expect(message).toContain('move it out of the prefix')
+    rmSync(path)
+    expect(await contentsOf(await bucket.restored())).toEqual(points[3]?.contents)
+  })
+
   test('writes no file outside its target', async () => {
     const bucket = new FolderBucket()
     await (await bucket.open()).close()

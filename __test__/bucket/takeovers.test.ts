@@ -1,6 +1,6 @@
 // Three writers compete for one prefix, over a network that delays, loses and repeats their requests.
 import { setTimeout } from 'node:timers/promises'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
 import { Store } from '../../index.js'
 import { bucketError } from '../../src/base/errors.js'
@@ -55,7 +55,13 @@ async function restored(objects: ReadonlyMap<string, Buffer>, position?: number)
   return Store.open(folder, SMALL)
 }
 
-function uploaderOf(store: Store, bucket: Bucket, directory: string, times: Times): Uploader {
+function uploaderOf(
+  store: Store,
+  bucket: Bucket,
+  directory: string,
+  times: Times,
+  historyMs = 100,
+): Uploader {
   const settings = {
     store: store.id,
     holder: { directory, host: 'here' },
@@ -65,7 +71,7 @@ function uploaderOf(store: Store, bucket: Bucket, directory: string, times: Time
   const uploader = new Uploader(
     bucket,
     embeddedContextOf(store).addon,
-    { ...settings, intervalMs: 5, historyMs: 100, localBytes: undefined, times },
+    { ...settings, intervalMs: 5, historyMs, localBytes: undefined, times },
     {
       report() {},
       onWait() {},
@@ -217,3 +223,85 @@ test('restore points older than historyMs are collected, and missing objects are
     expect(await idsOf(copy)).toEqual(await idsOf(store))
   }, 20_000)
 }, 60_000)
+
+describe('a lone writer', () => {
+  const [times, HOUR_MS] = [{ ...HASTY, leaseMs: 60_000 }, 3_600_000]
+  const KEPT = { entity: 'e', fact: 'kept' }
+
+  test('is not displaced by its own requests for the lease, if they arrive late', async () => {
+    const [objects, late] = [new Map<string, Buffer>(), new Map<string, Buffer>()]
+    const client = clientOf(objects)
+    let failures = 0
+    const put: Bucket['put'] = async (key, body) => {
+      if (failures++ >= 20) return client.put(key, body)
+      late.set(key, Buffer.from(body))
+      throw bucketError('unreachable', 'The request has timed out.')
+    }
+    await using store = await Store.open(temporaryFolder(), SMALL)
+    const uploader = uploaderOf(store, { ...client, put }, 'only', times)
+    onTestFinished(() => uploader.close())
+    await vi.waitFor(() => uploader.upload(), 20_000)
+    for (const [key, body] of late) objects.set(key, body)
+    await uploader.upload()
+    await store.append(KEPT)
+    expect([...objects.keys()].filter((key) => key.startsWith('leases/'))).toHaveLength(1)
+  }, 60_000)
+
+  test('keeps the restore points after a purge while it retries the deletes', async () => {
+    const objects = new Map<string, Buffer>()
+    const client = clientOf(objects)
+    let [mayDelete, refusals] = [false, 0]
+    const remove: Bucket['delete'] = async (key) => {
+      if (mayDelete) return client.delete(key)
+      refusals++
+      throw bucketError('refused', 'Access is denied.')
+    }
+    await using store = await Store.open(temporaryFolder(), SMALL)
+    const uploader = uploaderOf(store, { ...client, delete: remove }, 'only', times, HOUR_MS)
+    onTestFinished(() => uploader.close())
+    const upload = () => store.append(KEPT).then(() => uploader.upload())
+    await upload()
+    const early = [...objects.keys()].filter((key) => key.startsWith('manifests/'))
+    await upload()
+    await expect(uploader.purge(1)).rejects.toMatchObject({ reason: 'refused' })
+    await upload()
+    await upload()
+    refusals = 0
+    await vi.waitFor(() => expect(refusals).toBeGreaterThan(0), 20_000)
+    mayDelete = true
+    await vi.waitFor(() => expect(early.filter((key) => objects.has(key))).toEqual([]), 20_000)
+    await using copy = await restored(objects, 2)
+    expect(await copy.head()).toBe(2)
+    await expect(restored(objects, 0)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' })
+  }, 60_000)
+
+  test('does not hold up the restore of an earlier point with its new manifests', async () => {
+    const objects = new Map<string, Buffer>()
+    await using store = await Store.open(temporaryFolder(), SMALL)
+    const uploader = uploaderOf(store, clientOf(objects), 'only', times, HOUR_MS)
+    onTestFinished(() => uploader.close())
+    const newestKey = () => new History(clientOf(objects), undefined).newestKey()
+    const addManifest = async () => {
+      const before = await newestKey()
+      await store.append(KEPT)
+      await vi.waitFor(async () => expect(await newestKey()).not.toBe(before), 20_000)
+    }
+    for (const _ of [1, 2, 3]) await addManifest()
+    let listings = 0
+    const client = clientOf(objects)
+    const list: Bucket['list'] = async (prefix) => {
+      if (++listings > 10) throw new Error('The restore keeps starting again.')
+      await addManifest()
+      return client.list(prefix)
+    }
+    const folder = temporaryFolder()
+    await transfer(
+      new History({ ...client, list }, undefined),
+      { position: 1 },
+      () => {},
+      (plan) => new Download(folder).restore(plan),
+    )
+    await using copy = await Store.open(folder, SMALL)
+    expect(await copy.head()).toBe(1)
+  }, 60_000)
+})

@@ -163,11 +163,17 @@ export function decodeIncrement(bytes: Buffer, where: string): Increment {
   return { replacesState, ranges, parts, ...(point && { point }) }
 }
 
-export const damaged = (where: string): Error =>
-  bucketError(
+/** `where` begins with the object's key. */
+export function damaged(where: string): Error {
+  // Earlier points are found through the later manifests, so `asOf` does not get around a damaged one.
+  const advice = where.startsWith('manifests/')
+    ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore then uses the previous one, and may lack the latest writes.'
+    : 'Restore an earlier point with asOf, or an earlier version of the object.'
+  return bucketError(
     'missing',
-    `The object ${where} is damaged. Restore an earlier point with asOf, or an earlier version of the object. A store that is intact can start again with an empty prefix.`,
+    `The object ${where} is damaged. ${advice} A store that is intact can start again with an empty prefix.`,
   )
+}
 
 function decodeJson<T>(bytes: Buffer, where: string, isValid: Check): T {
   if (bytes.subarray(-CHECKSUM_BYTES).toString() !== checksumOf(bytes.subarray(0, -CHECKSUM_BYTES)))

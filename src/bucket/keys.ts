@@ -16,16 +16,16 @@ const PATTERNS: Readonly<Record<Folder, RegExp>> = {
   ),
 }
 
-const randomId = (): string => randomBytes(8).toString('hex')
+export const randomId = (): string => randomBytes(8).toString('hex')
 const padded = (number: number, digits: number): string => String(number).padStart(digits, '0')
 
 /** Returns whether a key has Tetralog's format. Other objects under the prefix are never read or deleted. */
 export const isKeyIn = (folder: Folder, key: unknown): key is string =>
   typeof key === 'string' && PATTERNS[folder].test(key)
 
-/** Returns a new lease id that sorts after the given one. */
-export const leaseAfter = (lease: string | undefined): string =>
-  `${padded(Number(lease?.slice(0, 10) ?? 0) + 1, 10)}-${randomId()}`
+/** Returns a lease id that sorts after the given one. `suffix` is a `randomId()`. */
+export const leaseAfter = (lease: string | undefined, suffix: string): string =>
+  `${padded(Number(lease?.slice(0, 10) ?? 0) + 1, 10)}-${suffix}`
 
 /** Returns the id of the lease under which a key was written. */
 export const leaseOf = (key: string): string => key.slice(key.indexOf('/') + 1).slice(0, 27)

@@ -10,7 +10,7 @@ import { dateNow, now, parseJson, stringifyJson } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import type { Bucket } from './backends/bucket.js'
 import { History } from './history.js'
-import { isKeyIn, leaseAfter, leaseKey, leaseOf } from './keys.js'
+import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
 import type { Times } from './times.js'
 import { sleep } from './work.js'
 
@@ -116,17 +116,21 @@ export class Lease {
     this.#holder = holder
   }
 
-  /** Takes the lease as the successor of `before`, which must be free. */
+  /**
+   * Takes the lease as the successor of `before`, which must be free. A caller that retries must pass the same `suffix`.
+   * Otherwise the request of a failed attempt could arrive late, with a greater key, and displace that caller.
+   */
   static async take(
     bucket: Bucket,
     holder: Holder,
     before: BucketLease | undefined,
     signal: AbortSignal | undefined,
+    suffix = randomId(),
   ): Promise<Lease> {
     // Even if the leases were deleted, the new manifests must sort after the old ones.
     const newest = await new History(bucket, signal).newestKey()
     const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
-    const lease = new Lease(bucket, holder, leaseAfter(greatest), before?.collectedAt ?? 0)
+    const lease = new Lease(bucket, holder, leaseAfter(greatest, suffix), before?.collectedAt ?? 0)
     await lease.#put(false, signal)
     await lease.confirm(signal)
     return lease

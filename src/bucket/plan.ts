@@ -67,8 +67,10 @@ export async function transfer<T>(
     const newest = await newestOrMissing(history)
     try {
       const plan = await Plan.of(history, newest, asOf, onProgress)
-      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed.
-      if ((await history.newestKey()) === newest.key) return await run(plan)
+      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed. Those
+      // of an earlier manifest are not listed, because its child records where they end.
+      const isEndKnown = plan.manifest.end !== undefined
+      if (isEndKnown || (await history.newestKey()) === newest.key) return await run(plan)
     } catch (error) {
       if (bucketReason(error) !== 'missing' || (await history.newestKey()) === newest.key)
         throw error

@@ -29,6 +29,8 @@ export interface Origin extends Span {
 /** A store that wants to become the bucket's writer. */
 export interface Candidate extends LeaseWaitOptions {
   readonly holder: Holder
+  /** The random part of the lease's id. It stays the same until a tenure has begun. */
+  readonly leaseSuffix: string
   readonly origin: Origin | undefined
   /** For a node the state log is not compared, since each node has its own and the journal has the values. */
   readonly isNode: boolean
@@ -50,6 +52,8 @@ export class Tenure {
   #writtenAt = 0
   #comparedAt = 0
   #lacksObjects = false
+  /** The number of the latest purge that has ended the earlier restore points. */
+  #lastPurge: number | undefined
 
   private constructor(bucket: Bucket, lease: Lease, head: Head | undefined) {
     this.lease = lease
@@ -67,7 +71,8 @@ export class Tenure {
     const wasHolder = before === undefined || before.directory === candidate.own
     // Check before taking the lease, so that a stale copy displaces nobody.
     await withHead(history, candidate, wasHolder, async () => {})
-    const lease = await Lease.take(bucket, candidate.holder, before, candidate.signal)
+    const { holder, signal, leaseSuffix } = candidate
+    const lease = await Lease.take(bucket, holder, before, signal, leaseSuffix)
     try {
       return await withHead(history, candidate, wasHolder, async (head, moment) => {
         const tenure = new Tenure(bucket, lease, head)
@@ -112,13 +117,13 @@ export class Tenure {
   }
 
   /**
-   * Uploads a manifest for a moment, whose increments must all have been sent. With `purges`, the manifest has no
-   * parent, which ends all earlier restore points. Returns the segments that may leave the disk once the lease is
-   * confirmed.
+   * Uploads a manifest for a moment, whose increments must all have been sent. The first manifest for a `purge` has no
+   * parent, which ends all earlier restore points. Those of its retries have one, so that later points are kept. Returns
+   * the segments that may leave the disk once the lease is confirmed.
    */
   async putManifest(
     moment: Moment,
-    purges: boolean,
+    purge: number | undefined,
     localBytes: number | undefined,
     signal: AbortSignal,
   ): Promise<OffloadBatch> {
@@ -137,11 +142,13 @@ export class Tenure {
         signal,
       )
     const files = this.#files.list()
+    const purges = purge !== undefined && purge !== this.#lastPurge
     const manifest = { point: moment.point, next, ...(parent && !purges && { parent }), files }
     // A failed request may still arrive, so each attempt uses a new key.
     const key = manifestKey(this.lease.id, ++this.#manifests)
     await this.#bucket.put(key, encodeManifest(manifest), signal)
     this.#newest = { ...manifest, key, end: undefined }
+    this.#lastPurge = purge ?? this.#lastPurge
     this.#writtenAt = this.#comparedAt = now()
     this.#lacksObjects = false
     return batch

@@ -10,6 +10,7 @@ import { bucketError, bucketReason, closed, fromNative, hasCode } from '../base/
 import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
 import type { NativeProblem } from '../native/binding.js'
 import type { Bucket } from './backends/bucket.js'
+import { randomId } from './keys.js'
 import { type Holder, LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
 import { type Engine, Moment } from './source.js'
@@ -85,6 +86,7 @@ export class Uploader {
   #starting: Waiter | undefined
   #status = { position: -1, completeAt: dateNow(), isBehind: true, purged: 0 }
   #tenure: Tenure | undefined
+  #leaseSuffix = randomId()
   #wasDisplaced = false
   /** The running background work, which is a manifest and any garbage collection. It never rejects. */
   #background: Promise<void> | undefined
@@ -222,6 +224,7 @@ export class Uploader {
     await this.#background
     const tenure = await Tenure.begin(this.#bucket, {
       holder,
+      leaseSuffix: this.#leaseSuffix,
       origin,
       isNode,
       times,
@@ -238,6 +241,7 @@ export class Uploader {
       pin: () => this.#pin(),
     })
     this.#tenure = tenure
+    this.#leaseSuffix = randomId()
     this.#wasDisplaced = false
     this.#engine.fence(undefined)
     this.#problems.clear()
@@ -259,7 +263,7 @@ export class Uploader {
     const moment = await this.#pin()
     const putManifest = (signal: AbortSignal): Promise<OffloadBatch> => {
       const localBytes = this.#closing.signal.aborted ? undefined : this.#settings.localBytes
-      return tenure.putManifest(moment, purge !== undefined, localBytes, signal)
+      return tenure.putManifest(moment, purge, localBytes, signal)
     }
     let batch: OffloadBatch | undefined
     let isHandedOver = false
