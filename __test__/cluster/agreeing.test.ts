@@ -92,6 +92,20 @@ describe('a node with a stale copy', () => {
     expect(await stale.latest('e')).toMatchObject({ version: 1, payload: 1 })
   })
 
+  test('lets no decision refuse on an event that another node has deleted', async () => {
+    const { store, stale } = await withStale()
+    await stale.append([
+      { entity: 'user:1', fact: 'registered' },
+      { entity: 'other', fact: 'f' },
+    ])
+    await store.delete('user:1')
+    const { state } = await stale.execute(count, [{ fact: 'registered' }], (users) => {
+      if (users > 0) throw new Error('The address is taken.')
+      return { entity: 'user:2', fact: 'registered' }
+    })
+    expect(state).toBe(1)
+  })
+
   test('lets no decision refuse or do nothing on what is outdated', async () => {
     const { store, stale } = await withStale()
     const decisions = [(): never => expect.fail('nothing is placed'), () => []]

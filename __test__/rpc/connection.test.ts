@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Connection, type ConnectOptions, Store } from '../../index.js'
 import { failureOf } from '../cluster/nodes.js'
@@ -258,6 +259,20 @@ test("a proxy's refusal is an outage, and the server's own ends a consumer", asy
   replaceFile(tokens, `read ${TOKENS.read} name\n`)
   await stopped
   expect(client.connection).toMatchObject({ state: 'disconnected', problem: /token/ })
+})
+
+test('a command that waits for the lock of a silent server ends with its signal', async () => {
+  const { relay, client, passage } = await relayed()
+  passage.silence()
+  const stop = new AbortController()
+  const outcome = client
+    .execute(count, 'a', () => PLACED, { attempts: 1, signal: stop.signal })
+    .catch((error: unknown) => [error, client.connection?.state])
+  await sleep(100)
+  stop.abort('stopped')
+  // It has not waited for the connection to be dropped.
+  expect(await outcome).toEqual(['stopped', 'connected'])
+  relay.reset()
 })
 
 test('a refusal names the method that was called', async () => {

@@ -2,7 +2,7 @@
 // requests it only under contention.
 
 import { hasCode } from '../base/errors.js'
-import { aborted } from '../base/loop/abort.js'
+import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { JOIN_LOCK, LOCK, type LockCall } from './calls.js'
 import { type Contention, markOf } from './contention.js'
 import { DecisionLocks } from './decision-locks.js'
@@ -122,7 +122,7 @@ export class SharedLock {
     const ask = (): Promise<'conflict' | undefined> | undefined => {
       const onGo = this.#onGo
       this.#onGo = undefined
-      if (onGo === undefined) return undefined
+      if (onGo === undefined || signal?.aborted) return undefined
       return new Promise((reply) => {
         this.#reply = reply
         onGo()
@@ -143,9 +143,11 @@ export class SharedLock {
   }
 
   #next(): Promise<void> {
-    return new Promise((resolve, reject) => {
+    const granted = new Promise<void>((resolve, reject) => {
       this.#onGo = resolve
       this.#ended?.then(resolve, reject)
     })
+    // An aborted call ends only when the writer has replied, and the writer may be unreachable.
+    return Promise.resolve(unlessAborted(granted, this.#signal))
   }
 }

@@ -121,19 +121,24 @@ async function decideUntilStored<S, E extends EventType>(
   const { session } = context
   const bounds = signal === undefined ? {} : { signal }
   const load = (command?: Command) => loadState(context, fold, input, bounds, partial, command)
-  const earlier = () => idempotencyKey && receiptFor(session, idempotencyKey, input.entity)
+  const earlier = () =>
+    idempotencyKey && unlessAborted(receiptFor(session, idempotencyKey, input.entity), signal)
   const refuseOtherLog = session.guardLog()
   // A decision that appends nothing, or throws, is not validated by an append condition. A node's copy may lag, so such
   // a decision stands only if catching up with the journal does not change the state.
   let { catchUp } = session
+  let deletionEpoch: number | undefined
   const isStale = async ({ offset }: StateAtOffset<S>): Promise<boolean> => {
     const once = catchUp
     catchUp = undefined
     if (once === undefined || signal?.aborted) return false
     await unlessAborted(once(), signal)
+    // A deletion changes a state without moving its offset.
+    if (session.native.deletionEpoch !== deletionEpoch) return true
     return (await load()).offset !== offset || Boolean(await earlier())
   }
   for (let attempt = 1; ; ) {
+    if (catchUp !== undefined) deletionEpoch = session.native.deletionEpoch
     const loaded = await load({ idempotencyKey, lock })
     // Checked after the load, so that a repeated command never decides on a state that already contains its own events.
     const done = idempotencyKey && !loaded.isChecked && (await earlier())
