@@ -1380,7 +1380,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /**
    * Undoes a deletion or redaction, and reports how many events it restored. Events that another deletion covers stay
-   * hidden. Consumers that have already passed the restored events do not receive them.
+   * hidden. Consumers that have already passed the restored events do not receive them. During a compaction, or after an
+   * interrupted one, it restores only the events that have not been purged yet.
    *
    * A deletion of events that had already expired can be undone even after a compaction, because snapshots may include
    * them. It reports 0 events.

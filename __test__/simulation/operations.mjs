@@ -6,9 +6,10 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { uuidFrom } from '../../dist/index.js'
 import { balance, erasureRecord, mails, plaintext, secret } from './domain.mjs'
-import { ofFact, withEvents, withRules } from './model.mjs'
+import { describe, ofFact, withEvents, withoutErased, withRules } from './model.mjs'
 
 const ROUTES = ['store', 'tenant', 'http', 'import', 'blocking']
 
@@ -54,8 +55,8 @@ async function blocking(store, events) {
 /** Makes a deletion or redaction that `undelete` can revert. Its appended event makes a repetition return the first result. */
 async function hide(lane, how, match, options) {
   const append = { entity: `${lane.name}/removals`, fact: 'removed', id: idOf(lane) }
-  const { id } = await lane.store[how](match, { ...options, append })
-  return { id }
+  const { id, events } = await lane.store[how](match, { ...options, append })
+  return { id, events }
 }
 
 function hidden(state, { entity, lane }, outcome, events) {
@@ -63,7 +64,7 @@ function hidden(state, { entity, lane }, outcome, events) {
   const before = withEvents({ ...state, undo: undefined }, ...removal)
   const after = withEvents({ ...state, events }, ...removal)
   // The secrets of this member do not count as stored.
-  const undo = outcome && { id: outcome.id, entity, before }
+  const undo = outcome && { ...outcome, entity, before }
   // A running compaction may remove a snapshot before it makes the deletion final, and the model cannot tell whether it has.
   if (entity in state.snapshots)
     return { ...after, snapshots: without(state.snapshots, entity), undo: undefined }
@@ -312,17 +313,28 @@ export const OPERATIONS = {
     // It applies only directly after a deletion or redaction.
     weight: 15,
     draw: ({ undo }) => undo && { id: undo.id, entity: undo.entity },
-    async run({ id, entity }, { store }) {
-      try {
-        await store.undelete(id)
-        return { isBack: true }
-      } catch (error) {
-        if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
+    /** Its outcome lists the versions that are not back. A running or interrupted compaction may have purged only some. */
+    async run({ id, entity }, { store }, { undo, erased }) {
+      const restored = await store.undelete(id).catch((error) => {
         // Either a compaction has made it final, or this is a repetition.
-        return { isBack: (await store.stream(entity).first())?.redacted === false }
-      }
+        if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
+      })
+      if (restored?.events === undo.events) return { purged: [] }
+      const found = (await store.stream(entity).toArray()).map(describe)
+      const purged = withoutErased(undo.before.events, erased)
+        .filter((event) => event.entity === entity)
+        .filter((event) => !found.some((one) => isDeepStrictEqual(one, event)))
+      return { purged: purged.map(({ version }) => version) }
     },
-    apply: (state, _, { isBack }) => (isBack ? state.undo.before : state),
+    apply({ events: hidden, undo: { before } }, { entity }, { purged }) {
+      const isPurged = (event) => event.entity === entity && purged.includes(event.version)
+      const events = before.events.flatMap((event) =>
+        isPurged(event)
+          ? hidden.filter((one) => one.entity === entity && one.version === event.version)
+          : [event],
+      )
+      return { ...before, events }
+    },
   },
 }
 
@@ -330,6 +342,6 @@ const isWhole = ({ payload, tags }) => payload?.name !== undefined && tags.lengt
 
 function redacted(event, { members, tags }) {
   if (tags) return { ...event, tags: [] }
-  const payload = members && without(without(event.payload, 'name'), 'address')
+  const payload = members && event.payload && without(without(event.payload, 'name'), 'address')
   return { ...event, payload, metadata: members && event.metadata, subject: undefined }
 }

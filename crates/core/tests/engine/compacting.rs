@@ -11,6 +11,7 @@ use tetralog_core::{
 use crate::common::{
     all, append, delete_derived, event, expecting, files, read, small, stream, verify,
 };
+use crate::outdated::StopAt;
 
 fn nothing() -> Vec<u8> {
     let mut submission = SubmissionBuilder::new();
@@ -110,6 +111,26 @@ fn a_deletion_can_be_taken_back_until_it_is_compacted() {
         Err(Error::InvalidArgument { reason, .. }) => assert!(reason.contains("compact()")),
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn an_undelete_after_an_interrupted_compaction_restores_what_is_left_and_counts_it() {
+    let mut counts = Vec::new();
+    for reports in 0.. {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::open(directory.path(), small()).unwrap();
+        filled(&store, 40);
+        let before = stream(&store, "secret").unwrap();
+        let id = delete(&store, "secret", &Removal::Delete);
+        let compacted = store.compact(Compaction::All, false, &StopAt(reports.into()));
+        let Ok(restored) = store.undelete(id) else { break };
+        assert!(matches!(compacted, Err(Error::Cancelled)), "{compacted:?}");
+        // A compaction goes from the newest segment to the oldest.
+        assert_eq!(stream(&store, "secret").unwrap(), before[..restored.events as usize]);
+        assert!(verify(&store).ok);
+        counts.push(restored.events);
+    }
+    assert!(counts.iter().any(|count| (1..20).contains(count)), "{counts:?}");
 }
 
 #[test]

@@ -232,7 +232,7 @@ fn a_damaged_store_is_left_alone() {
 
 /// Cancels the work at one of its reports.
 #[derive(Debug)]
-struct StopAt(AtomicU64);
+pub(crate) struct StopAt(pub(crate) AtomicU64);
 
 impl Progress for StopAt {
     fn progress(&self, _progress: OpenProgress) -> ControlFlow<()> {
