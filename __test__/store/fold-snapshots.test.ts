@@ -1,7 +1,10 @@
 // Snapshots that folds take by themselves.
 import fc from 'fast-check'
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
+import { BEGIN_PROJECTION } from '../../src/features/folds/calls.js'
+import { contextOf } from '../../src/store.js'
+import { gate } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -237,6 +240,24 @@ test('what is redacted leaves every state, and what is restored comes back', asy
     [1, 2, 3],
     [1, 2, 3],
   ])
+})
+
+test('a projection saves no state that lacks events which were deleted only while it read them', async () => {
+  const { writer } = contextOf(store, 'test')
+  const call = writer.call.bind(writer)
+  const deleted = gate()
+  vi.spyOn(writer, 'call').mockImplementation(async (declared, ...args) => {
+    if (declared === BEGIN_PROJECTION) await deleted.promise
+    return call(declared, ...args)
+  })
+  const projection = store.project(count, overAll)
+  const { id } = await store.delete('b')
+  deleted.resolve()
+  expect(await projection.upTo()).toEqual({ events: 60 })
+  await store.undelete(id)
+  await projection.close()
+  await reopen()
+  expect(await store.project(count, overAll).upTo()).toEqual({ events: 70 })
 })
 
 describe('a saved state that may be another one is made anew:', () => {

@@ -553,9 +553,14 @@ export interface NativeStore {
   entitiesFor(idempotencyKey: Uint8Array): Promise<string[]>
   /**
    * Whether any commit after the deletion epoch `since` affects the events of a packed read. For a read of
-   * an entity, `facts` limits the events that count.
+   * an entity, `facts` limits the events that count. With `countsUndone`, an undone deletion counts too.
    */
-  isChangedSince(spec: Uint8Array, since: number, facts?: readonly string[]): Promise<boolean>
+  isChangedSince(
+    spec: Uint8Array,
+    since: number,
+    facts?: readonly string[],
+    countsUndone?: boolean,
+  ): Promise<boolean>
   /**
    * Returns the stored result of a deletion as JSON, or with `isUndone` the result of undoing it. Returns
    * null if there is none.

@@ -358,18 +358,25 @@ impl NativeStore {
     }
 
     /// Whether any commit after the deletion epoch `since` affects the events of a packed read. For a read of
-    /// an entity, `facts` limits the events that count.
+    /// an entity, `facts` limits the events that count. With `counts_undone`, an undone deletion counts too.
     #[napi(catch_unwind)]
     pub fn is_changed_since(
         &self,
         spec: &[u8],
         since: f64,
         #[napi(ts_arg_type = "readonly string[]")] facts: Option<Vec<String>>,
+        #[napi(ts_arg_type = "boolean")] counts_undone: Option<bool>,
     ) -> AsyncWork<bool, bool> {
         let (store, spec) = (self.engine(), ReadSpec::decode(spec));
         let ask = move || {
             let store = store?;
-            store.is_changed_among(&store.read(spec?)?, facts.as_deref(), to_u64(since))
+            let counts_undone = counts_undone.unwrap_or(false);
+            store.is_changed_among(
+                &store.read(spec?)?,
+                facts.as_deref(),
+                to_u64(since),
+                counts_undone,
+            )
         };
         Work::repeatable(ask, |changed| changed)
     }

@@ -296,9 +296,14 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   async #renew(): Promise<void> {
     const { session } = this.#context
     const { deletionEpoch } = session.native
-    const version = session.native.newest()
-    const read = { forgettings: this.#deletionEpoch, version, filters: this.filters }
-    if (!(await isOutdated(session, read, undefined))) this.#deletionEpoch = deletionEpoch
+    if (!(await this.#isOutdated(this.#deletionEpoch, session.native.newest())))
+      this.#deletionEpoch = deletionEpoch
+  }
+
+  /** Whether deletions since an epoch affect events up to a position, which the projection has read at any time since. */
+  #isOutdated(forgettings: number, version: number): Promise<boolean> {
+    const origin = { forgettings, version, filters: this.filters }
+    return isOutdated(this.#context.session, origin, undefined, true)
   }
 
   /** Saves the state, and rejects if that fails. `isNeeded` means that a retention rule is waiting for it. */
@@ -310,18 +315,17 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     const { session, info } = this.#context
     const count = this.#unsaved
     if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
-    const { filters } = this
     const snapshot = this.#projection.current()
-    const made = { forgettings: this.#deletionEpoch, version: snapshot.offset, filters }
     // Serialise before the first `await`, because the projection keeps applying events.
     const write = this.#copy(this.key, snapshot, this.#deletionEpoch)
-    if (!(await isOutdated(session, made, undefined))) {
+    if (!(await this.#isOutdated(this.#deletionEpoch, snapshot.offset))) {
       if (await write()) this.#unsaved -= count
     } else if (isNeeded) {
       // Deleted events stay in the running state, but must never be saved, so a clean state is loaded instead.
       const { deletionEpoch } = session.native
       const state = await this.#load(this.#context, this.#fold, this.#input, {}, false)
-      await this.#copy(this.key, state, deletionEpoch)()
+      if (!(await this.#isOutdated(deletionEpoch, state.offset)))
+        await this.#copy(this.key, state, deletionEpoch)()
     }
   }
 

@@ -11,12 +11,14 @@ export type SnapshotOrigin = Pick<SavedHead, 'forgettings' | 'version' | 'filter
 
 /**
  * Whether a deletion, redaction or undelete since the state's epoch may affect events that match its filters or facts.
- * `entity` is undefined for the state of a query.
+ * `entity` is undefined for the state of a query. Set `countsUndone` if the events were read over a period that began
+ * at that epoch: the state may then lack events that were deleted and undeleted within it.
  */
 export async function isOutdated(
   session: Session,
   { forgettings = 0, version, filters = EVERYTHING, facts }: SnapshotOrigin,
   entity: string | undefined,
+  countsUndone = false,
 ): Promise<boolean> {
   const { native } = session
   try {
@@ -28,7 +30,7 @@ export async function isOutdated(
       entity === undefined
         ? querySpec(filters, { asOf: version }, undefined)
         : streamSpec(entity, {}, version + 1)
-    return await native.isChangedSince(events, forgettings, facts && [...facts])
+    return await native.isChangedSince(events, forgettings, facts && [...facts], countsUndone)
   } catch (error) {
     throw fromNative(error)
   }

@@ -157,16 +157,18 @@ impl Store {
     /// Whether deletions or redactions have changed the result of `read` since the deletion epoch
     /// `since`. The read must not have started. Events that its filters might match are included.
     pub fn is_changed_since(&self, read: &Read, since: u64) -> Result<bool> {
-        self.is_changed_among(read, None, since)
+        self.is_changed_among(read, None, since, false)
     }
 
     /// Like [`Store::is_changed_since`]. When reading one entity, `facts` limits the check to
-    /// events that may have one of these facts.
+    /// events that may have one of these facts. With `counts_undone`, a deletion that has been undone
+    /// counts too, which matters to a caller that may have read the events while they were hidden.
     pub fn is_changed_among(
         &self,
         read: &Read,
         facts: Option<&[String]>,
         since: u64,
+        counts_undone: bool,
     ) -> Result<bool> {
         if self.raw.with_view(|view| Ok(view.tombstones().decision_count() as u64))? == since {
             return Ok(false);
@@ -192,7 +194,8 @@ impl Store {
                 }
                 _ => return Ok(true),
             };
-            Ok(!events.is_empty() && deletion::is_changed_since(view, since, &events)?)
+            Ok(!events.is_empty()
+                && (counts_undone || deletion::is_changed_since(view, since, &events)?))
         })
     }
 
