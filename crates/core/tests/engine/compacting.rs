@@ -119,7 +119,9 @@ fn an_undelete_after_an_interrupted_compaction_restores_what_is_left_and_counts_
     for reports in 0.. {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::open(directory.path(), small()).unwrap();
-        filled(&store, 40);
+        for _ in 0..6 {
+            append(&store, &[event("secret", "f", &vec![7; 400_000])]).unwrap();
+        }
         let before = stream(&store, "secret").unwrap();
         let id = delete(&store, "secret", &Removal::Delete);
         let compacted = store.compact(Compaction::All, false, &StopAt(reports.into()));
@@ -130,7 +132,7 @@ fn an_undelete_after_an_interrupted_compaction_restores_what_is_left_and_counts_
         assert!(verify(&store).ok);
         counts.push(restored.events);
     }
-    assert!(counts.iter().any(|count| (1..20).contains(count)), "{counts:?}");
+    assert!(counts.iter().any(|count| (1..6).contains(count)), "{counts:?}");
 }
 
 #[test]
