@@ -260,6 +260,24 @@ test('a projection saves no state that lacks events which were deleted only whil
   expect(await store.project(count, overAll).upTo()).toEqual({ events: 70 })
 })
 
+test('a projection is still saved after other events were deleted and purged', async () => {
+  const others = ['first', 'second'].map((entity) => ({ entity, fact: 'other' }))
+  await store.append([...others, { entity: 'c', fact: 'wanted' }])
+  const projection = store.project(count, { fact: 'wanted' })
+  await projection.upTo()
+  await store.delete('first')
+  await store.compact()
+  await store.delete('second')
+  await store.append({ entity: 'c', fact: 'wanted' })
+  await projection.upTo()
+  await projection.close()
+  await reopen()
+  expect([await store.project(count, { fact: 'wanted' }).upTo(), applied]).toEqual([
+    { events: 2 },
+    0,
+  ])
+})
+
 describe('a saved state that may be another one is made anew:', () => {
   const changed = 'TETRALOG_FOLD_CHANGED'
 

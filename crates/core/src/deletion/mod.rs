@@ -268,8 +268,13 @@ pub(crate) fn deletion_with(view: &View, position: u64) -> Result<Option<Tombsto
 }
 
 /// Whether deletions or redactions have changed any of `events` since the deletion epoch `since`.
-/// Expiry does not count, and neither does a deletion that was made and undone since then.
-pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> Result<bool> {
+/// Expiry does not count. A deletion that was made and undone since then counts only with `counts_undone`.
+pub(crate) fn is_changed_since(
+    view: &View,
+    since: u64,
+    events: &Positions,
+    counts_undone: bool,
+) -> Result<bool> {
     let addresses: Vec<_> = view.tombstones().decisions().collect();
     let parts = usize::try_from(since).ok().and_then(|since| addresses.split_at_checked(since));
     // If the caller's epoch is ahead of the log, assume a change.
@@ -280,6 +285,9 @@ pub(crate) fn is_changed_since(view: &View, since: u64, events: &Positions) -> R
     }
     if !touched.overlaps(events) {
         return Ok(false);
+    }
+    if counts_undone {
+        return Ok(true);
     }
     let mut before = TombstoneSet::default();
     for address in older {

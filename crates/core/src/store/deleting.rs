@@ -195,7 +195,7 @@ impl Store {
                 _ => return Ok(true),
             };
             Ok(!events.is_empty()
-                && (counts_undone || deletion::is_changed_since(view, since, &events)?))
+                && deletion::is_changed_since(view, since, &events, counts_undone)?)
         })
     }
 
