@@ -135,7 +135,13 @@ export const READINGS = {
       [versions.at(-1), versions.at(-1), true, versions.length],
     )
     assert.ok((await store.positionAt(latest.recordedAt)) >= latest.position)
-    if (events.every(({ redacted }) => !redacted)) assert.ok((await verifyLinks(events)).ok)
+    if (events.some(({ redacted }) => redacted)) return
+    // An undelete that came too late for some events leaves a gap.
+    const gaps = versions.filter(
+      (version, nth) => nth > 0 && version > versions[nth - 1] + 1,
+    ).length
+    const links = await verifyLinks(events)
+    assert.deepEqual([links.ok, links.broken, links.gaps], [gaps === 0, [], gaps])
   }),
 
   exportAndImport: reading(1, async (lane, state) => {
