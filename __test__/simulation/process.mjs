@@ -199,7 +199,11 @@ export async function simulate(given, journal) {
     },
 
     async catchUp() {
-      await tracked('sync', store.sync())
+      // On a busy machine, a node can lose every race for the journal until its short timeout is over.
+      await tracked(
+        'sync',
+        despiteOutages(() => store.sync()),
+      )
       for (let left = await followers?.catchUp(tracked); left !== undefined; ) {
         const again = sleep(100).then(() => followers.catchUp(tracked))
         left = await tracked(`waiting for ${left}`, again)
