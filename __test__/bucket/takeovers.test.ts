@@ -284,6 +284,8 @@ describe('a lone writer', () => {
     const addManifest = async () => {
       const before = await newestKey()
       await store.append(KEPT)
+      // Each upload is a restore point. Without this, two appends could share one.
+      await uploader.upload()
       await vi.waitFor(async () => expect(await newestKey()).not.toBe(before), 20_000)
     }
     for (const _ of [1, 2, 3]) await addManifest()
