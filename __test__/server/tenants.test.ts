@@ -88,6 +88,17 @@ describe('the entities of a tenant', () => {
       if (!isOwn) expect(await kurrent.append(entity)).toMatch(/access-denied|INVALID/)
     }
   })
+
+  test('a matching scope grants no access to metadata streams or consumer entities', async () => {
+    const whole = await memoryStore()
+    await whole.append(ALL.map((entity) => ({ entity, fact: 'made', scope: 'acme' })))
+    const server = await serverOf(whole)
+    const store = await connected(server.url, { token: tokenFor({ right: 'read', scope: 'acme' }) })
+    const events = await store.query({ fact: 'made' }).toArray()
+    expect(events.map(({ entity }) => entity)).toEqual(['acme/1', 'rival/1'])
+    expect(await store.all().count()).toBe(2)
+    expect(await store.entities().toArray()).toHaveLength(2)
+  })
 })
 
 describe('idempotency keys', () => {

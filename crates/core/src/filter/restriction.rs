@@ -71,15 +71,13 @@ impl Restriction {
         admits(self.scope.as_deref(), scope)
     }
 
-    /// Whether the patterns can match events that [`Restriction::has_entity`] rejects, as `*` does. Those events
-    /// have an empty scope.
+    /// Whether the patterns can match events that [`Restriction::has_entity`] rejects, as `*` does.
     pub(crate) fn is_overreaching(&self) -> bool {
         let may_reach = |pattern: &Pattern| {
             let start = pattern.prefix();
             !pattern.is_exact() && UNOWNED_PREFIXES.iter().any(|prefix| prefix.starts_with(start))
         };
         self.entity.as_ref().is_none_or(|patterns| patterns.iter().any(may_reach))
-            && self.has_scope("")
     }
 
     /// The entity patterns, excluding those for metadata streams.
