@@ -98,6 +98,8 @@ describe('with a secret', () => {
       ['eyJhbGciOiJIUzI1NiJ.e30.AAAA', 'refused'],
       [signed({ exp: Date.now() }), 'milliseconds'],
       [signed({ right: 'read', entity: 'a' }), 'not a known claim'],
+      [signed({ tetralog: { right: 'read' }, entity: 'a' }), 'entity is not a known claim'],
+      [signed({ tetralog: { right: 'read' }, 'tetralog.scope': 'a' }), 'tetralog.scope is not'],
       [signed({ Tetralog: { right: 'read' } }), 'not a known claim'],
       [signed({ app_metadata: { tetralog: { right: 'read' } } }), 'app_metadata.tetralog is not'],
       [signed({ custom: ['{"tetralog":{}}'] }), 'custom.tetralog is not'],

@@ -15,6 +15,9 @@ export interface Claim {
 /** The name of the claim, unless `--jwt-claim` sets another one for an identity provider. */
 export const CLAIM = 'tetralog'
 
+/** Limits that were written beside the claim instead of in it. A plain `scope` is not among them, because OAuth uses it. */
+const MISPLACED_LIMITS = ['entity', `${CLAIM}.entity`, `${CLAIM}.scope`]
+
 type Claims = Readonly<Record<string, unknown>>
 
 /** Returns the claim of an identity provider's token, which must have it. */
@@ -31,9 +34,12 @@ export function requiredClaimIn(payload: Claims, name = CLAIM): Claim {
  * because users may be able to edit that part of their tokens.
  */
 export function claimIn(payload: Claims, ofProvider = CLAIM): Claim {
-  if (payload[CLAIM] !== undefined) return requiredClaimIn(payload)
-  const misplaced = misplacedIn(payload, ofProvider)
-  if (misplaced === undefined) return { right: 'append' }
+  const claim = payload[CLAIM] === undefined ? undefined : requiredClaimIn(payload)
+  if (claim?.restriction !== undefined) return claim
+  const misplaced = claim
+    ? MISPLACED_LIMITS.find((name) => Object.hasOwn(payload, name))
+    : misplacedIn(payload, ofProvider)
+  if (misplaced === undefined) return claim ?? { right: 'append' }
   throw invalidArgument(
     misplaced,
     'is not a known claim: write tetralog: { right, entity, scope }, or name its claim with --jwt-claim',
