@@ -40,6 +40,38 @@ test('the order of the members makes no difference, in a payload neither', async
   expect(await importLines(store, [again])).toEqual({ events: 0, skipped: 1 })
 })
 
+class Money {
+  readonly #cents: number
+  constructor(cents: number) {
+    this.#cents = cents
+  }
+  toJSON() {
+    return this.#cents
+  }
+}
+const sold = (amount: unknown) => ({ ...order(1, 'sold'), payload: { amount } })
+
+test('objects are identified by what their toJSON() returns', async () => {
+  const store = await memoryStore()
+  await store.import([sold(new Money(5))])
+  expect(await store.import([sold(new Money(7))])).toEqual({ events: 1, skipped: 0 })
+  expect(await store.import([sold(new Money(5)), sold(7)])).toEqual({ events: 0, skipped: 2 })
+})
+
+test('an object that an older version identified without its toJSON() is known', async () => {
+  const store = await memoryStore()
+  // An older version gave every amount the id of an empty object.
+  await store.import([sold({})])
+  expect(await store.import([sold(new Money(5))])).toEqual({ events: 0, skipped: 1 })
+})
+
+test('a toJSON() that returns the own fields does not change an id', async () => {
+  const store = await memoryStore()
+  const amount = Object.assign(Object.create({ toJSON: () => ({ cents: 5 }) }), { cents: 5 })
+  await store.import([sold({ cents: 5 }), sold({ cents: 5 })])
+  expect(await store.import([sold(amount), sold(amount)])).toEqual({ events: 0, skipped: 2 })
+})
+
 test('events that say the same are as many as one file has', async () => {
   const store = await memoryStore()
   const scanned = order(1, 'scanned')

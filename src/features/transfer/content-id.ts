@@ -2,7 +2,7 @@
 // repeating an import skips the events that are already stored.
 
 import { describe, isRecord } from '../../base/describe.js'
-import { stringifyJson } from '../../base/platform.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import { hasLongNumber, parseExact } from '../../log/codec/exact-numbers.js'
 import { NIL_UUID, uuidFrom, uuidOf } from '../../log/codec/uuid.js'
@@ -41,12 +41,13 @@ export function contentIds(): (
   return (content, clock, json) => {
     index++
     if (hasId(content)) return { id: uuidForId(content.id) }
-    const rounded = identityOf(content, clock, index)
-    if (json === undefined || !hasLongNumber(json)) return rounded
-    // Events that differ only in the last digits of a long number are distinct. Older releases derived the id from the
-    // rounded number.
-    const { id } = identityOf(parseExact(json) as Content, clock, index)
-    return id === rounded.id ? rounded : { id, secondId: () => rounded.id }
+    const plain = identityOf(content, clock, index)
+    const exact = json === undefined ? withToJsonApplied(content) : withLongNumbers(json)
+    if (exact === undefined) return plain
+    // Events are distinct even if they differ only in the last digits of a long number, or in what a `toJSON()` returns.
+    // Older releases ignored both when they derived an id.
+    const { id } = identityOf(exact, clock, index)
+    return id === plain.id ? plain : { id, secondId: () => plain.id }
   }
 
   function identityOf(content: Content, clock: Bytes | undefined, own: number): Identity {
@@ -65,6 +66,32 @@ export function contentIds(): (
     // Older releases used the index in the file here too.
     return { id: count === 1 ? id : uuidFrom(`${id} ${count}`), secondId: () => idAt(own) }
   }
+}
+
+/** Parses an event without rounding. Returns undefined if it has no number that would be rounded. */
+function withLongNumbers(json: string): Content | undefined {
+  return hasLongNumber(json) ? (parseExact(json) as Content) : undefined
+}
+
+/** Returns an event as it will be stored, or undefined if no `toJSON()` method changes it. */
+function withToJsonApplied(content: Content): Content | undefined {
+  const given = [content.payload, content.metadata]
+  try {
+    if (!hasToJson(given)) return undefined
+    const stored = given.map((value) =>
+      hasToJson(value) ? parseJson(stringifyJson(value)) : value,
+    )
+    if (textOf(stored, true) === textOf(given, true)) return undefined
+    return { ...content, payload: stored[0], metadata: stored[1] }
+  } catch {
+    // The append will reject this event, and say what cannot be stored.
+    return undefined
+  }
+}
+
+function hasToJson(value: unknown): boolean {
+  if (Array.isArray(value)) return value.some(hasToJson)
+  return isRecord(value) && ('toJSON' in value || Object.values(value).some(hasToJson))
 }
 
 /** Returns a copy of a value with the members of all objects sorted by name. */
