@@ -68,6 +68,10 @@ describe('read', () => {
       [0, 1],
     ],
     [['--after', '0', '-n', '1'], [1]],
+    [['--after', '0', '--last', '1'], [2]],
+    [['--after', '1', '--last', '2'], [2]],
+    [['--after', '2', '--last', '2'], []],
+    [['--after', 'start', '--last', '1'], [2]],
     [['--payload', '{"total":30}'], [0]],
   ])('with %j gives the events %j', async (args, positions) => {
     const { code, stdout, stderr } = await tetralog(['read', data, ...args])
@@ -477,6 +481,9 @@ describe('a mistake', () => {
     [['read', 'a', '--limit', 'b'], 2, /--limit must be a whole number from 0, not 'b'\n/],
     [['read', 'a', '--limit', '-1'], 2, /--limit must be a whole number from 0, not '-1'\n/],
     [['read', 'a', '-n', '-1'], 2, /--limit must be a whole number from 0, not '-1'\n/],
+    [['read', 'a', '-n', '5', '--last', '2'], 2, /--limit and --last cannot be combined/],
+    [['delete', 'a', '-p', '{"a":1}', '-p', '{"b":2}', '--yes'], 2, /--payload is given twice/],
+    [['export', 'a', 'b', '-m', '{"a":1}', '-m', '{"b":2}'], 2, /--metadata is given twice/],
     [['delete', 'a'], 2, /a filter is missing/],
     [['delete', 'a', '--yes'], 2, /a filter is missing/],
     [['read', 'a', '--since', '1/2/2026'], 2, /'1\/2\/2026' is not a time like/],

@@ -8,7 +8,10 @@ import type { Terminal } from './terminal.js'
 export interface Option {
   readonly type: 'string' | 'boolean'
   readonly multiple?: true
-  /** Set for security settings, where a second, different value is an error. For other options the last value wins. */
+  /**
+   * Makes a second, different value an error. Set it where ignoring the first would weaken a security setting or widen a
+   * deletion. For other options the last value wins.
+   */
   readonly once?: true
   readonly short?: string
   /** The placeholder for the value in the help, such as `FILE`. */

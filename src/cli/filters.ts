@@ -52,12 +52,14 @@ export const FILTERS = {
   },
   payload: {
     type: 'string',
+    once: true,
     short: 'p',
     value: 'JSON',
     help: 'only events whose payload has these fields and values',
   },
   metadata: {
     type: 'string',
+    once: true,
     short: 'm',
     value: 'JSON',
     help: 'only events whose metadata has these fields and values',

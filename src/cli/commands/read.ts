@@ -1,5 +1,5 @@
-import type { Query } from '../../types/index.js'
-import { command, OUTPUT } from '../command.js'
+import type { Query, RecordedEvent } from '../../types/index.js'
+import { command, OUTPUT, UsageError } from '../command.js'
 import { EventWriter } from '../events.js'
 import { AFTER, AS_OF, asOfPointOf, countOf, FILTERS, filterOf, resumePointOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
@@ -37,21 +37,34 @@ export const read = command({
   async run(call) {
     const { values, terminal, signal } = call
     const [limit, last] = [countOf(values.limit, 'limit'), countOf(values.last, 'last')]
+    if (limit !== undefined && last !== undefined)
+      throw new UsageError('--limit and --last cannot be combined: remove one')
     const filter = filterOf(values)
     const asOf = asOfPointOf(values['as-of'])
     terminal.stopWhenOutputCloses()
     await withReader(call, async (store) => {
-      let events: Query = store.query(filter, { asOf, signal })
-      if (values.after !== undefined) events = events.after(resumePointOf(values.after))
+      const matching: Query = store.query(filter, { asOf, signal })
+      const after = values.after === undefined ? undefined : resumePointOf(values.after)
+      let events = after === undefined ? matching : matching.after(after)
       if (limit !== undefined) events = events.limit(limit)
       const writer = new EventWriter(terminal)
       if (last === undefined) for await (const event of events) await writer.add(event)
-      else {
-        const newest = await events.backwards().limit(last).toArray()
-        for (const event of newest.reverse()) await writer.add(event)
-      }
+      else for (const event of await newestOf(matching, last, after)) await writer.add(event)
       await writer.flush()
     })
     return undefined
   },
 })
+
+/** Returns the newest `count` events that come after a position or checkpoint, oldest first. */
+async function newestOf(
+  events: Query,
+  count: number,
+  after: number | string | undefined,
+): Promise<RecordedEvent[]> {
+  // In a backward read, `after()` would select the older events, so a forward read finds the lower bound.
+  const from = after === undefined ? 0 : (await events.after(after).first())?.position
+  if (from === undefined) return []
+  const newest = await events.backwards().limit(count).toArray()
+  return newest.filter(({ position }) => position >= from).reverse()
+}
