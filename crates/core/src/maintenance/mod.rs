@@ -477,11 +477,13 @@ fn replacement_of<'a>(name: &str, layout: &'a Layout) -> Option<&'a Arc<Segment>
 }
 
 /// Whether a file name belongs to a compressed or cold file whose earlier form also exists and is
-/// complete. A crash or `zstd -d` leaves both.
+/// intact. A crash or `zstd -d` leaves both.
 fn is_second_form(name: &str, layout: &Layout) -> bool {
     let Some((plain, form)) = SegmentForm::of_name(name) else { return false };
     let own = layout.segments.iter().find(|segment| segment.path.ends_with(plain));
-    own.is_some_and(|own| own.end_of_seal().is_ok() && own.known_form() < form)
+    own.is_some_and(|own| {
+        own.end_of_seal().is_ok() && own.known_form() < form && own.is_intact().unwrap_or(false)
+    })
 }
 
 /// Whether a file in the segments directory is one of the store's own temporary files. Copying

@@ -26,6 +26,17 @@ impl Segment {
         }
     }
 
+    /// Reads a sealed segment, and returns whether all frames up to its seal are intact.
+    pub(crate) fn is_intact(self: &Arc<Self>) -> Result<bool> {
+        let mut scanner = Scanner::new(self, HEADER_PAGE, self.file_length()?);
+        while let ScanStep::Frame(frame) = scanner.next()? {
+            if frame.header.kind == FrameKind::SEAL {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the file length for a copy that ends at `end`, leaving room for a writer to add the
     /// seal.
     pub(crate) fn with_room_for_seal(&self, end: u64) -> u64 {
