@@ -20,7 +20,7 @@ export interface CompactOptions {
 export interface Compacted {
   /** The number of events that were purged, in whole or in part. */
   readonly events: number
-  /** The approximate number of bytes that were freed. */
+  /** The approximate number of bytes that were freed, before compression. A compressed or cold segment frees less on the disk. */
   readonly bytes: number
   /** The number of log files that were rewritten. A dry run does not count small files that would only be merged. */
   readonly segments: number

@@ -13,7 +13,7 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{Frame, FrameKind};
 use crate::format::purge_stubs::{PurgeStub, RemovedId};
 use crate::format::record::{self, KeptContent, LINK_REMAINS, NewRecord, Record};
-use crate::fs::OpenMode;
+use crate::fs::{OpenMode, borrowing};
 use crate::index::{IndexFile, id_remains};
 use crate::limits::FRAME_MAX_BYTES;
 use crate::log::{Shared, View};
@@ -165,7 +165,7 @@ impl<'a> Rewrite<'a> {
                 }
                 ScanStep::Frame(frame) => {
                     if frame.header.kind == FrameKind::EVENTS {
-                        self.events(source, &frame)?;
+                        borrowing(|| self.events(source, &frame))?;
                     } else {
                         self.out.plain(&frame.header, frame.body())?;
                     }

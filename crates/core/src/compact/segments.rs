@@ -17,6 +17,7 @@ use crate::chain::Hash;
 use crate::error::{Error, Result};
 use crate::format::purge_stubs::PURGE_STUB_BYTES;
 use crate::format::record::is_stub;
+use crate::fs::borrowing;
 use crate::index::{Extent, IndexFile, Part};
 use crate::log::{TombstoneSet, View, record_of};
 use crate::maintenance;
@@ -64,7 +65,7 @@ pub(super) fn compact(
         while let Some((view, plan)) =
             maintenance::with_view(shared, |view| plan_segment(view, nth, task, &after))?
         {
-            let unlinked = after.with(&plan.index, &plan.removed)?;
+            let unlinked = borrowing(|| after.with(&plan.index, &plan.removed))?;
             let sources = slice::from_ref(&plan);
             let new = rewrite(shared, &view, sources, &unlinked, watch)?;
             if exchange::use_rewritten(store, sources, &view, &new, watch)? {

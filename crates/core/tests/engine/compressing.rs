@@ -208,6 +208,26 @@ fn the_writer_and_its_readers_let_go_of_the_plain_files() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_plain_file_is_released_although_its_compaction_was_cancelled() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, _) = filled(directory.path(), small());
+    delete_secret(&store);
+    let cancel = Observer(|progress: OpenProgress| match progress.bytes {
+        0 => ControlFlow::Continue(()),
+        _ => ControlFlow::Break(()),
+    });
+    assert!(matches!(store.compact(Compaction::All, false, &cancel), Err(Error::Cancelled)));
+    assert!(compress_all(&store) >= 3);
+    let is_released = |_| {
+        std::thread::sleep(Duration::from_millis(10));
+        all(&reader(directory.path())).unwrap();
+        removed_but_held(directory.path()).is_empty()
+    };
+    assert!((0..200).any(is_released), "{:?}", removed_but_held(directory.path()));
+}
+
+#[test]
 fn a_compaction_purges_compressed_segments_and_leaves_them_compressed() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = compressed(directory.path());
@@ -271,6 +291,22 @@ fn of_two_forms_the_compressed_one_is_removed_only_if_the_plain_one_is_whole() {
     let store = Store::open(directory.path(), small()).unwrap();
     assert!(!packed.exists());
     assert_eq!((compress_all(&store), all(&store).unwrap()), (1, events));
+}
+
+#[test]
+fn a_compressed_copy_of_a_damaged_plain_file_is_kept_and_can_replace_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, events) = compressed(directory.path());
+    store.close().unwrap();
+    let [plain, packed] = ["seg", "seg.zst"].map(|ending| segment(directory.path(), 1, ending));
+    fs::write(&plain, zstd::decode_all(&fs::read(&packed).unwrap()[..]).unwrap()).unwrap();
+    flip(&plain, 500_000);
+    Store::open(directory.path(), small()).unwrap().close().unwrap();
+    assert!(packed.exists());
+    fs::remove_file(&plain).unwrap();
+    let store = Store::open(directory.path(), small()).unwrap();
+    assert_eq!(all(&store).unwrap(), events);
+    assert!(verify(&store).ok);
 }
 
 #[test]
