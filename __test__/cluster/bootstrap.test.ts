@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
 import { leaveCluster, restoreJournal } from '../../src/open/node.js'
+import { overwrite } from '../helpers/damage.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -162,6 +163,33 @@ test('nor does the one that has begun the journal, if it has only set values sin
   await expect(nodeOf(journal, { folder })).rejects.toMatchObject(BEHIND)
 })
 
+test('the node that began a journal with values does not rejoin after it has lost them', async () => {
+  const [journal, folder] = [new MemoryJournal(), await ordinaryStore()]
+  const { store } = await nodeOf(journal, { folder })
+  await store.meta.set('new', 1)
+  await store.close()
+  rmSync(join(folder, 'state'), { recursive: true })
+  await Store.repair(folder)
+  await expect(nodeOf(journal, { folder })).rejects.toMatchObject(BEHIND)
+})
+
+test('a repaired copy follows its new journal, although the restore was interrupted after the first entry', async () => {
+  const { store, folder } = await nodeOf(new MemoryJournal())
+  for (const payload of ['First', 'Second', 'Third']) await store.append({ ...EVENT, payload })
+  await store.close()
+  overwrite(join(folder, 'segments'), 'Second')
+  await Store.repair(folder)
+  const fresh = new MemoryJournal()
+  const way = fresh.way()
+  way.put = async (n, item, hashBefore) => {
+    fresh.put(n, item, hashBefore)
+    throw new Error('the reply was lost')
+  }
+  await expect(restoreJournal(folder, way, 10_000)).rejects.toThrow('the reply was lost')
+  const restored = await nodeOf(fresh, { folder })
+  expect(await restored.store.append(EVENT)).toMatchObject({ position: 3 })
+})
+
 test('a restored journal goes on with the copies that stood at the same item, and with no others', async () => {
   const { journal, a, b } = await twoNodes()
   await a.store.append(EVENT)
@@ -317,6 +345,28 @@ test('the journal of a single node is pruned only as far as a backup has it', as
   await cluster.prune(began + 20 * DAY_MS)
   expect(journal.items[0]?.n).toBeGreaterThan(1)
   await expectEqual(store, (await nodeOf(journal, { folder })).store)
+})
+
+test.each([
+  ['ahead', 365],
+  ['behind', -365],
+])('pruning keeps its schedule after the clock was a year %s', async (_, days) => {
+  const journal = new MemoryJournal()
+  const { store } = await nodeOf(journal)
+  const [cluster, began] = [clusterOf(store), Date.now()]
+  await cluster.prune(began)
+  await cluster.prune(began + days * DAY_MS)
+  await store.append(EVENT)
+  const appended = journal.last
+  // Backups and reports go by the applied index that is saved.
+  await cluster.replica.save()
+  await backupOf(store)
+  await cluster.report()
+  await cluster.prune(began + DAY_MS)
+  await cluster.prune(began + 6 * DAY_MS)
+  expect(journal.items[0]?.n).toBe(1)
+  await cluster.prune(began + 9 * DAY_MS)
+  expect(journal.items[0]?.n).toBeGreaterThanOrEqual(appended)
 })
 
 test('a backup waits for earlier appends that the journal has not answered, unless it is aborted', async () => {

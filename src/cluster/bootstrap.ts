@@ -136,13 +136,14 @@ export async function findAppliedIndex(context: NodeContext): Promise<AppliedInd
   const first = await readFirstEntry(context)
   const { beginning, author, appliedIndex } = first ?? (await begin(context, log, undefined))
   const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
-  // The node that started the journal may continue from the state that it started with. A node that lost its applied
-  // index can also rejoin a journal that started empty, because its log is a prefix of that journal.
-  const fits =
-    beginning.store === store &&
-    // If a repair replaced events by stubs, this node would compute different chain hashes from the others.
-    (first === undefined || log.stubs === 0) &&
-    (author === id ? isSame || beginning.isEmpty : beginning.isEmpty && log.isMarked)
+  // This node has just started the journal, or was interrupted while it did. Once the journal has more entries, the node
+  // has had an applied index, and may have lost its values together with it.
+  const isStarting =
+    author === id && isSame && (first === undefined || (await journal.last()) === 1)
+  // A node that lost its applied index can rejoin a journal that started empty, because its log is a prefix of that
+  // journal. But if a repair replaced events by stubs, it would compute different chain hashes from the others.
+  const canReplay = beginning.isEmpty && log.stubs === 0 && (author === id || log.isMarked)
+  const fits = beginning.store === store && (isStarting || canReplay)
   if (!fits) {
     await native.mark(log.isMarked)
     if (beginning.store !== store)

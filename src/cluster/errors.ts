@@ -11,7 +11,7 @@ const RECOVERY =
   "Nothing is written until the cluster is recovered: 'tetralog journal check' shows which copy is the most advanced, and 'tetralog journal restore' starts a new journal from it."
 const RETRY = 'Reads still work; retry the write when it is back.'
 const CLONE =
-  "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'."
+  "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'. If it has a bucket, give it a new prefix too."
 
 export const nameOf = ({ label }: Journal): string =>
   label === undefined ? 'The journal' : `The journal ${label}`

@@ -48,6 +48,14 @@ export async function noteBackup(
 }
 
 /**
+ * Drops the samples that were taken while a clock was far ahead, which would otherwise stop pruning until their date. If
+ * all samples are in the future, the present clock is more likely to be wrong, so they stay.
+ */
+function withoutFutureSamples(ends: PruningRecord['ends'], now: number): PruningRecord['ends'] {
+  return ends.some(([at]) => at <= now) ? ends.filter(([at]) => at - now < KEPT_MS) : ends
+}
+
+/**
  * Removes the entries that are older than `KEPT_MS` and that all nodes have saved. If there is only one node, a backup
  * must cover them too, so that two copies remain.
  */
@@ -60,8 +68,9 @@ export async function prune(
 ): Promise<void> {
   const isOld = ([at]: PruningRecord['ends'][number]): boolean => now - at >= KEPT_MS
   const noted = await changeRecord(state, appliedIndex.journal, (record) => {
-    if (now - (record.ends.at(-1)?.[0] ?? 0) < SAMPLE_MS) return record
-    const needed = record.ends.slice(Math.max(record.ends.findLastIndex(isOld), 0))
+    const samples = withoutFutureSamples(record.ends, now)
+    if (now - (samples.at(-1)?.[0] ?? 0) < SAMPLE_MS) return record
+    const needed = samples.slice(Math.max(samples.findLastIndex(isOld), 0))
     return { ...record, ends: [...needed, [now, appliedIndex.n]] }
   })
   const { ends, backup = 0 } = decodeRecord(noted as Uint8Array) as PruningRecord
