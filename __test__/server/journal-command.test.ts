@@ -213,6 +213,17 @@ test('leave needs --yes and a node that is stopped', async () => {
   })
 })
 
+test('restore refuses a new name that a module would ignore', async () => {
+  const { path } = await cluster()
+  const fresh = await journalOnFiles()
+  const words = [...fresh.words, '--journal-name', 'shop-2', '--yes']
+  expect(await tetralog(['journal', 'restore', path('far'), ...words])).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('--journal-name has no effect'),
+  })
+  expect(fresh.last()).toBe(0)
+})
+
 test('commands to run next have no password, and a new name', () => {
   const given = { journal: 'nats://hush@one,two', 'journal-name': 'shop-2' }
   expect(journalWords(given, true)).toBe('--journal "$TETRALOG_JOURNAL" --journal-name shop-3')

@@ -122,6 +122,16 @@ test.each([
   },
 )
 
+test('serve warns of a journal name that a module ignores', async () => {
+  const { path, words } = await journalOnFiles()
+  const { logs } = await serve(path('one'), '--create', ...words, '--journal-name', 'shop')
+  await eventually(() =>
+    expect(logs('warning')).toMatchObject([
+      { message: expect.stringContaining('--journal-name has no effect') },
+    ]),
+  )
+})
+
 test('a module without a journal is refused', async () => {
   const module = join(temporaryFolder(), 'empty.mjs')
   writeFileSync(module, 'export default {}')

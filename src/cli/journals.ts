@@ -50,6 +50,14 @@ const nameOf = (values: JournalValues) =>
 
 export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
 
+/** Returns a message if `--journal-name` was passed for a module, which names its journal itself. */
+export function unusedNameProblem(values: JournalValues): string | undefined {
+  const address = addressOf(values)
+  if (address === undefined || isJournalUrl(address) || values['journal-name'] === undefined)
+    return undefined
+  return '--journal-name has no effect when the journal is a module: set the name in the module'
+}
+
 /** Returns the journal from the flags or the environment, or undefined if neither names one. */
 export async function journalOf(values: JournalValues): Promise<Journal | undefined> {
   const [address, name] = [addressOf(values), nameOf(values)]

@@ -7,7 +7,7 @@ import { isServerUrl } from '../../rpc/address.js'
 import { runningNode, savedIndexOf } from '../cluster/status.js'
 import { type Call, command, DAMAGED, type Options, OUTPUT, UsageError } from '../command.js'
 import { check, withJournal } from '../journal-check.js'
-import { JOURNAL, journalWords } from '../journals.js'
+import { JOURNAL, journalWords, unusedNameProblem } from '../journals.js'
 import { readKeys } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, type Terminal } from '../terminal.js'
@@ -131,6 +131,9 @@ async function refuseDamaged(call: JournalCall, directory: string): Promise<void
 function restore(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
+  // The operator would go on to drop the journal with the old name, which would be the new one.
+  const problem = unusedNameProblem(values)
+  if (problem !== undefined) throw new UsageError(problem)
   return withJournal(call, async (journal) => {
     const { events, item, running } = await statusOf(call)
     const name = journal.label === undefined ? 'the journal' : `the journal ${journal.label}`

@@ -21,7 +21,7 @@ import {
   variable,
   wholeNumber,
 } from '../command.js'
-import { withJournalAdvice } from '../journals.js'
+import { unusedNameProblem, withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { logProcess, logStore } from '../serve-log.js'
 import { forwardingProblem, NODE, nodeOptionsOf } from '../serve-node.js'
@@ -326,8 +326,9 @@ async function serveStore(
         pid,
       })
       await announce(call, serving, cluster)
-      const problem = link && (await forwardingProblem(link, values.tokens))
-      if (problem !== undefined) logger.log('warn', 'warning', { message: problem })
+      const linkProblem = link && (await forwardingProblem(link, values.tokens))
+      for (const message of [unusedNameProblem(values), linkProblem])
+        if (message !== undefined) logger.log('warn', 'warning', { message })
       if (!signal.aborted) await Promise.race([once(signal, 'abort'), failure])
       logger.log('info', 'stopping', { message: messageOf(signal.reason) })
     } finally {
