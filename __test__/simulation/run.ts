@@ -335,13 +335,19 @@ export class Run {
   async #damageAndFetch(folder: string): Promise<void> {
     const path = this.pick([...this.#segmentsWithSecrets(folder), ...coldFiles(folder)])
     const bytes = readFileSync(path)
+    const before = path.endsWith('.zst') ? contentOf(path) : undefined
     const at = path.endsWith('.seg') ? bytes.indexOf(this.pick(secrets(path))) : bytes.length >> 1
     writeFileSync(path, bytes.fill(0x55, at, at + 16))
     const options = { keys: this.keys.join(' '), bucket: this.buckets.of(folder).quiet }
     const { steps, lost } = await Store.repair(folder, options)
-    // A cold file also has its segment's header, tombstones and seal, which a repair restores without the bucket.
-    const actions = path.endsWith('.cold') ? ['fetch', 'correct', 'deletions', 'seal'] : ['fetch']
+    // Damage in the middle of a compressed or cold file may hit only a header, a tombstone or the seal, which a repair
+    // restores without the bucket.
+    const actions = path.endsWith('.seg') ? ['fetch'] : ['fetch', 'correct', 'deletions', 'seal']
     expect([steps[0]?.action, lost.events]).toEqual([expect.toBeOneOf(actions), 0])
+    if (before !== undefined) {
+      const after = readFileSync(path.replace(/\.zst$/, ''))
+      expect(after.equals(before), `${path} is repaired to its former bytes`).toBe(true)
+    }
     this.count(`repair that begins with ${steps[0]?.action}`)
   }
 
