@@ -346,7 +346,9 @@ export class Run {
     expect([steps[0]?.action, lost.events]).toEqual([expect.toBeOneOf(actions), 0])
     if (before !== undefined) {
       const after = readFileSync(path.replace(/\.zst$/, ''))
-      expect(after.equals(before), `${path} is repaired to its former bytes`).toBe(true)
+      // A fetched file is padded with zeros to a whole page.
+      const padded = Buffer.concat([before], Math.max(before.length, after.length))
+      expect(after.equals(padded), `${path} is repaired to its former bytes`).toBe(true)
     }
     this.count(`repair that begins with ${steps[0]?.action}`)
   }
