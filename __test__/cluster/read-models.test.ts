@@ -149,3 +149,20 @@ test('a read model goes on while its state is saved, because the node may be wai
     release()
   }
 })
+
+test('a conditional write whose check fails after a conflict is rejected, and the value stays', async () => {
+  const { a, b } = await twoNodes()
+  const set = ({ store }: typeof a, value: string, unless?: () => Promise<boolean>) =>
+    embeddedContextOf(store).state.set('meta', 'name', Buffer.from(value), -1, unless)
+  await set(a, 'first')
+  let checks = 0
+  const unless = async () => {
+    if (++checks > 1) throw new Error('the store is closing')
+    await set(b, 'rival')
+    return false
+  }
+  await expect(set(a, 'late', unless)).rejects.toThrow('the store is closing')
+  expect(Buffer.from((await embeddedContextOf(a.store).state.get('meta', 'name')) ?? [])).toEqual(
+    Buffer.from('rival'),
+  )
+})

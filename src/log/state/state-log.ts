@@ -59,6 +59,11 @@ const ABSENT = -2
 
 const isWhole = (entry: ListedEntry): entry is StateEntry => entry.value !== undefined
 
+/** A value that was lost counts as absent, so that it can be replaced. */
+function unlessLost(error: unknown): undefined {
+  if (!isStateLost(fromNative(error))) throw error
+}
+
 export class StateLog {
   /** Whether other nodes also set values, so that ordering writes in this process is not enough to prevent races. */
   readonly hasRivals: boolean
@@ -173,9 +178,7 @@ export class StateLog {
     next: (present: Uint8Array | undefined) => Uint8Array | undefined,
   ): Promise<Uint8Array | undefined> {
     for (;;) {
-      const present = await this.get(kind, name).catch((error) =>
-        isStateLost(error) ? undefined : Promise.reject(error),
-      )
+      const present = await this.get(kind, name).catch(unlessLost)
       const value = next(present)
       if (
         value === present ||
@@ -298,7 +301,7 @@ export class StateLog {
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }
 
-  /** Evaluates each write's `unless`. Resolves the writes that are skipped, and returns the others. */
+  /** Evaluates each write's `unless`. Settles the writes that are skipped or cannot be judged, and returns the others. */
   async #withoutSkipped(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
     const newest = new Map<string, NewValue>()
@@ -308,15 +311,16 @@ export class StateLog {
       if (unless === undefined) return write
       const { kind, name } = values[0] as NewValue
       const before = newest.get(`${kind} ${name}`)
-      const value = before ? before.value : ((await this.#native.stateGet(kind, name)) ?? undefined)
+      const read = () => this.#native.stateGet(kind, name).catch(unlessLost)
+      const value = before ? before.value : ((await read()) ?? undefined)
       if (value !== undefined && (await unless(value))) return undefined
-      return this.hasRivals && before === undefined
-        ? { ...write, fencingTokens: [{ kind, name, value }] }
-        : write
+      const isFenced = this.hasRivals && before === undefined
+      return { ...write, fencingTokens: isFenced ? [{ kind, name, value }] : [] }
     }
     for (const write of writes) {
-      // A value that cannot be read is replaced.
-      const decided = await decide(write).catch(() => write)
+      const decided = await decide(write).catch((error: unknown) =>
+        rejectTraced(write.resolve, fromNative(error)),
+      )
       if (decided === undefined) write.resolve()
       else {
         due.push(decided)
