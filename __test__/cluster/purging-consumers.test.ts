@@ -2,7 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import type { NodeRequests } from '../../src/cluster/requests.js'
 import { contextOf } from '../../src/store.js'
+import { embeddedContextOf } from '../helpers/stores.js'
 import { filesWith, gate, twoNodes } from './nodes.js'
 
 const ADDRESS = 'ada@example.org'
@@ -96,3 +98,23 @@ test.each(['before', 'after'])(
     expect(filesWith(a.folder, ADDRESS)).toEqual([])
   },
 )
+
+test('an error in a reply that a compaction overtakes is not stored', async () => {
+  const { a, b } = await twoNodes()
+  await a.store.append(REGISTERED)
+  await (await a.store.consume('mails', {}, () => {})).upTo()
+  await b.store.sync()
+  const [own, other] = [a, b].map(({ store }) => embeddedContextOf(store).cluster?.requests) as [
+    NodeRequests,
+    NodeRequests,
+  ]
+  own.onRequest = () => Promise.reject(new Error(`cannot mail ${ADDRESS}`))
+  const reply = holdWrite(a.store, ADDRESS)
+  const asking = other.ask('consumer/mails', () => ({ to: 'saved' }), undefined)
+  await reply.held
+  await a.store.delete('customer:1')
+  await a.store.compact()
+  reply.release()
+  expect(await asking).toBeUndefined()
+  expect(filesWith(a.folder, ADDRESS)).toEqual([])
+})

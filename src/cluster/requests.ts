@@ -2,10 +2,11 @@
 // journal as state values, and need no connection between the nodes.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { isOutdatedDecision } from '../base/errors.js'
-import { isTemporary, Task } from '../base/loop/task.js'
+import { isTemporary, longWait, Task } from '../base/loop/task.js'
 import { within } from '../base/loop/time.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
+import type { FencingToken } from '../log/writer.js'
 import { randomId } from './items.js'
 import type { Leases } from './leases.js'
 
@@ -56,7 +57,8 @@ export class NodeRequests {
     const own = this.#prefix + randomId()
     this.#pending.set(own, () => {})
     try {
-      if (!(await this.#store(own, name, question))) return undefined
+      const erasure = await this.#erasureToken()
+      if (!(await this.#store(own, { name, question: await question() }, erasure))) return undefined
       while (!signal?.aborted) {
         const changed = new Promise<void>((resolve) => this.#pending.set(own, resolve))
         const hasIt = (await this.#leases.heldElsewhere(name)) === lease
@@ -77,13 +79,22 @@ export class NodeRequests {
     }
   }
 
-  /** Returns false if the request has text that is older than the last `erase()`, on whichever node. */
-  async #store(own: string, name: string, question: () => unknown): Promise<boolean> {
-    const state = this.#state
-    const token = { kind: 'node', name: ERASURE, value: await state.get('node', ERASURE) } as const
-    const value = encodeRecord({ name, question: await question() } satisfies RequestRecord)
+  /** Returns a fencing token that holds until the next `erase()`, on whichever node. */
+  async #erasureToken(): Promise<FencingToken> {
+    return { kind: 'node', name: ERASURE, value: await this.#state.get('node', ERASURE) }
+  }
+
+  /** Returns false if a fencing token no longer holds. `erasure` counts only for a record with text. */
+  async #store(
+    name: string,
+    record: RequestRecord,
+    erasure: FencingToken,
+    ...tokens: FencingToken[]
+  ): Promise<boolean> {
+    const value = encodeRecord(record)
+    const all = hasText(value) ? [erasure, ...tokens] : tokens
     try {
-      await state.fenced(hasText(value) ? token : undefined).set('node', own, value, -1)
+      await this.#state.commit([{ kind: 'node', name, value, restsOn: -1 }], all)
       return true
     } catch (error) {
       if (isOutdatedDecision(error)) return false
@@ -105,6 +116,7 @@ export class NodeRequests {
   async #answer(name: string, value: Uint8Array): Promise<void> {
     const stored = decodeRecord(value) as RequestRecord
     if (!('name' in stored) || !(await this.#leases.holds(stored.name))) return
+    const erasure = await this.#erasureToken()
     const reply = await Promise.resolve(this.onRequest?.(stored.name, stored.question)).then(
       (answer): RequestRecord => ({ answer }),
       (error: unknown): RequestRecord => ({ error: toData(error) }),
@@ -112,11 +124,11 @@ export class NodeRequests {
     const token = { kind: 'node', name, value } as const
     // The requester may wait for as long as this node holds the lease, so a reply must not get lost before then.
     const mayRetry = (error: unknown): boolean =>
-      isTemporary(error) &&
-      !isOutdatedDecision(error) &&
-      this.#leases.fencingTokenOf(stored.name) !== undefined
-    const store = () => this.#state.fenced(token).set('node', name, encodeRecord(reply), -1)
-    await new Task({ backoff: [POLL_MS, 10 * POLL_MS] }).retry(store, mayRetry)
+      isTemporary(error) && this.#leases.fencingTokenOf(stored.name) !== undefined
+    const store = async () =>
+      (await this.#store(name, reply, erasure, token)) || this.#store(name, {}, erasure, token)
+    const warning = longWait('This node cannot store its reply to another node.')
+    await new Task({ backoff: [POLL_MS, 10 * POLL_MS], warning }).retry(store, mayRetry)
   }
 
   /**
