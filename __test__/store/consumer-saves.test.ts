@@ -3,6 +3,14 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
 import { SAVE_CONSUMER } from '../../src/features/consumers/calls.js'
+import {
+  type ConsumerRecord,
+  encodeConsumer,
+  pageName,
+  readRecord,
+} from '../../src/features/consumers/state/records.js'
+import { valuesOf } from '../../src/features/consumers/state/saving.js'
+import { DueQueue } from '../../src/log/state/due-queue.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -216,5 +224,54 @@ describe('a compaction that erases the error of a stopped consumer', () => {
     })
     await store.close()
     expect(filesWith(folder, MESSAGE)).toEqual([])
+  })
+})
+
+describe.each([
+  ['after its checkpoint', false, 1],
+  ['in its record', true, 1],
+  ['in a page of its queue', true, 3000],
+])('an interrupted save has stored a parked timer that is still %s', (_, isQueued, count) => {
+  test.each(['stopped', 'running'])('skip() holds for a %s consumer', async (how) => {
+    const store = await memoryStore()
+    const { state } = contextOf(store, 'test')
+    const handled: number[] = []
+    const handle = ({ position }: RecordedEvent): void => {
+      handled.push(position)
+      if (position === 0) throw new PermanentError('bounces')
+    }
+    const start = () => store.consume('mails', {}, handle, { ...QUIET, due: { at: 'payload.at' } })
+    const timer = (ms: number) => ({ ...booked('a'), payload: { at: Date.now() + ms } })
+    await (await start()).close()
+    const first = (await readRecord(state, 'mails')) as ConsumerRecord
+    await store.append([timer(0), ...Array.from({ length: count }, () => timer(3_600_000))])
+    let consumer = await start()
+    await consumer.upTo()
+    await consumer.close()
+
+    const record = (await readRecord(state, 'mails')) as ConsumerRecord
+    const read = (page: string) =>
+      state.get('waiting', pageName('mails', page)) as Promise<Uint8Array>
+    const queue = new DueQueue('timers/', read, record.timers)
+    queue.push([1, 0])
+    for (let nth = 1; nth < count; nth++) queue.push([Date.now() + 3_600_000, 1])
+    await queue.flush()
+    const before = isQueued ? { ...record, timers: queue.snapshot() } : first
+    const saved = {
+      pages: [...queue.unsavedPages],
+      record: encodeConsumer({ ...before, waiting: undefined }),
+      restsOn: -1,
+    }
+    await state.commit(valuesOf('mails', saved), [])
+
+    if (how === 'stopped') await store.consumers.skip('mails', '0')
+    consumer = await start()
+    if (how === 'running') await store.consumers.skip('mails', '0')
+    await consumer.upTo()
+    expect(handled).toEqual([0])
+    expect(await store.consumers.get('mails')).toMatchObject({
+      parked: 0,
+      scheduled: 2 * count - 1,
+    })
   })
 })

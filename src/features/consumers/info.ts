@@ -21,7 +21,7 @@ async function savedProgress(
   record: ConsumerRecord,
 ): Promise<Progress> {
   const state = ConsumerState.ofStopped(context, name, record, async () => {})
-  if (record.waiting === undefined) await state.restore()
+  if (record.waiting === undefined) await state.waiting.restore()
   const position = positionOf(record.after)
   return progressOf(state.timers, context.time.now(), {
     position,

@@ -159,6 +159,23 @@ export class DueQueue {
     this.#minPosition = undefined
   }
 
+  /** Removes the entries whose positions `select` returns. It reads the whole queue, and passes it in several parts. */
+  async remove(select: (positions: number[]) => Promise<ReadonlySet<number>>): Promise<void> {
+    const without = async (pairs: Float64Array): Promise<Float64Array> => {
+      const removed = await select([...pairs.filter((_, at) => at % 2 === 1)])
+      return pairs.filter((_, at) => !removed.has(pairs[at | 1] as number))
+    }
+    for (const run of [...this.#runs]) {
+      const left = await without(await this.#restOf(run))
+      if (left.length === 2 * remaining(run)) continue
+      this.#removeRun(run)
+      this.#addRun(left)
+    }
+    const left = await without(this.#drainHeap())
+    for (let at = 0; at < left.length; at += 2) this.#heap.push(pairAt(left, at))
+    this.#minPosition = undefined
+  }
+
   /** Turns the new entries into a run. Call it before `snapshot()`. */
   async flush(): Promise<void> {
     let size = this.#heap.items.length

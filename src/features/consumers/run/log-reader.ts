@@ -65,7 +65,7 @@ export class LogReader {
       const batch = await this.follower.next()
       if (batch === undefined || consumer.alarms.isCancelled) return void consumer.end()
       const events = deliverable(name, record.filters, batch.events)
-      if (waiting.hasEvicted && record.due === undefined) {
+      if (waiting.hasEvicted) {
         const adding = this.#addUnlessEvicted(batch, events)
         context.time.during(adding)
         await adding

@@ -13,16 +13,16 @@ import type { ConsumerState } from '../state/state.js'
 
 /** Adds an event to the timer queue. If it has no valid due time, this parks it instead, and returns the error. */
 export function scheduleTimer(
-  { context, name, record, timers, waiting }: ConsumerState,
+  { context, name, record, schedule, timers, waiting }: ConsumerState,
   event: RecordedEvent,
 ): Error | undefined {
   const { position } = event
+  if (schedule.knowsTimer(position)) return undefined
   const dueAt = dueTimeOf(record.due as CheckedDue, event)
   if (typeof dueAt === 'number') return void timers.push([dueAt, position])
   const key = String(position)
   const now = context.time.now()
   const error = new Error(dueAt)
-  if (waiting.get(key) !== undefined) return undefined
   waiting.add(key, {
     ...pendingAt(position),
     error: shortened(dueAt),
@@ -100,7 +100,7 @@ export class Timers {
     const events = await this.#read(positions)
     const hidden = positions.filter((_, index) => events[index] === undefined)
     await Promise.all(hidden.map((position) => state.countIfExpired(position)))
-    // After an interrupted save, a timer may be both in the queue and a waiting key. It must not be added twice.
+    // An earlier release may have saved a timer both in the queue and as a waiting key. It must not be added twice.
     await waiting.withEvicted(positions.map(String), (evicted) => {
       for (const [index, [dueAt, position]] of entries.entries()) {
         const event = events[index]

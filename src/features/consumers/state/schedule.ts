@@ -148,6 +148,12 @@ export class Schedule {
     this.#window.push(held)
   }
 
+  /** Whether a timer that is read from the log again is already finished, or is a waiting key in memory. */
+  knowsTimer(position: number): boolean {
+    if (this.#doneAhead.has(position)) return true
+    return this.#waiting.size > 0 && this.#waiting.get(String(position)) !== undefined
+  }
+
   /**
    * Adds a due timer as a key of its own. Its event is not open, because the checkpoint passed it when it was queued.
    */

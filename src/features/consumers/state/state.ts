@@ -97,7 +97,16 @@ export class ConsumerState {
 
   /** Loads the waiting keys that belong in memory. */
   async restore(longestRetryMs?: number): Promise<void> {
-    if (this.#stored !== undefined) await this.waiting.restore(longestRetryMs)
+    const { waiting } = this
+    if (this.#stored === undefined) return
+    await waiting.restore(longestRetryMs)
+    if (this.#stored.waiting !== undefined || waiting.size === 0) return
+    // An interrupted save may have stored a timer's key, but not the queue that the timer had left.
+    await this.timers.remove((positions) =>
+      waiting.withEvicted(positions.map(String), (evicted) => {
+        return new Set(positions.filter((one) => evicted.has(`${one}`) || waiting.get(`${one}`)))
+      }),
+    )
   }
 
   async #readPage(page: string): Promise<Uint8Array> {

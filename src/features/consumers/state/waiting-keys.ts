@@ -313,10 +313,7 @@ export class WaitingKeys {
    * Calls `use` with those of the names that are evicted keys. No key is loaded or evicted between the lookup and the
    * call.
    */
-  withEvicted(
-    names: readonly string[],
-    use: (evicted: ReadonlySet<string>) => void,
-  ): Promise<void> {
+  withEvicted<T>(names: readonly string[], use: (evicted: ReadonlySet<string>) => T): Promise<T> {
     return this.#dependencies.lock.run(async () =>
       use(new Set((await this.#readEvicted(names)).map(([name]) => name))),
     )
