@@ -8,6 +8,8 @@ import { delayOf } from './seams/network.js'
 export class SimulatedJournal {
   /** The share of requests, and of replies, that are lost. */
   losses = 0
+  /** Called for each stored entry, before its sender hears of that. */
+  onEntry: ((sender: Process, entry: Buffer) => void) | undefined
   readonly #items: { n: number; item: Uint8Array }[] = []
   readonly #watchers = new Set<{ process: Process; wake(): void }>()
 
@@ -46,7 +48,11 @@ export class SimulatedJournal {
       label: 'the simulated journal',
       put: (n, item, hash) => {
         const own = Uint8Array.from(item)
-        return call('put', () => this.#put(n, own, hash))
+        return call('put', () => {
+          const isStored = this.#put(n, own, hash)
+          if (isStored) this.onEntry?.(process, Buffer.from(own))
+          return isStored
+        })
       },
       read: (after) => call('read', () => this.#items.slice(after, after + 50)),
       last: () => call('last', () => this.#items.length),

@@ -6,6 +6,7 @@ import { hooks, remark, sim, simulate } from './scheduler.js'
 import { commands } from './workloads/commands.js'
 import { consumers } from './workloads/consumers.js'
 import { encryption } from './workloads/encryption.js'
+import { resets } from './workloads/resets.js'
 
 /** The number of workloads has no factor in common with that of the modes, so consecutive seeds cover all pairs. */
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
@@ -14,6 +15,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   expiry: consumers('expiry'),
   commands,
   encryption,
+  resets,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -127,6 +127,15 @@ export class World {
     for (const machine of this.machines) this.#disturb('full', machine, () => {})
   }
 
+  /** Often freezes a node just after it has put a text into the journal. Random faults would rarely hit that moment. */
+  freezeAfter(text: string): void {
+    this.deployment.journals.store.onEntry = (sender, entry) => {
+      const machine = this.machines.find(({ process }) => process === sender)
+      if (machine && this.isBusy && entry.includes(text) && chance(0.5))
+        this.#disturb('freeze', machine, () => {})
+    }
+  }
+
   #durationOf(kind: Fault): number {
     if (kind === 'kill' || kind === 'restart') return spread(1, 1000)
     if (kind === 'full') return spread(10, 600)

@@ -39,7 +39,7 @@ export const races = [
   },
   {
     name: 'request-keeps-an-erased-message',
-    workload: 'dead-letters',
+    workload: 'resets',
     mode: 'nodes',
     edits: [
       [COMPACTION, 'await owners.eraseRequests()', ''],
