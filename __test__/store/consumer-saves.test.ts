@@ -275,3 +275,34 @@ describe.each([
     })
   })
 })
+
+test.each([
+  ['closes', 2],
+  ['goes on', 0],
+])(
+  'a consumer that %s after events of a loaded backlog have expired has missed %i',
+  async (how, missed) => {
+    const store = await memoryStore()
+    await store.append(['a', 'a', 'a', 'a'].map(booked))
+    const [retried, expired] = [gate(), gate()]
+    const consumer = await store.consume(
+      'mails',
+      {},
+      async ({ position }, { attempt }) => {
+        if (position === 0 && attempt === 1) throw new Error('bounces')
+        retried.resolve()
+        await expired.promise
+      },
+      QUIET,
+    )
+    await retried.promise
+    await store.retention.set({ name: 'newest', match: {}, maxCount: 1 })
+    await sleep(150)
+    const ended = how === 'closes' ? consumer.close() : consumer.upTo()
+    await setImmediate()
+    expired.resolve()
+    await ended
+    await consumer.close()
+    expect(await store.consumers.get('mails')).toMatchObject({ missed })
+  },
+)

@@ -62,6 +62,11 @@ export class ConsumerState {
   readonly pendingWrites = { keys: new Map() as Changes, pages: new Map() as Changes }
   /** The due times of the waiting keys that were evicted from memory. */
   readonly #retries: DueQueue
+  /**
+   * The expired events that each key still has in memory, but that its saved record has passed. This run may yet handle
+   * them, so they count as missed only in what is saved.
+   */
+  readonly #missedIfStopped = new Map<string, number>()
   readonly #write: SaveCall
   readonly #saving = new Mutex()
   /**
@@ -159,9 +164,12 @@ export class ConsumerState {
    * Counts the events of a key that expired while it waited. The key must have no visible unfinished event up to
    * `upTo`.
    */
-  async #expiredOf(key: Key, upTo: number): Promise<ExpiredEvents | undefined> {
+  async #expiredOf(
+    key: Key,
+    upTo: number,
+    after = key.loadedTo,
+  ): Promise<ExpiredEvents | undefined> {
     const { session } = this.context
-    const after = key.loadedTo
     if (!session.native.hasExpired || upTo <= after) return undefined
     const { filters } = eventsOfKey(session, this.record, key.name, {})
     return { count: await countMissed(session, filters, { after, asOf: upTo }), after, upTo }
@@ -257,6 +265,7 @@ export class ConsumerState {
     for (const [index, name] of names.entries()) {
       const check = checks[index]
       const left = check?.left
+      this.#missedIfStopped.delete(name)
       if (check !== undefined) this.#apply(check)
       // An event arrived for the key during the reads, so it needs a record after all.
       if (left === undefined && backlogEndOf(name) > (backlogEnds[index] as number))
@@ -267,7 +276,8 @@ export class ConsumerState {
       keys.set(name, left && encodeKey(left, record.since))
     }
     for (const [name, page] of this.#retries.unsavedPages) pages.set(name, page)
-    const missed = this.missed + (fields?.missed ?? 0)
+    let missed = this.missed + (fields?.missed ?? 0)
+    for (const count of this.#missedIfStopped.values()) missed += count
     const summary = waiting.summary('stored')
     if (!this.#savesIndex) pages.clear()
     const next = {
@@ -287,15 +297,18 @@ export class ConsumerState {
     if (key?.record === undefined) return undefined
     const { record, backlogEnd } = key
     const left = await withoutDeleted(this.context, this.record, name, record)
-    const hasMoved = left?.position !== record.position && key.events.length === 0
+    const hasMoved = left?.position !== record.position
+    const after = key.events.length === 0 ? key.loadedTo : key.nextPosition - 1
     const upTo = Math.min((left?.position ?? Infinity) - 1, backlogEnd)
-    const expired = hasMoved ? await this.#expiredOf(key, upTo) : undefined
+    const expired = hasMoved ? await this.#expiredOf(key, upTo, after) : undefined
     return { key, record, left, backlogEnd, expired }
   }
 
   /** Updates a key in memory to match what is saved of it. */
   #apply({ key, record, left, backlogEnd, expired }: KeyCheck): void {
-    this.#pass(key, expired)
+    if (key.events.length === 0) this.#pass(key, expired)
+    else if (expired?.after === key.nextPosition - 1)
+      this.#missedIfStopped.set(key.name, expired.count)
     // The key may have failed again or finished during the reads. The next save then writes that change.
     if (left === record || key.record !== record || key.state === 'gone') return
     if (left?.error === ERASED) this.waiting.put(key, left)
