@@ -5,6 +5,7 @@ import { chance, pick } from './random.js'
 import { hooks, remark, sim, simulate } from './scheduler.js'
 import { commands } from './workloads/commands.js'
 import { consumers } from './workloads/consumers.js'
+import { contention } from './workloads/contention.js'
 import { encryption } from './workloads/encryption.js'
 import { resets } from './workloads/resets.js'
 
@@ -16,6 +17,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   commands,
   encryption,
   resets,
+  contention,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -59,6 +59,6 @@ export function limitsChanged(): ErrorData {
 
 /** The server's log no longer has the last event that the client saw. */
 export function diverged(position: number): ErrorData {
-  const message = `The server's log no longer has the event that this client saw at position ${position}: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
+  const message = `The server's log no longer has the event that this client saw at position ${position}, or a deletion that it saw: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
   return { code: 'ERR_CHECKPOINT_DIVERGED', message, position }
 }

@@ -25,9 +25,14 @@ export class Contention {
   has(key: string): boolean {
     const ofWriter = this.ofWriter()
     if (ofWriter === undefined) return true
-    if (ofWriter.size === 0 && this.#own.size === 0) return false
+    if (this.isIdle) return false
     const mark = markOf(key)
     return this.#own.has(mark) || ofWriter.has(mark)
+  }
+
+  /** Whether no key is contended. */
+  get isIdle(): boolean {
+    return this.ofWriter()?.size === 0 && this.#own.size === 0
   }
 
   /** The marks that are set locally. */

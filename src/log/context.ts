@@ -63,6 +63,8 @@ export interface StoreContext {
   readonly maySaveState: boolean
   /** Returns the permission of the current token. Set only if the writer is reached over RPC. */
   readonly permission?: () => Permission
+  /** Whether the writer checks the guards of appends. One of an earlier release would refuse them. */
+  readonly takesGuards: () => boolean
   /** Whether its token may only read. */
   readonly hasReadToken?: boolean
   /** Whether its token is limited to some events. */

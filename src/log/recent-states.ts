@@ -1,54 +1,113 @@
-// An LRU cache of fold states. For a hot entity, it saves a lookup in the state log and the replay of most events.
+// The cache of fold states. A command continues from the state that the previous one has left here, and a load of a long
+// history starts from it. Only folds see these states: `decide` and callers get copies.
 import type { DataKey } from './codec/envelope.js'
-import type { CopiedState, StateKey } from './state/saved-states.js'
+import type { SavedHead, StateKey } from './state/saved-states.js'
 
-const MAX_STATES = 256
-/** The size of the largest state that is cached. */
-const MAX_BYTES = 4 << 10
+/** The estimated size of one generation. There are two. */
+const GENERATION_BYTES = 4 << 20
+/** The estimated size of an entry without its state and key. */
+const ENTRY_BYTES = 300
+/** Each reuse admits this many new states, up to `MAX_CREDIT`. Without credit, one state in `SAMPLE` is admitted. */
+const CREDIT = 8
+const MAX_CREDIT = 2048
+const SAMPLE = 32
+/** The share of wrong guesses at which a client stops guessing, and about how many are averaged for that. */
+const MAX_WRONG = 0.25
+const AVERAGED = 32
 
-export interface RecentState extends CopiedState {
-  /** The number of events that were applied since the state was last saved. */
-  readonly unsaved: number
-  /**
-   * How often retention rules had hidden events when it was cached. A state saved since then may cover more hidden
-   * events.
-   */
+/** Identifies everything but new events that can change a state. It is taken before the state is read. */
+export interface Stamp {
+  readonly deletionEpoch: number
   readonly expiries: number
-  /** The data keys of its events. */
-  readonly keys: readonly DataKey[] | undefined
+  /** See state/corrections.ts. */
+  readonly correction: number
+  /** See `RecentStates.era`. */
+  readonly era: number
 }
 
+export interface RecentState<S = unknown> extends Pick<SavedHead, 'revision' | 'madeBy' | 'facts'> {
+  readonly key: StateKey
+  readonly filters: SavedHead['filters'] | undefined
+  readonly stamp: Stamp
+  /** The data keys of its events. */
+  readonly keys: readonly DataKey[] | undefined
+  state: S
+  /** The version or position up to which it is complete. It is NaN while events are applied, and if that has failed. */
+  offset: number
+  /** The position of the newest event that it depends on. */
+  position: number
+  /** How many events it includes, and how many of those are in no saved state. A snapshot counts as infinitely many. */
+  events: number
+  unsaved: number
+  /** Whether another writer had changed its entity before the last command. */
+  readonly wasOutdated: boolean
+  /** The size with which the cache has counted it. */
+  bytes: number
+}
+
+/** It has two generations instead of an order of use, so that most hits change no map. */
 export class RecentStates {
-  /** In the order of their last use. */
-  readonly #states = new Map<StateKey, RecentState>()
+  /** Grows with each `clear()`. A state whose load began before that is not accepted. */
+  era = 0
+  #young = new Map<StateKey, RecentState>()
+  #old = new Map<StateKey, RecentState>()
+  #youngBytes = 0
+  #credit = MAX_CREDIT
+  #wrong = 0
 
   get(key: StateKey): RecentState | undefined {
-    const state = this.#states.get(key)
-    if (state === undefined) return undefined
-    this.#states.delete(key)
-    this.#states.set(key, state)
-    return state
+    const young = this.#young.get(key)
+    const state = young ?? this.#old.get(key)
+    if (young === undefined && state !== undefined) this.set(state, state.bytes)
+    return Number.isNaN(state?.offset) ? undefined : state
   }
 
-  set(key: StateKey, state: RecentState): void {
-    this.#states.delete(key)
-    if (state.state.length > MAX_BYTES) return
-    this.#states.set(key, state)
-    if (this.#states.size <= MAX_STATES) return
-    const [oldest] = this.#states.keys()
-    this.#states.delete(oldest as StateKey)
+  /** Adds a state, or updates its size. */
+  set(state: RecentState, bytes: number): void {
+    const { key } = state
+    if (state.stamp.era !== this.era) return
+    const before = this.#young.get(key)
+    this.#youngBytes += bytes + (before ? -before.bytes : ENTRY_BYTES + 2 * key.length)
+    state.bytes = bytes
+    if (before !== state) this.#young.set(key, state)
+    if (this.#youngBytes < GENERATION_BYTES) return
+    this.#old = this.#young
+    this.#young = new Map()
+    this.#youngBytes = 0
+  }
+
+  /** Whether a command should keep one more state. That costs two copies, which are wasted unless it is used again. */
+  admits(): boolean {
+    if (--this.#credit > -SAMPLE) return this.#credit >= 0
+    this.#credit = 0
+    return true
+  }
+
+  /** Records whether the state that a command has found here was still current. */
+  noteUse(wasCurrent: boolean): void {
+    this.#wrong += (Number(!wasCurrent) - this.#wrong) / AVERAGED
+    if (wasCurrent) this.#credit = Math.min(Math.max(this.#credit, 0) + CREDIT, MAX_CREDIT)
+  }
+
+  get areMostlyCurrent(): boolean {
+    return this.#wrong < MAX_WRONG
   }
 
   delete(key: StateKey): void {
-    this.#states.delete(key)
+    this.#young.delete(key)
+    this.#old.delete(key)
   }
 
   /** Drops the states that were computed with a data key that has now been erased. */
   deleteWith(erased: DataKey): void {
-    for (const [key, { keys }] of this.#states) if (keys?.includes(erased)) this.#states.delete(key)
+    for (const states of [this.#young, this.#old])
+      for (const { key, keys } of states.values()) if (keys?.includes(erased)) states.delete(key)
   }
 
   clear(): void {
-    this.#states.clear()
+    this.era++
+    this.#young.clear()
+    this.#old.clear()
+    this.#youngBytes = 0
   }
 }

@@ -11,7 +11,14 @@ import { closed } from '../base/errors.js'
 const STAGES = ['servers', 'consumers', 'commands', 'projections', 'node'] as const
 export type Stage = (typeof STAGES)[number]
 
+/** The calls that a stage has to wait for. */
+interface Running {
+  count: number
+  readonly end: () => void
+}
+
 export class ShutdownSteps {
+  readonly #running = new Map<Stage, Running>()
   readonly #byStage = new Map<Stage, Set<() => Promise<void>>>()
   /**
    * A final step that runs while the store's lock is still held. Unlike the stages, it does not delay refusing new
@@ -44,18 +51,36 @@ export class ShutdownSteps {
     }
   }
 
-  /** Makes a stage wait until the returned function is called. Throws ERR_CLOSED if the stage has already started. */
+  /**
+   * Makes a stage wait until the returned function has been called once. Throws ERR_CLOSED if the stage has already
+   * started. Overlapping calls share one step.
+   */
   begin(stage: Stage): () => void {
     if (this.hasReached(stage)) throw closed()
-    let end = (): void => {}
-    const ended = new Promise<void>((resolve) => {
-      end = resolve
-    })
-    const unregister = this.add(stage, () => ended)
-    return () => {
+    const running = this.#running.get(stage) ?? this.#newRunning(stage)
+    running.count++
+    return running.end
+  }
+
+  #newRunning(stage: Stage): Running {
+    let onEnd: (() => void) | undefined
+    const unregister = this.add(
+      stage,
+      () =>
+        new Promise((resolve) => {
+          onEnd = resolve
+          if (running.count === 0) resolve()
+        }),
+    )
+    const end = (): void => {
+      if (--running.count > 0) return
+      this.#running.delete(stage)
       unregister()
-      end()
+      onEnd?.()
     }
+    const running = { count: 0, end }
+    this.#running.set(stage, running)
+    return running
   }
 
   /** Runs all steps, stage by stage. Returns undefined if there are none. */

@@ -540,6 +540,8 @@ export interface NativeStore {
   ): Promise<string>
   /** The deletion epoch: the number of commits so far that deleted, redacted or restored events. */
   readonly deletionEpoch: number
+  /** Identifies a deletion epoch across restores. Returns null if the store has not reached it. */
+  epochHash(epoch: number): number | null
   /** Returns, for each packed query, whether `delete()` would change events that the query may match. */
   wouldChange(
     read: NativeRead,
@@ -717,9 +719,10 @@ export interface NativeStore {
   head(): Promise<number>
   /**
    * Finds the append that contains a derived id. Returns JSON with its position, the entity and version of
-   * each event, and whether any of them is deleted. Returns null if there is no such append.
+   * each event, and whether any of them is deleted. Returns null if there is no such append. With the
+   * idempotency key, it returns only that key's events, even if an import has joined them with others.
    */
-  appended(id: Uint8Array): Promise<string | null>
+  appended(id: Uint8Array, idempotencyKey?: Uint8Array): Promise<string | null>
   /**
    * Returns true if no append contains a derived id, and false if one does or the check would block. Pass
    * `limits` for an append by a limited token.
@@ -853,8 +856,8 @@ export interface Addon {
     encrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): void
     decrypt(bytes: Uint8Array, from: number, to: number, work: Uint8Array, end: number): 0 | 1
   }
-  /** Derives the ids of the events of an append from its idempotency key, 16 bytes each. */
-  deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array
+  /** Fills `out` with the ids of the events of an append, 16 bytes each, derived from its idempotency key. */
+  deriveIds(idempotencyKey: Uint8Array, out: Uint8Array): void
   /** Derives a key for one purpose, with BLAKE3 in derive-key mode over `key` and `more`. */
   deriveKey(context: string, key: Uint8Array, more: Uint8Array): Uint8Array
   /** Empties the log of a node whose journal still has all its events. Returns the directory with the old files. */

@@ -30,7 +30,6 @@ export const {
   writeMac,
   linkOf,
   lendSlab,
-  deriveIds,
   version,
   outputIsClosed,
   pointReads,
@@ -68,4 +67,12 @@ export interface NativeOptions
   readonly integrity?: Integrity | undefined
   /** Not read when opening: it is passed to each call of `compressNext()`. */
   readonly compressAfterBytes?: number | undefined
+}
+
+/** Derives the ids of an append's events from its idempotency key, 16 bytes each. */
+export function deriveIds(idempotencyKey: Uint8Array, count: number): Uint8Array {
+  // Memory from the pool is much cheaper than an array that the addon allocates.
+  const ids = Buffer.allocUnsafe(16 * count)
+  addon.deriveIds(idempotencyKey, ids)
+  return ids
 }

@@ -1,7 +1,7 @@
 // Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.
 
 /** The version of the RPC protocol in which a layout has changed last. */
-export const LAYOUTS_VERSION = 2
+export const LAYOUTS_VERSION = 5
 
 /**
  * The header of an append. A submission is appends one after another. The header is followed by expected versions
@@ -34,6 +34,28 @@ export const APPEND_FLAG = {
   hasRetryHeader: 2,
   /** It was sent before. */
   repeated: 4,
+  /** It belongs to a command, and has a guard in place of expected versions by entity. */
+  guarded: 8,
+} as const
+
+/**
+ * The guard of a command's append. Each field is the version of one entry by entity, with a name of one byte. Further
+ * entries name the facts of the command's fold. Earlier releases therefore read a guard as a conflict.
+ */
+export const GUARD = {
+  /** The expected version 2^53 - 2. Any other makes the append fail. */
+  seal: 6,
+  /** The deletion epoch before the state was read. */
+  deletionEpoch: 20,
+  /** The number of expiries before the state was read. */
+  expiries: 34,
+  /** A random number by which a later append can depend on this one. */
+  token: 48,
+  /** The token of an append that must have been accepted just before. */
+  follows: 62,
+  /** The last correction of a snapshot that a client knows of, if its state is a guess. Only servers read it. */
+  correction: 76,
+  bytes: 84,
 } as const
 
 /** Durabilities. */

@@ -124,6 +124,7 @@ export function newContext(session: Session, queue: AppendQueue) {
     decisionLocks: new DecisionLocks(),
     contention: new Contention(),
     recentStates: new RecentStates(),
+    takesGuards: () => true,
     shutdown,
     order: new CallOrder(session, queue, shutdown),
     ownProjections: new Set<OwnProjection>(),

@@ -23,13 +23,13 @@ import { runProjection } from '../features/folds/running-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
+import { setValues } from '../features/snapshots/set-values.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import * as logCalls from '../log/calls.js'
 import { appendAsWriter } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
 import { withTree } from '../log/proofs/tree.js'
 import { checkFilters } from '../log/read/filter.js'
-import { setValues } from '../log/set-values.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
 import { unconfigured } from '../log/upload.js'
 import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
@@ -184,9 +184,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   ),
   handle(foldCalls.SAVE_PROJECTION, saveProjection),
   handle(foldCalls.TOUCH_PROJECTION, ({ projections }, key) => projections.records.touch(key)),
-  handle(foldCalls.REFUSE_LOST_STATE, async ({ projections }, { key, hasState }) => {
+  handle(foldCalls.REFUSE_LOST_STATE, async ({ projections, info }, { key, hasState }) => {
     const loss = await projections.lossOf(key, hasState)
     if (loss !== undefined) throw loss
+    return projections.records.otherKeyOf(key, info.readOnly)
   }),
 
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),

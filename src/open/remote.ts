@@ -60,13 +60,15 @@ export function remoteContext(
   })
   queue.attach(remote, session.wakeUps)
   const context = newContext(session, queue)
-  rpc.onDiverged = () => {
-    context.recentStates.clear()
-    remote.clearReceipts()
-  }
+  rpc.onDiverged = () => remote.clearReceipts()
+  // The next writer may have a restored store, or an older release, and the next token may see other events.
+  let { peer } = rpc
+  rpc.watch(() => {
+    if (rpc.peer !== peer) context.recentStates.clear()
+    peer = rpc.peer
+  })
   context.contention.ofWriter = () => rpc.peer.marks
   const { onLimitsChanged } = rpc
-  onLimitsChanged.add(() => context.recentStates.clear())
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
   // A shared store that is not a node can read everything without its writer, so losing the writer does not affect its
@@ -84,6 +86,7 @@ export function remoteContext(
     state: new StateLog(session, overRpc(writer)),
     maySaveState: rpc.peer.right !== 'read' && !rpc.peer.isLimited,
     isLimited: rpc.peer.isLimited,
+    takesGuards: () => rpc.status.takesGuards === true,
     permission: () => rpc.peer.right,
     hasReadToken: rpc.peer.right === 'read',
     onLimitsChanged(listener) {

@@ -24,7 +24,7 @@ export interface HandshakeRequest {
 }
 
 /** The newest state that a client saw on its previous connection. A version 1 client sends only `newest` and `hash`. */
-export interface SeenState extends Pick<Status, 'newest' | 'hash'> {
+export interface SeenState extends Pick<Status, 'newest' | 'hash' | 'epochHash'> {
   /** The deletion epoch. */
   readonly forgettings?: number
   readonly expiries?: number
@@ -34,8 +34,8 @@ export interface SeenState extends Pick<Status, 'newest' | 'hash'> {
 }
 
 export function seenOf(status: Status, { node }: Peer, hasValues: boolean): SeenState {
-  const { newest, hash, forgettings, expiries } = status
-  return { newest, hash, forgettings, expiries, node, hasValues }
+  const { newest, hash, forgettings, epochHash, expiries } = status
+  return { newest, hash, forgettings, epochHash, expiries, node, hasValues }
 }
 
 /**
@@ -48,6 +48,10 @@ export interface Status {
   readonly hash?: string | undefined
   /** The deletion epoch. */
   readonly forgettings: number
+  /** Identifies the deletions up to that epoch, if there are any. Limited clients do not get it. */
+  readonly epochHash?: number | undefined
+  /** Whether the writer checks guards. A server's writer may be another process, and may change. */
+  readonly takesGuards?: boolean
   readonly expiries: number
   readonly hasExpired: boolean
   /** Older servers omit this. */
@@ -75,7 +79,7 @@ export interface HandshakeResponse {
   readonly node?: string | undefined
   /** Whether the writer releases its lock on request. */
   readonly canResign?: boolean
-  /** Whether the log lacks the newest event that the client has seen, as after a restore. */
+  /** Whether the log lacks an event or a deletion that the client has seen, as after a restore. */
   readonly hasDiverged?: boolean
   /**
    * The keys that are currently contended. Network clients get none, and learn of contention through their loads. Older

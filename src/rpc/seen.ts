@@ -3,6 +3,9 @@ import { CodedError } from '../base/errors.js'
 import type { Session } from '../log/read/session.js'
 import type { SeenState } from './handshake.js'
 
+/** The epochs that limited clients see begin here, above those of any store. */
+export const MIN_LIMITED_EPOCH = 2 ** 40
+
 /**
  * Returns the start of an event's chain hash, or undefined if the event is damaged or compaction did not keep the hash.
  */
@@ -16,7 +19,7 @@ export function hashAt({ addon }: Session, position: number): string | undefined
 
 /**
  * Catches up with what a client has seen, and rejects if this node cannot. Returns false if the log has permanently
- * lost the client's newest event, as after a restore.
+ * lost the client's newest event or deletion, as after a restore.
  */
 export async function reachSeen(
   session: Session,
@@ -43,6 +46,14 @@ export async function reachSeen(
     throw new CodedError({ code: 'ERR_JOURNAL', message, retryable: true }, {})
   }
   if (seen.newest > native.newest()) return false
+  if (!isLimited && !hasDeletions(session, seen)) return false
   const hash = hashAt(session, seen.newest)
   return hash === undefined || seen.hash === undefined || hash === seen.hash
+}
+
+/** Whether the log has the deletions that a client has seen. An older client sends only their number. */
+function hasDeletions({ addon }: Session, { forgettings = 0, epochHash }: SeenState): boolean {
+  if (forgettings >= MIN_LIMITED_EPOCH) return true
+  const own = addon.epochHash(forgettings)
+  return own !== null && own === (epochHash ?? own)
 }

@@ -33,11 +33,14 @@ export class StatusSender {
       // A client uses this only to look for a newer saved state, and a limited client has no saved states.
       expiries: limits === undefined ? expiries : 0,
       hasExpired,
+      takesGuards: this.#context.takesGuards(),
       hasLost: hasExpired && native.hasLost,
     }
     const { text } = info
     const { problem } = session.health
     if (this.#hash !== undefined) status.hash = this.#hash
+    if (deletionEpoch > 0 && limits === undefined)
+      status.epochHash = session.addon.epochHash(deletionEpoch) ?? undefined
     if (text !== this.#info) status.info = text
     if (problem !== undefined) status.problem = problem
     this.#info = text
@@ -53,6 +56,7 @@ export class StatusSender {
     const isSame =
       changes === known?.changes &&
       known.status.problem === session.health.problem &&
+      known.status.takesGuards === this.#context.takesGuards() &&
       (limits === undefined || limits.deletions.epoch === known.status.forgettings) &&
       info.text === this.#info
     if (isSame) return undefined
@@ -70,5 +74,6 @@ const differ = (one: Status, other: Status): boolean =>
   one.forgettings !== other.forgettings ||
   one.expiries !== other.expiries ||
   one.hasExpired !== other.hasExpired ||
+  one.takesGuards !== other.takesGuards ||
   one.hasLost !== other.hasLost ||
   one.problem !== other.problem

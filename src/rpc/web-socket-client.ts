@@ -111,6 +111,8 @@ function errorForResponse(
   }
   if (statusCode === 401 || statusCode === 403)
     return forbidden(`Connecting to ${href}`, 'read', undefined)
+  if (statusCode === 503 && problem.code === 'ERR_JOURNAL')
+    return overloaded(`The server at ${href} is not ready. ${problem.detail}`)
   if (statusCode === 429 || (statusCode === 503 && problem.code !== 'ERR_UNREACHABLE'))
     return overloaded(`The server at ${href} accepts no more connections: try again later.`)
   return fromData(unreachable(href, `${status}. ${String(problem.detail).replace(/\.$/, '')}`))

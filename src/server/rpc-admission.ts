@@ -4,6 +4,7 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, hasCode, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
 import { packingBudget } from '../base/loop/turn-budget.js'
 import { EventPacker } from '../log/append/event-packer.js'
+import { detachFollowers } from '../log/append/guard.js'
 import { endsOf, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { checkEnvelope } from '../log/append/raw-envelopes.js'
@@ -20,6 +21,7 @@ import { eventBounds } from '../native/binding.js'
 import { EVENT, PAYLOAD_KIND } from '../native/layouts.js'
 import { type AdmittedConditions, admitConditions } from './core/conditions.js'
 import { outputsOf, type UncheckedEvent } from './core/schema-outputs.js'
+import { refuseWrongGuesses } from './rpc-guesses.js'
 
 const USUAL_TYPES: Readonly<Record<number, string>> = {
   [PAYLOAD_KIND.json]: JSON_TYPE,
@@ -39,8 +41,9 @@ export interface Client {
 export function admittingWriter(
   whole: Session,
   schemas: PayloadSchemas | undefined,
-  { context: { writer, session }, signal, channel }: Client,
+  { context, signal, channel }: Client,
 ): Writer {
+  const { writer, session } = context
   /** Set while an earlier call is still being admitted. Later calls wait for it. */
   let previous: Promise<unknown> | undefined
   const conditionsOf = (submission: Uint8Array) =>
@@ -77,6 +80,7 @@ export function admittingWriter(
   return {
     ...writer,
     call(declared, args, call) {
+      if (declared.name === APPEND_CALL.name) refuseWrongGuesses(context, args as Uint8Array)
       let searching: Promise<AdmittedConditions> | undefined
       if (previous === undefined) {
         const given = declared.appendsOf?.(args)
@@ -156,6 +160,7 @@ async function validateAppend(
       'has a schema on the server that changes its own output, so it could be transformed twice: make the schema idempotent',
     )
   }
+  detachFollowers(append)
   return joinStaged([append.subarray(0, bounds[0]), ...events, append.subarray(bounds.at(-1))])
 }
 

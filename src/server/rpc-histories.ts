@@ -19,7 +19,9 @@ import {
   type HistoryRequest,
   MAX_HISTORIES,
   type PackedHistory,
+  type SentStamp,
 } from '../features/folds/remote-history.js'
+import { readStamp, stampNow } from '../features/snapshots/stamps.js'
 import { receiptFor } from '../log/append/idempotency.js'
 import type { StoreContext } from '../log/context.js'
 import { checkFacts, checkFilters } from '../log/read/filter.js'
@@ -49,11 +51,18 @@ async function answerAll(
   if (!Array.isArray(requests)) throw invalidArgument('requests', 'must be a list')
   const buffer = new ResponseBuffer()
   const answers: HistoryAnswers[0][number][] = []
+  // A limited client must not learn of other tenants' deletions.
+  const stamp = context.isLimited
+    ? undefined
+    : (stampNow(context, true) ?? (await readStamp(context, true)))
+  const sent: SentStamp | null = stamp
+    ? [stamp.deletionEpoch, stamp.expiries, stamp.correction]
+    : null
   for (const request of requests.slice(0, MAX_HISTORIES)) {
     if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn()
     const before = buffer.length
     // After an error, the client repeats this load with separate calls, so the error does not affect other loads in the group.
-    const answered = await answer(reads, context, request, buffer).catch(() => null)
+    const answered = await answer(reads, context, request, sent, buffer).catch(() => null)
     if (answered === null) buffer.rollBack(before)
     answers.push(answered)
   }
@@ -65,6 +74,7 @@ async function answer(
   reads: OpenReads,
   context: StoreContext,
   request: HistoryRequest,
+  stamp: SentStamp | null,
   buffer: ResponseBuffer,
 ): Promise<PackedHistory | typeof CONTENDED | null> {
   const { fold, asOf, idempotencyKey, yields } = request
@@ -93,7 +103,7 @@ async function answer(
     buffer.endsRead &&
     !(native.hasExpired && (await input.hiddenAfter(after, bounds, fold))) &&
     !(idempotencyKey && (await receiptFor(context.session, idempotencyKey)))
-  return [states, range, batchBytes, isComplete]
+  return [states, range, batchBytes, isComplete, stamp]
 }
 
 function isSmall({ filters = [], facts = [], states }: HistoryRequest): boolean {

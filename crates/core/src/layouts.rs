@@ -8,7 +8,7 @@
 #![expect(missing_docs, reason = "the name and the comment of its layout explain most fields")]
 
 /// The version of the RPC protocol in which a layout has changed last. Raise both with every change.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 5;
 
 /// Makes a module of constants for each layout, and a list of them all.
 macro_rules! layouts {
@@ -57,6 +57,25 @@ layouts! {
         HAS_RETRY_HEADER = 2,
         /// It was sent before.
         REPEATED = 4,
+        /// It belongs to a command, and has a guard in place of expected versions by entity.
+        GUARDED = 8,
+    }
+    /// The guard of a command's append. Each field is the version of one entry by entity, with a name of one byte. Further
+    /// entries name the facts of the command's fold. Earlier releases therefore read a guard as a conflict.
+    guard: usize {
+        /// The expected version 2^53 - 2. Any other makes the append fail.
+        SEAL = 6,
+        /// The deletion epoch before the state was read.
+        DELETION_EPOCH = 20,
+        /// The number of expiries before the state was read.
+        EXPIRIES = 34,
+        /// A random number by which a later append can depend on this one.
+        TOKEN = 48,
+        /// The token of an append that must have been accepted just before.
+        FOLLOWS = 62,
+        /// The last correction of a snapshot that a client knows of, if its state is a guess. Only servers read it.
+        CORRECTION = 76,
+        BYTES = 84,
     }
     /// Durabilities.
     durability: u8 {

@@ -4,6 +4,7 @@
 mod builder;
 mod costly;
 mod forwarding;
+mod guard;
 mod restricted;
 mod restricted_keys;
 
@@ -11,6 +12,7 @@ pub use builder::SubmissionBuilder;
 pub use costly::CostlyCondition;
 pub(crate) use costly::costly_conditions;
 pub(crate) use forwarding::{RetryContext, as_repeated, is_repeated, pack_for_forwarding};
+pub(crate) use guard::Guard;
 use restricted::AppendRestriction;
 pub(crate) use restricted_keys::KeySpace;
 
@@ -64,6 +66,7 @@ pub(crate) struct Append<'a> {
     /// Further ids with which an earlier append for the same idempotency key may begin.
     pub(crate) other_first_ids: Vec<[u8; 16]>,
     pub(crate) retry_header: Option<RetryHeader>,
+    pub(crate) guard: Option<Box<Guard<'a>>>,
 }
 
 /// The trailer of an append that arrived by RPC. It lets the sender retry safely, and carries the
@@ -192,7 +195,12 @@ impl<'a> Append<'a> {
         let expected = expected_from(kind, version, || Argument::Expect { entity: None })?;
         let restricted = if by_entity > 0 { AppendRestriction::read(&mut reader)? } else { None };
         let by_entity = by_entity - usize::from(restricted.is_some());
-        let Some(expected_by_entity) = read_map(&mut reader, by_entity)? else {
+        let entries = if flags & append_flag::GUARDED == 0 {
+            read_map(&mut reader, by_entity)?.map(|map| (map, None))
+        } else {
+            Guard::read(&mut reader, by_entity).map(|guard| (Vec::new(), Some(Box::new(guard))))
+        };
+        let Some((expected_by_entity, guard)) = entries else {
             return Ok(None);
         };
         let mut unless = Vec::new();
@@ -223,6 +231,7 @@ impl<'a> Append<'a> {
             once: flags & append_flag::ONCE != 0,
             other_first_ids: Vec::new(),
             retry_header,
+            guard,
         };
         if let Some(restricted) = restricted {
             restricted.apply(&mut append)?;

@@ -331,6 +331,12 @@ impl NativeStore {
         self.engine().map_or(0.0, |store| store.deletion_epoch() as f64)
     }
 
+    /// Identifies a deletion epoch across restores. Returns null if the store has not reached it.
+    #[napi(catch_unwind)]
+    pub fn epoch_hash(&self, epoch: f64) -> Option<u32> {
+        self.engine().ok()?.epoch_hash(to_u64(epoch))
+    }
+
     /// Returns, for each packed query, whether `delete()` would change events that the query may match.
     #[napi(catch_unwind)]
     pub fn would_change(

@@ -1,12 +1,14 @@
 //! Ids that are derived from the idempotency key of an append.
 
-use napi::bindgen_prelude::Uint8Array;
 use napi_derive::napi;
-use tetralog_core::limits::APPEND_MAX_EVENTS;
 
-/// Derives the ids of the events of an append from its idempotency key, 16 bytes each.
+use crate::store::Out;
+
+/// Fills `out` with the ids of the events of an append, 16 bytes each, derived from its idempotency key.
 #[napi(catch_unwind)]
-pub fn derive_ids(idempotency_key: &[u8], count: u32) -> Uint8Array {
-    let count = count.min(APPEND_MAX_EVENTS as u32);
-    tetralog_core::derive_ids(idempotency_key, count).collect::<Vec<_>>().into_flattened().into()
+pub fn derive_ids(idempotency_key: &[u8], out: Out<'_>) {
+    let ids = tetralog_core::derive_ids(idempotency_key, u32::MAX);
+    for (place, id) in out.chunks_exact_mut(16).zip(ids) {
+        place.copy_from_slice(&id);
+    }
 }

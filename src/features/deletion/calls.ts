@@ -34,6 +34,7 @@ export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
   action: 'A dry run of delete() or redact()',
   right: 'read',
   lasts: 'long',
+  decides: true,
 }
 
 /**
@@ -94,6 +95,7 @@ export const RULE_DRY_RUN: CallDeclaration<CheckedRule, number> = {
   action: 'A dry run of retention.set()',
   right: 'read',
   lasts: 'long',
+  decides: true,
 }
 
 export const DELETE_RULE: CallDeclaration<string, boolean> = {

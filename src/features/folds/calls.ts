@@ -83,8 +83,11 @@ export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
   writes: 'checkpoint',
 }
 
-/** Rejects if events have expired that a query's state needs, and that its saved state cannot supply. */
+/**
+ * Rejects if events have expired that a query's state needs, and that its saved state cannot supply. If a projection has
+ * the same filters in another order, it returns that projection's key.
+ */
 export const REFUSE_LOST_STATE: CallDeclaration<
   { readonly key: StateKey; readonly hasState: boolean },
-  void
+  StateKey | undefined
 > = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }

@@ -14,11 +14,15 @@ const MAX_FAST_DEPTH = 100
 export function serialiseState(state: unknown): Buffer {
   const bytes = serialize(state)
   // Each object takes more than one byte, so a scan that visits more objects than there are bytes is revisiting some.
-  const scan = { left: bytes.length, seen: undefined }
-  const found = flawIn(state, scan, MAX_FAST_DEPTH)
-  const flaw = found === NEEDS_TRACKING ? flawIn(state, { left: 0, seen: new Set() }, 0) : found
+  const flaw = flawOf(state, bytes.length)
   if (flaw !== undefined) throw new Error(`${flaw}, which a copy would change`)
   return bytes
+}
+
+/** Describes the first part of a state that a copy would change. The state has at most `objects` distinct objects. */
+export function flawOf(state: unknown, objects: number): string | undefined {
+  const found = flawIn(state, { left: objects, seen: undefined }, MAX_FAST_DEPTH)
+  return found === NEEDS_TRACKING ? flawIn(state, { left: 0, seen: new Set() }, 0) : found
 }
 
 interface Scan {
@@ -81,7 +85,7 @@ function flawInItems(items: Iterable<unknown>, scan: Scan, levels: number): stri
 }
 
 /** Whether this is `Object.prototype`, possibly that of another realm, as under some test runners. */
-function isPlain(prototype: object | null): boolean {
+export function isPlain(prototype: object | null): boolean {
   if (prototype === Object.prototype) return true
   return (
     prototype !== null && getPrototypeOf(prototype) === null && hasOwn(prototype, 'isPrototypeOf')
@@ -89,7 +93,7 @@ function isPlain(prototype: object | null): boolean {
 }
 
 /** Whether a prototype extends `Object.prototype` directly, which rules out subclasses of built-in classes. */
-const isBuiltIn = (prototype: object | null): boolean =>
+export const isBuiltIn = (prototype: object | null): boolean =>
   prototype !== null && isPlain(getPrototypeOf(prototype))
 
 function describeInstance(value: object): string {

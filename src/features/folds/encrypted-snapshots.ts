@@ -13,6 +13,7 @@ import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeNeededEvents } from '../../native/binding.js'
 import { fallbackOf, type SnapshotSource, validHead } from '../snapshots/encrypted.js'
 import { expiryToken } from '../snapshots/expired.js'
+import { isKept } from '../snapshots/replacing.js'
 
 /** How many snapshots are passed to the engine at once. Each call scans all events that are due to expire. */
 const PAGE = 1024
@@ -68,7 +69,7 @@ export class EncryptedSnapshots {
    * Saves a snapshot with `write`. Does nothing if it contains expired events that no saved snapshot covers, or if
    * `unless` prefers the stored one.
    */
-  async save(key: StateKey, head: SavedHead, unless: KeepExisting | undefined, write: Write) {
+  async save(key: StateKey, head: SavedHead, unless: KeepExisting, write: Write) {
     const { state } = this.#context
     if (state.hasRivals) return this.#saveOnNode(key, head, unless, write)
     // The mutex is released before the write finishes, so that concurrent saves can share a sync.
@@ -87,17 +88,15 @@ export class EncryptedSnapshots {
    * Any node may apply a rule, so a local mutex is not enough. The engine refuses whichever comes second: the snapshot,
    * or the rule's tombstone.
    */
-  async #saveOnNode(
-    key: StateKey,
-    head: SavedHead,
-    unless: KeepExisting | undefined,
-    write: Write,
-  ) {
+  async #saveOnNode(key: StateKey, head: SavedHead, unless: KeepExisting, write: Write) {
     const { state } = this.#context
     for (;;) {
       const expiry = await expiryToken(state)
       const present = await state.get('snapshot', key)
-      if ((present && (await unless?.(present))) || (await this.#wouldHoldExpired(key, head)))
+      if (
+        (await isKept(this.#context, present, unless)) ||
+        (await this.#wouldHoldExpired(key, head))
+      )
         return
       const tokens = [expiry, { kind: 'snapshot', name: key, value: present } as const]
       try {

@@ -31,19 +31,19 @@ export async function findStates(
   { asOf, signal }: Bounds,
 ): Promise<(ValidSnapshot | null)[]> {
   const found: (ValidSnapshot | null)[] = []
+  const isValid = async (origin: SnapshotOrigin): Promise<boolean> =>
+    !(await unlessAborted(isOutdated(session, origin, input.entity), signal)) &&
+    (asOf === undefined || (await input.isWithin(origin.version, asOf)))
   for (const { key, recent, mayBeSaved } of wanted) {
+    let best: ValidSnapshot | null =
+      recent && (await isValid(recent)) ? { offset: recent.version } : null
     // A limited token may not read the state log.
-    let saved = mayBeSaved && !isLimited ? state.snapshotNow(key) : undefined
+    let saved = (mayBeSaved || best === null) && !isLimited ? state.snapshotNow(key) : undefined
     if (saved === null) saved = await state.get('snapshot', key).catch(() => undefined)
     const head = saved && decodeHead(saved)
-    const origin = head !== undefined && head.version > (recent?.version ?? -2) ? head : recent
-    const isValid =
-      origin !== undefined &&
-      !(await unlessAborted(isOutdated(session, origin, input.entity), signal)) &&
-      (asOf === undefined || (await input.isWithin(origin.version, asOf)))
-    if (!isValid) found.push(null)
-    else if (origin === recent) found.push({ offset: origin.version })
-    else found.push({ offset: origin.version, saved: saved as Uint8Array })
+    if (saved && head && head.version > (best?.offset ?? -2) && (await isValid(head)))
+      best = { offset: head.version, saved }
+    found.push(best)
   }
   return found
 }

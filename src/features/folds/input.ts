@@ -109,6 +109,8 @@ abstract class Input<E extends EventType> {
   readonly hasPlaintext: boolean
   declare readonly filters?: readonly CheckedFilter[]
   protected readonly context: StoreContext
+  /** The key of its snapshot. An input serves only one fold. */
+  protected savedAs: StateKey | undefined
   /** The fold's `decrypt` option. */
   readonly #decrypt: boolean | undefined
 
@@ -184,7 +186,8 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
   }
 
   stateKey(fold: string): StateKey {
-    return keyOfEntity(this.entity, fold)
+    this.savedAs ??= keyOfEntity(this.entity, fold)
+    return this.savedAs
   }
 
   condition(version: number): { readonly expect: number } {
@@ -279,7 +282,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
     { asOf }: Bounds,
     fold: string | undefined,
   ): Promise<TetralogError | undefined> {
-    const { session, writer } = this.context
+    const { session } = this.context
     if (!session.native.hasExpired) return undefined
     const loss = await lossAmong(session, this.filters, {
       after: position,
@@ -287,7 +290,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
     })
     if (loss !== undefined || position >= 0 || asOf !== undefined || fold === undefined) return loss
     try {
-      await writer.call(REFUSE_LOST_STATE, { key: this.stateKey(fold), hasState: false })
+      await this.findProjection(fold, false)
       return undefined
     } catch (error) {
       if (hasCode(error, 'ERR_HISTORY_HIDDEN')) return error as TetralogError
@@ -296,7 +299,21 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   stateKey(fold: string): StateKey {
-    return keyOfFilters(this.key.slice(1), fold)
+    this.savedAs ??= keyOfFilters(this.key.slice(1), fold)
+    return this.savedAs
+  }
+
+  /**
+   * Adopts the key of a projection that has the same filters in another order. Rejects if the projection's state
+   * cannot be complete.
+   */
+  async findProjection(fold: string, hasState: boolean): Promise<void> {
+    const ask = () =>
+      this.context.writer.call(REFUSE_LOST_STATE, { key: this.stateKey(fold), hasState })
+    const other = await ask()
+    if (other === undefined) return
+    this.savedAs = other
+    await ask()
   }
 
   condition(position: number): { readonly unless: AppendCondition } {

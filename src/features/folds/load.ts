@@ -11,20 +11,16 @@ import type { Cursor } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
 import { continued, isStream } from '../../log/read/spec.js'
 import { checkWindow, type Window } from '../../log/read/window.js'
+import type { Stamp } from '../../log/recent-states.js'
 import type { SharedLock } from '../../log/shared-lock.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../../types/index.js'
+import { knownStamp, readStamp, stampNow } from '../snapshots/stamps.js'
 import { applyRead, checkFold } from './fold.js'
 import { findStates, type SnapshotLookup } from './history.js'
-import {
-  type Bounds,
-  EntityInput,
-  type FoldInput,
-  type InputRange,
-  inputOf,
-  type StateAtOffset,
-} from './input.js'
-import { askServer, CONTENDED, type HistoryRequest } from './remote-history.js'
-import { candidatesOf, keepState, newer, savedSnapshot, snapshotsFrom } from './snapshots.js'
+import { type Bounds, EntityInput, type FoldInput, type InputRange, inputOf } from './input.js'
+import { type FoldedState, keepState } from './keeping.js'
+import { askServer, CONTENDED, type History, type HistoryRequest } from './remote-history.js'
+import { type Candidate, candidatesOf, newer, savedSnapshot, snapshotsFrom } from './snapshots.js'
 
 export async function load<S, E extends EventType>(
   context: StoreContext,
@@ -49,7 +45,9 @@ export interface Command {
   readonly lock: SharedLock | undefined
 }
 
-export interface LoadedState<S> extends StateAtOffset<S> {
+export interface LoadedState<S> extends FoldedState<S> {
+  /** Whether it lacks events that have expired. */
+  isPartial: boolean
   /**
    * Whether the server sent all events, and has already checked that the command's idempotency key, if any, is unused.
    */
@@ -69,7 +67,10 @@ export async function loadState<S, E extends EventType>(
   command?: Command,
 ): Promise<LoadedState<S>> {
   const { native } = context.session
-  const { deletionEpoch, expiries } = native
+  const isCorrectable = fold.name !== undefined && input.entity !== undefined
+  let stamp = context.connection
+    ? knownStamp(context, 0)
+    : (stampNow(context, isCorrectable) ?? (await readStamp(context, isCorrectable)))
   const candidates = candidatesOf(context, fold, input)
   const wanted = candidates.map((one) => one.wanted)
   const request = context.connection && requestOf(fold, input, wanted, bounds, command)
@@ -77,6 +78,18 @@ export async function loadState<S, E extends EventType>(
   const mayYield = command?.lock?.isRequested === false
   if (sent === CONTENDED || (mayYield && sent === undefined && context.contention.has(input.key))) {
     await command?.lock?.join()
+    return loadState(context, fold, input, bounds, partial, command)
+  }
+
+  if (sent) stamp = stampOf(sent, stamp, isCorrectable)
+  else if (request && context.takesGuards())
+    stamp = await unlessAborted(readStamp(context, isCorrectable), bounds.signal)
+  const { correction, expiries } = stamp
+  const isObsolete = ({ recent }: Candidate): boolean =>
+    recent !== undefined &&
+    (recent.stamp.correction !== correction || recent.stamp.expiries !== expiries)
+  if (candidates.some(isObsolete)) {
+    for (const { key } of wanted) context.recentStates.delete(key)
     return loadState(context, fold, input, bounds, partial, command)
   }
 
@@ -97,11 +110,14 @@ export async function loadState<S, E extends EventType>(
   const isComplete = history?.isComplete === true
   const loaded = {
     state,
-    count,
     keys,
+    stamp,
+    events: snapshot ? Number.POSITIVE_INFINITY : count,
+    unsaved: (snapshot?.unsaved ?? 0) + count,
     offset: end.offset,
-    position: end.position,
+    position: Math.max(end.position, snapshot?.position ?? -1),
     isChecked: isComplete,
+    isPartial: false,
   }
 
   // Checked last, because events may have expired during the read.
@@ -114,11 +130,23 @@ export async function loadState<S, E extends EventType>(
     if (latest !== undefined && latest.offset > offset)
       return loadState(context, fold, input, bounds, partial, command)
     if (hidden !== undefined && !partial) throw hidden
+    loaded.isPartial = hidden !== undefined
   }
   // A past state must not replace a newer one, and a partial state must not replace a complete one.
   if (bounds.asOf === undefined && hidden === undefined)
-    keepState(context, fold, input, loaded, snapshot?.unsaved ?? 0, { deletionEpoch, expiries })
+    keepState(context, fold, input, loaded, count)
   return loaded
+}
+
+/** Returns the stamp of a history from a server. If it has none, that from before the request is safe to use. */
+function stampOf({ stamp }: History, before: Stamp, isCorrectable: boolean): Stamp {
+  if (!stamp) return before
+  return {
+    deletionEpoch: stamp[0],
+    expiries: stamp[1],
+    correction: isCorrectable ? stamp[2] : 0,
+    era: before.era,
+  }
 }
 
 /** Builds the request for a server. Unset members are omitted, because each one costs time to serialise. */

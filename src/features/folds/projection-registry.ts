@@ -20,11 +20,18 @@ import { querySpec } from '../../log/read/spec.js'
 import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
+import { validHead } from '../snapshots/encrypted.js'
 import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
 import type { RunningProjection } from './running-projection.js'
-import { DAY_MS, MAX_IDLE_MS, type StateRecord, StateRecords } from './state-records.js'
+import {
+  DAY_MS,
+  MAX_IDLE_MS,
+  type ProjectionRecord,
+  type StateRecord,
+  StateRecords,
+} from './state-records.js'
 
 /** A projection that has been idle for less than this is probably restarting, so waiting for it causes no warning. */
 const RESTART_MS = 3_600_000
@@ -286,17 +293,34 @@ export class ProjectionRegistry {
       })
       if (why !== undefined) await spare(expiry, filters, hasBegun ? projection.position : -1)
     }
-    for (const [key, { name, model }] of [...records]) {
-      const lacking = model && (await newest(expiry, model.filters, { after: model.position }))
-      if (lacking === undefined) continue
-      const why = (await this.#catchUpAndSave(key, lacking.position)) ?? ''
-      const present = records.get(key)
-      if (present?.model === undefined || this.#isAbandoned(key, present)) continue
-      const { filters, position } = present.model
-      if ((await newest(expiry, filters, { after: position })) === undefined) continue
-      await spare(expiry, filters, position)
-      if (why !== '') this.#warn(rule, name, why)
+    const reasons = new Map<StateKey, string | undefined>()
+    const lackingIn = async (key: StateKey) => {
+      const model = records.get(key)?.model
+      if (model === undefined) return undefined
+      const after = await this.#savedUpTo(key, model)
+      const event = await newest(expiry, model.filters, { after })
+      return event && { filters: model.filters, after, position: event.position }
     }
+    for (const key of [...records.keys()]) {
+      const lacking = await lackingIn(key)
+      if (lacking !== undefined) reasons.set(key, await this.#catchUpAndSave(key, lacking.position))
+    }
+    // All are checked again, because a deletion may have outdated one state while the rule waited for another.
+    for (const [key, record] of [...records]) {
+      const lacking = this.#isAbandoned(key, record) ? undefined : await lackingIn(key)
+      if (lacking === undefined) continue
+      await spare(expiry, lacking.filters, lacking.after)
+      const why = reasons.get(key)
+      if (why) this.#warn(rule, record.name, why)
+    }
+  }
+
+  /** Returns the position up to which a rule can rely on a projection's saved state. */
+  async #savedUpTo(key: StateKey, { position, hidden }: ProjectionRecord): Promise<number> {
+    // A state with expired events cannot be rebuilt, so sparing the others would not help.
+    if (position < 0 || hidden !== undefined) return position
+    const head = await validHead({ session: this.#session, state: this.#state }, key)
+    return Math.min(position, head?.version ?? -1)
   }
 
   /**

@@ -26,17 +26,10 @@ import {
 import { encryptState, hasErased } from './encrypted-states.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
+import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
 import type { ProjectionReply, ProjectionRequest } from './running-projection.js'
-import {
-  copyState,
-  DEFAULT_SNAPSHOT_EVERY,
-  isDue,
-  newer,
-  snapshotsOf,
-  warnOfMismatch,
-  warnUnsaved,
-} from './snapshots.js'
+import { newer, snapshotsOf, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
 /** The minimum time between two saves, unless a retention rule needs one sooner. */
@@ -58,7 +51,7 @@ export interface ProjectionProgress<S> {
 }
 
 export class ProjectionState<S, E extends EventType> implements OwnProjection {
-  readonly key: StateKey | undefined
+  key: StateKey | undefined
   readonly fold: string
   readonly functions: string
   /** Resolves to the saved state that the projection starts from, if there is one. */
@@ -73,6 +66,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   readonly #input: MatchInput<E>
   readonly #projection: ProjectionProgress<S>
   readonly #end: (error?: unknown) => void
+  /** Ends its registration with the writer. */
+  #running = new AbortController()
   #heartbeat: Task | undefined
   /** The number of events applied since the last save. */
   #unsaved = 0
@@ -109,25 +104,42 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       key !== undefined && key === this.key && functions !== this.functions
     if ([...context.ownProjections].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
     context.ownProjections.add(this)
-    const running = new AbortController()
-    if (this.#maySave) {
-      const call = {
-        signal: running.signal,
-        ask: (request: ProjectionRequest) => this.#answer(request),
-      }
-      // Errors are ignored here, because invalid filters also make `#begin()` fail.
-      context.writer
-        .call(RUN_PROJECTION, { key: this.key, filters: this.filters }, call)
-        .catch(() => {})
-    }
+    this.#register()
     this.#end = (error) => {
       // The writer puts the reason into a warning, so it must not be a message that could quote decrypted data.
       const reason = () => (input.hasPlaintext ? 'it stopped with an error' : messageOf(error))
-      running.abort(error === undefined ? undefined : reason())
+      this.#running.abort(error === undefined ? undefined : reason())
       context.ownProjections.delete(this)
       this.#heartbeat?.stop()
     }
     this.begun = this.#begin(partial)
+  }
+
+  #register(): void {
+    if (!this.#maySave) return
+    const call = {
+      signal: this.#running.signal,
+      ask: (request: ProjectionRequest) => this.#answer(request),
+    }
+    // Errors are ignored here, because invalid filters also make `#begin()` fail.
+    this.#context.writer
+      .call(RUN_PROJECTION, { key: this.key, filters: this.filters }, call)
+      .catch(() => {})
+  }
+
+  /** Continues under the key of an earlier run whose filters had another order. */
+  async #findKey(): Promise<void> {
+    await this.#input.findProjection(this.fold, true).catch((error: unknown) => {
+      // The start reports that, unless it accepts a partial state.
+      if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+    })
+    const [key, before] = [this.#input.stateKey(this.fold), this.#running]
+    if (key === this.key) return
+    this.key = key
+    if (before.signal.aborted) return
+    this.#running = new AbortController()
+    this.#register()
+    before.abort()
   }
 
   get filters(): MatchInput<E>['filters'] {
@@ -222,8 +234,9 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
 
   /** Loads the saved state, if there is one, and records the start with the writer. */
   async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
-    const { key } = this
     refuseInvalidFilters(this.#context.session, this.filters)
+    if (this.key !== undefined) await this.#findKey()
+    const { key } = this
     const read = () => snapshotsOf(this.#context, this.#fold, this.#input, {})
     let snapshot: StateAtOffset<S> | undefined
     let seen = -1
@@ -310,7 +323,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   async #saveNow(isNeeded: boolean): Promise<void> {
     const { session, info } = this.#context
     const count = this.#unsaved
-    if (this.key === undefined || count === 0 || !this.#maySave || info.readOnly) return
+    if (this.key === undefined || (count === 0 && !isNeeded) || !this.#maySave || info.readOnly)
+      return
     const snapshot = this.#projection.current()
     // Serialise before the first `await`, because the projection keeps applying events.
     const write = this.#copy(this.key, snapshot, this.#deletionEpoch)

@@ -40,7 +40,11 @@ export interface History {
   readonly batch: Uint8Array | undefined
   /** Whether the batch has all the events, none that the state needs has expired, and the idempotency key is unused. */
   readonly isComplete: boolean
+  readonly stamp: SentStamp | null | undefined
 }
+
+/** The server's stamp from before its read. Older servers do not send it, and limited clients do not get it. */
+export type SentStamp = readonly [deletionEpoch: number, expiries: number, correction: number]
 
 /** A history on the wire. Byte strings are sent separately and represented by their lengths, where 0 means none. */
 export type PackedHistory = readonly [
@@ -48,6 +52,7 @@ export type PackedHistory = readonly [
   range: InputRange,
   batchBytes: number,
   isComplete: boolean,
+  stamp?: SentStamp | null,
 ]
 
 /** The response to a request with `yields` whose input is contended. */
@@ -134,9 +139,15 @@ function distribute(
     const answer = answers[nth] ?? undefined
     if (typeof answer !== 'object') resolve(answer)
     else {
-      const [packed, range, batchBytes, isComplete] = answer
+      const [packed, range, batchBytes, isComplete, stamp] = answer
       const states = packed.map((one) => one && stateOf(one))
-      resolve({ states, range, batch: batchBytes > 0 ? next(batchBytes) : undefined, isComplete })
+      resolve({
+        states,
+        range,
+        batch: batchBytes > 0 ? next(batchBytes) : undefined,
+        isComplete,
+        stamp,
+      })
     }
   }
 }

@@ -5,7 +5,6 @@ import {
   decodeHead,
   entityOfState,
   plainKeyOf,
-  type SavedHead,
   STATES_OF_QUERIES,
   type StateKey,
   saveEncoded,
@@ -15,6 +14,7 @@ import type { ValueSetter } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
 import { isEncryptedSnapshot } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
+import { isKept, keepsStored } from '../snapshots/replacing.js'
 import type { EncodedState, ProjectionCopy } from './calls.js'
 import type { FoldContext } from './context.js'
 
@@ -24,14 +24,14 @@ export async function saveState(
   { key, fold, bytes, restsOn }: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
-  const head = isOverRpc || context.state.hasRivals ? decodeHead(bytes) : undefined
+  const head = decodeHead(bytes)
+  if (head === undefined) return
   // The state may arrive after a compaction, and must not bring deleted data back into the files.
-  if (head !== undefined && (await isOutdated(context.session, head, entityOfState(key)))) return
-  const unless = head && ((saved: Uint8Array) => isAhead(context, key, saved, head))
+  const mayBeLate = isOverRpc || context.state.hasRivals
+  if (mayBeLate && (await isOutdated(context.session, head, entityOfState(key)))) return
+  const unless = keepsStored(context, key, head)
   if (isEncryptedSnapshot(key)) {
-    const own = head ?? decodeHead(bytes)
-    if (own === undefined) return
-    return context.projections.encryptedSnapshots.save(key, own, unless, (state, condition) =>
+    return context.projections.encryptedSnapshots.save(key, head, unless, (state, condition) =>
       saveEncoded({ state, path: context.path }, key, bytes, restsOn, condition),
     )
   }
@@ -105,26 +105,10 @@ async function saveUnlessAhead(
   if (hasOthers) {
     await context.state.settled()
     const saved = await context.state.get('snapshot', key).catch(() => undefined)
-    if (saved !== undefined && (await isAhead(context, key, saved, copy.head))) return
+    if (await isKept(context, saved, keepsStored(context, key, copy.head, model?.position))) return
   }
   const before = model === undefined ? await projections.records.parts(key) : model.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
   context.recentStates.delete(key)
   await projections.records.noteSaved(key, position, parts)
-}
-
-/**
- * Whether the stored state has a higher revision than the new one, or has the same revision, is valid and covers more
- * events.
- */
-async function isAhead(
-  { session }: FoldContext,
-  key: StateKey,
-  bytes: Uint8Array,
-  head: SavedHead,
-): Promise<boolean> {
-  const saved = decodeHead(bytes)
-  if (saved === undefined) return false
-  if (saved.revision !== head.revision) return saved.revision > head.revision
-  return saved.version > head.version && !(await isOutdated(session, saved, entityOfState(key)))
 }

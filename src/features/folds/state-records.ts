@@ -7,6 +7,7 @@ import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
+  canonicalKey,
   decodeHead,
   encryptedKeyOf,
   hashedKeyOf,
@@ -68,6 +69,11 @@ export interface ProjectionRecord {
 /** The name of a marker which says that the states saved by older releases have been given records. */
 const ALL_RECORDED = ''
 
+const canonicalKeys = new WeakMap<StateRecord, string>()
+
+const byUse = ([, one]: [StateKey, StateRecord], [, other]: [StateKey, StateRecord]): number =>
+  one.usedAt - other.usedAt
+
 export class StateRecords {
   readonly #session: Session
   readonly #state: StateLog
@@ -91,6 +97,19 @@ export class StateRecords {
   async read(key: StateKey): Promise<StateRecord | undefined> {
     const bytes = await this.#state.get('model', key)
     return bytes && (decodeRecord(bytes) as StateRecord)
+  }
+
+  /** Returns the key of the projection that was used last with the same fold, and the same filters in another order. */
+  async otherKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
+    const records = await (isReadOnly ? this.#readAll() : this.#load().catch(() => this.#readAll()))
+    if (records.get(key)?.model !== undefined) return undefined
+    const [name, wanted] = [key.split('\0')[2], canonicalKey(key)]
+    const isSame = ([other, record]: [StateKey, StateRecord]): boolean => {
+      if (record.name !== name || record.model === undefined) return false
+      if (!canonicalKeys.has(record)) canonicalKeys.set(record, canonicalKey(other))
+      return canonicalKeys.get(record) === wanted
+    }
+    return [...records].filter(isSame).sort(byUse).at(-1)?.[0]
   }
 
   /** Updates a record. `change` receives the current record, and returns the new one, or undefined to leave it. */
@@ -264,16 +283,21 @@ export class StateRecords {
     return this.#records
   }
 
-  async #loadAll(): Promise<Map<StateKey, StateRecord>> {
-    const all: [StateKey, StateRecord][] = []
+  async #readAll(): Promise<Map<StateKey, StateRecord>> {
+    const all = new Map<StateKey, StateRecord>()
     for await (const page of this.#state.list('model', '')) {
       for (const { name, value } of page) {
         if (name === ALL_RECORDED) this.#hasMarker = true
-        else all.push([name as StateKey, decodeRecord(value) as StateRecord])
+        else all.set(name as StateKey, decodeRecord(value) as StateRecord)
       }
     }
+    return all
+  }
+
+  async #loadAll(): Promise<Map<StateKey, StateRecord>> {
+    const all = [...(await this.#readAll())]
     if (!this.#hasMarker) all.push(...(await this.#recordAll()))
-    return new Map(all.sort(([, one], [, other]) => one.usedAt - other.usedAt))
+    return new Map(all.sort(byUse))
   }
 
   /** Creates records for the states that older releases saved without one. */

@@ -9,16 +9,18 @@ import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../ba
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
+import { warn } from '../../base/warnings.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../log/state/calls.js'
+import { correctionFor } from '../../log/state/corrections.js'
 import {
+  decodeHead,
   decodeState,
   encodeState,
   entityOfState,
-  hasHigherVersion,
   keptName,
   keyOfEntity,
   listSavedStates,
@@ -29,12 +31,13 @@ import {
   saveEncoded,
   statesOf,
 } from '../../log/state/saved-states.js'
-import type { StateEntry, StateLog } from '../../log/state/state-log.js'
+import type { KeepExisting, StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { newestHeldAlone } from './encrypted.js'
 import { expiryToken } from './expired.js'
 import { isOutdated } from './outdated.js'
+import { keepsStored } from './replacing.js'
 
 interface SnapshotContext extends WriterContext {
   readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
@@ -61,13 +64,19 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         lookups = Promise.allSettled([lookups, finding]).then(() => {})
         await lookups
         const position = await finding
-        recentStates.clear()
+        if (saved.name !== '') recentStates.clear()
         const key = keyOfEntity(of, saved.name)
-        const isNewer = async (present: Uint8Array) => hasHigherVersion(present, bytes)
+        const isNewer: KeepExisting = async (present, read) => {
+          const stays = await keepsStored(context, key, saved)(present, read)
+          if (stays && typeof decodeHead(present)?.madeBy === 'object') warnOfIgnored(saved)
+          return stays
+        }
+        // A writer in another process records the correction itself.
+        const correction = context.writer.isOverRpc ? [] : correctionFor([key])
         await Promise.all([
           saveEncoded(context, keptName(key, saved.version), bytes, position),
           // Folds read only this key, which holds the newest state.
-          log.set('snapshot', key, bytes, position, isNewer),
+          log.set('snapshot', key, bytes, position, isNewer, correction),
         ])
       }
       return order.run(save, { batch: 'snapshots' })
@@ -109,6 +118,13 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         .finally(() => recentStates.clear())
     },
   }
+}
+
+function warnOfIgnored({ name, version }: SavedHead): void {
+  warn(
+    'TETRALOG_SNAPSHOT_IGNORED',
+    `The fold '${name}' ignores the snapshot that was saved at version ${version}, because it has a later one. To correct its state, save a snapshot at the entity's current version.`,
+  )
 }
 
 async function positionOfVersion(
@@ -192,7 +208,8 @@ async function deleteUnlessNeeded(
   const removals = keys.map(
     (name) => ({ kind: 'snapshot', name, value: undefined, restsOn: -1 }) as const,
   )
-  if (removals.length > 0) await effect.commit(removals, deleted.size, fencingTokens)
+  if (removals.length > 0)
+    await effect.commit([...removals, ...correctionFor(keys)], deleted.size, fencingTokens)
   return deleted.size
 }
 

@@ -19,6 +19,7 @@ import {
   NO_EXPECTATION,
   requireVersionMap,
 } from './expectation.js'
+import { type Guard, writeGuard } from './guard.js'
 
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 
@@ -30,7 +31,7 @@ export function writeOptions(
   packer: Packer,
   header: number,
   options: unknown,
-  append: { signal?: AbortSignal | undefined },
+  append: { signal?: AbortSignal | undefined; guard?: Guard | undefined },
   onCondition?: ConditionHook,
 ): boolean {
   if (!isRecord(options)) {
@@ -60,6 +61,7 @@ export function writeOptions(
       packer.view.setFloat64(header + APPEND.expectVersion, expect as number, true)
     }
   }
+  if (append.guard !== undefined) writeGuard(packer, header, append.guard)
   const conditions = writeConditions(packer, unless, onCondition)
   packer.view.setUint32(header + APPEND.conditionCount, conditions, true)
   return expect !== undefined

@@ -15,12 +15,13 @@ import type { NativeStore } from '../../native/binding.js'
 import type { AppendTrace, Receipt } from '../../types/index.js'
 import type { WakeUps } from '../read/wake-ups.js'
 import type { Encryption } from './envelope-packer.js'
+import { UNSET } from './guard.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
 import { isAtOrAfter, withdrawFrom } from './packed.js'
 import { PausedAppends } from './paused-appends.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 import { PendingAppend, PendingAppends } from './pending-appends.js'
-import type { ReadBack } from './read-back.js'
+import type { CommandAppend, ReadBack } from './read-back.js'
 import { Outcomes } from './receipt.js'
 import { checkRecordedTime } from './recorded-time.js'
 import { type AppendedEntities, Submission } from './submission.js'
@@ -194,12 +195,12 @@ export class AppendQueue {
     events: unknown,
     options: unknown,
     idempotencyKey?: Uint8Array,
-    readBack?: ReadBack,
+    command?: CommandAppend,
   ): Promise<Receipt> {
     if (!channels.append.hasSubscribers)
-      return this.#check(events, options, idempotencyKey, readBack)
+      return this.#check(events, options, idempotencyKey, command)
     return traced(channels.append, this.#trace(events), () =>
-      this.#check(events, options, idempotencyKey, readBack),
+      this.#check(events, options, idempotencyKey, command),
     )
   }
 
@@ -207,11 +208,11 @@ export class AppendQueue {
     events: unknown,
     options: unknown,
     idempotencyKey: Uint8Array | undefined,
-    readBack: ReadBack | undefined,
+    command: CommandAppend | undefined,
   ): Promise<Receipt> {
-    if (this.schemas === undefined) return this.#append(events, options, idempotencyKey, readBack)
+    if (this.schemas === undefined) return this.#append(events, options, idempotencyKey, command)
     return this.schemas.append(events, (checked) =>
-      this.#append(checked, options, idempotencyKey, readBack),
+      this.#append(checked, options, idempotencyKey, command),
     )
   }
 
@@ -223,7 +224,7 @@ export class AppendQueue {
     events: unknown,
     options: unknown,
     idempotencyKey: Uint8Array | undefined,
-    readBack: ReadBack | undefined,
+    command: CommandAppend | undefined,
   ): Promise<Receipt> {
     // The store may have closed while the caller was deciding what to append, or while an asynchronous schema was
     // running.
@@ -232,6 +233,7 @@ export class AppendQueue {
     const submission = this.#submission
     const before = submission.packer.at
     const pending = new PendingAppend(this.#sequence)
+    if (command !== undefined) pending.guard = command.guard
     const isPacked = submission.append(
       pending,
       this.#sequence,
@@ -240,10 +242,7 @@ export class AppendQueue {
       this.#paused.budgetOf,
       idempotencyKey,
     )
-    if (readBack !== undefined) {
-      readBack.sequence = this.#sequence
-      this.readBacks.set(this.#sequence, readBack)
-    }
+    if (command !== undefined) this.#noteCommand(command, isPacked)
     this.#sequence = (this.#sequence + 1) >>> 0
     const promise = pending.promise()
     if (this.#appends.size === 0) {
@@ -258,6 +257,14 @@ export class AppendQueue {
     return pending.signal === undefined
       ? promise
       : this.#abortable(pending, pending.signal, promise)
+  }
+
+  #noteCommand(command: CommandAppend, isPacked: boolean): void {
+    const { guard, readBack } = command
+    if (isPacked && guard && guard.token !== UNSET) command.packed = this.#submission.copyEvents()
+    if (readBack === undefined) return
+    readBack.sequence = this.#sequence
+    this.readBacks.set(this.#sequence, readBack)
   }
 
   #abortable(

@@ -7,8 +7,11 @@ import { deriveIds } from '../../native/binding.js'
 import type { Receipt } from '../../types/index.js'
 import type { Session } from '../read/session.js'
 import type { AppendQueue } from './append-queue.js'
-import type { ReadBack } from './read-back.js'
 import { type EarlierAppend, earlierReceipt } from './receipt.js'
+
+/** Whether it is known, without waiting, that no append has this idempotency key. */
+export const isUnusedNow = ({ native }: Session, idempotencyKey: Uint8Array): boolean =>
+  native.isUnusedNow?.(deriveIds(idempotencyKey, 1)) === true
 
 /**
  * Returns the receipt of the append with this idempotency key, or undefined if there is none. Pass `entity` if all its
@@ -20,8 +23,8 @@ export async function receiptFor(
   entity?: string,
 ): Promise<Receipt | undefined> {
   try {
-    const id = deriveIds(idempotencyKey, 1)
-    const found = session.native.isUnusedNow?.(id) ? null : await session.native.appended(id)
+    if (isUnusedNow(session, idempotencyKey)) return undefined
+    const found = await session.native.appended(deriveIds(idempotencyKey, 1), idempotencyKey)
     if (found === null) return undefined
     const append = parseJson(found) as EarlierAppend
     const isNamed = entity !== undefined || append.events.every(([name]) => name !== '')
@@ -40,16 +43,22 @@ export async function appendOnce(
   idempotencyKey: Uint8Array,
   events: unknown,
   options: unknown,
-  readBack?: ReadBack,
 ): Promise<Receipt> {
   session.refuseIfClosed()
   // An empty append has no ids by which the engine could find the original, so look it up here.
   const isEmpty = Array.isArray(events) && events.length === 0
   const first = isEmpty ? await receiptFor(session, idempotencyKey) : undefined
   if (first !== undefined) return first
-  const receipt = await queue.append(events, options, idempotencyKey, readBack)
-  // The engine's receipt has the versions of the first append, but not its entities.
-  if (!receipt.duplicate) return receipt
+  const receipt = await queue.append(events, options, idempotencyKey)
+  return receipt.duplicate ? originalReceipt(session, idempotencyKey, receipt) : receipt
+}
+
+/** Replaces the engine's receipt for a duplicate, which lacks the entities of the original append. */
+export async function originalReceipt(
+  session: Session,
+  idempotencyKey: Uint8Array,
+  receipt: Receipt,
+): Promise<Receipt> {
   const found = await receiptFor(session, idempotencyKey).catch((error: unknown) => {
     throw afterAppend(error)
   })

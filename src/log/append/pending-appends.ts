@@ -29,6 +29,7 @@ export class PendingAppend implements AppendedEntities {
   /** Whether it was rejected before it reached the engine, in which case no outcome will arrive. */
   isRefused = false
   signal: AbortSignal | undefined
+  declare guard?: AppendedEntities['guard']
   declare refusal?: unknown
 
   constructor(sequence: number) {

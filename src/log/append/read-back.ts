@@ -1,4 +1,13 @@
 import type { RecordedEvent } from '../../types/index.js'
+import type { Guard } from './guard.js'
+
+/** What a command adds to its append. */
+export interface CommandAppend {
+  readonly guard: Guard | undefined
+  readonly readBack: ReadBack | undefined
+  /** Receives a copy of the packed events, if the guard has a token and they are packed during the call. */
+  packed: Buffer | undefined
+}
 
 /** Asks a server to send the stored events of an append with its outcome, which spares the caller a round trip. */
 export interface ReadBack {

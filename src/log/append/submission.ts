@@ -11,6 +11,7 @@ import type { ConditionHook } from './conditions.js'
 import type { OwningAppend } from './encrypted-conditions.js'
 import { type Encryption, EnvelopePacker } from './envelope-packer.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
+import type { Guard } from './guard.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 
 const MAX_EVENTS = 65_536
@@ -19,6 +20,8 @@ const MAX_EVENTS = 65_536
 const PART_BYTES = 512 * 1024
 // The number of events between checks of the time budget. The first this many are always packed during the call.
 const STEP_EVENTS = 32
+
+const COPIED_BYTES = 64 * 1024
 
 const NO_EVENTS: readonly unknown[] = []
 
@@ -30,6 +33,8 @@ export interface AppendedEntities extends OwningAppend {
   entities: string | string[]
   /** The option `signal`, which is validated together with the other options. */
   signal?: AbortSignal | undefined
+  /** Set for a command's append. */
+  guard?: Guard | undefined
 }
 
 export class Submission {
@@ -42,6 +47,7 @@ export class Submission {
   #readsOptions = false
   // The remaining fields describe the append that is being packed. Its header is at #start.
   #start = 0
+  #eventsAt = 0
   #appended: AppendedEntities = { entities: '' }
   #entities: string[] | undefined
   /** The events to pack. The first #done of them are finished. */
@@ -103,12 +109,22 @@ export class Submission {
     try {
       const hasCommonExpect = this.#writeHeader(appended, sequence, options)
       this.#readsOptions = false
+      this.#eventsAt = this.packer.at
       return this.#begin(appended, events, hasCommonExpect, budgetOf, idempotencyKey)
     } catch (error) {
       throw this.#undo(error)
     } finally {
       this.#busy = false
     }
+  }
+
+  /** Copies the events of the append that has just been completed, unless they are large or wait for their keys. */
+  copyEvents(): Buffer | undefined {
+    const { bytes, at } = this.packer
+    if (this.lacksKeys || at - this.#eventsAt > COPIED_BYTES) return undefined
+    const copy = Buffer.allocUnsafe(at - this.#eventsAt)
+    bytes.copy(copy, 0, this.#eventsAt, at)
+    return copy
   }
 
   /** Continues the append that has paused, in an empty buffer. Returns whether it is complete. */
@@ -178,7 +194,9 @@ export class Submission {
     this.#count = count
     this.packer.view.setUint32(this.#start + APPEND.eventCount, count, true)
     const isOnce = idempotencyKey !== undefined && count > 0
-    if (isOnce) this.packer.bytes[this.#start + APPEND.flags] = APPEND_FLAG.once
+    const { view } = this.packer
+    const flagsAt = this.#start + APPEND.flags
+    if (isOnce) view.setUint8(flagsAt, view.getUint8(flagsAt) | APPEND_FLAG.once)
     this.#eventPacker.begin(hasCommonExpect, isOnce ? deriveIds(idempotencyKey, count) : undefined)
     const budget = budgetOf?.(count)
     this.#eventPacker.canDeferPayloads = budget !== undefined

@@ -371,6 +371,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
 strictMethods(LogEvent.prototype, ['bytes', 'text', 'json', 'detach'])
 
+/** Returns the names of all fields and methods of an event. */
+export const eventMembers = (): (string | symbol)[] => Reflect.ownKeys(LogEvent.prototype)
+
 /** Calls `upcast`, and wraps its error in one that names the event. */
 function upcastOf(event: RecordedEvent, upcast: Upcast): unknown {
   try {

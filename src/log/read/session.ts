@@ -50,7 +50,7 @@ export class Session {
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #selfContainedSource: BatchSource | undefined
-  readonly #upcast: Upcast | undefined
+  readonly upcast: Upcast | undefined
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
   #closed = false
@@ -75,7 +75,7 @@ export class Session {
     this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
     this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.turns = this.#addon && new ReadTurns(true)
-    this.#upcast = upcast
+    this.upcast = upcast
     // Windows cannot remove files that are in use, so events must not keep any.
     this.hasSelfContainedBatches =
       this.#addon === undefined || (platform === 'win32' && path !== undefined)
@@ -116,7 +116,7 @@ export class Session {
 
   /** Whether payloads go through the option `upcast`. */
   get hasUpcast(): boolean {
-    return this.#upcast !== undefined
+    return this.upcast !== undefined
   }
 
   /** Whether the store is known, without waiting, to have had no deletion or undeletion since this epoch. */
@@ -184,7 +184,7 @@ export class Session {
 
   #shared(): SharedSource {
     this.#countRead()
-    this.#source ??= new SharedSource(this.addon.source(), this.#upcast)
+    this.#source ??= new SharedSource(this.addon.source(), this.upcast)
     return this.#source
   }
 

@@ -3,7 +3,7 @@
 // their versions.
 import { hash } from 'node:crypto'
 import { deserialize, serialize } from 'node:v8'
-import { parseJson } from '../../base/platform.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import type { CheckedFilter } from '../read/filter.js'
 import type { KeepExisting, StateLog, ValueSetter } from './state-log.js'
@@ -23,6 +23,8 @@ export interface SavedHead {
   readonly savedAt: number
   /** The deletion epoch at which the events were read. The field's name is stored, so it must not change. */
   readonly forgettings?: number
+  /** The last correction before the state was read: see corrections.ts. Older releases do not record this. */
+  readonly correction?: number
   /** The filters that select the state's events. Undefined for the state of an entity. */
   readonly filters?: readonly CheckedFilter[]
   /** The facts that the state depends on, or undefined for all. */
@@ -85,9 +87,6 @@ export const plainKeyOf = (key: StateKey): StateKey =>
 /** Whether a name is that of a newest state, and not of a kept one or a part. */
 export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
 
-export const hasHigherVersion = (state: Uint8Array, other: Uint8Array): boolean =>
-  (decodeHead(state)?.version ?? -1) > (decodeHead(other)?.version ?? -1)
-
 /** The name prefix of all states over filters. */
 export const STATES_OF_QUERIES = 'filters\0'
 
@@ -97,6 +96,23 @@ const HASHED = '#'
 /** The key of a fold's state over filters, which are given as text. */
 export const keyOfFilters = (filters: string, fold: string): StateKey =>
   `${STATES_OF_QUERIES}${filters}\0${fold}\0` as StateKey
+
+/** Returns the same text for all keys whose filters differ only in the order of their lists. */
+export function canonicalKey(key: StateKey): string {
+  const sorted = (value: unknown): string => {
+    if (typeof value !== 'object' || value === null) return stringifyJson(value)
+    if (Array.isArray(value)) return `[${[...new Set(value.map(sorted))].sort()}]`
+    const isFilter = filters.includes(value)
+    const members = Object.entries(value).map(
+      ([name, member]) =>
+        stringifyJson(name) +
+        (isFilter && name === 'clock' ? stringifyJson(member) : sorted(member)),
+    )
+    return `{${members.sort()}}`
+  }
+  const filters = filtersInName(key) ?? []
+  return filters.length === 0 ? key : sorted(filters) + key.split('\0')[2]
+}
 
 /** Returns the key to which a record moves when the filters in its original key must be erased. */
 export function hashedKeyOf(key: StateKey): StateKey {
@@ -279,11 +295,6 @@ export async function removeParts(
 export interface CopiedState {
   readonly head: SavedHead
   readonly state: Uint8Array
-}
-
-/** Deserialises a shared copy. It copies the bytes first, because byte fields in the result are views of its input. */
-export function stateOf({ head, state }: CopiedState): SavedState {
-  return { ...head, state: deserialize(new Uint8Array(state)) }
 }
 
 /** Encodes a state with its head. Like `structuredClone()`, it throws for a value that cannot be copied. */

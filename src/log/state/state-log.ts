@@ -37,14 +37,20 @@ export type SetValues = (
   fencingTokens: readonly FencingToken[],
 ) => Promise<void>
 
-/** Called just before a write, with the stored value. If it returns true, that value stays and the write is skipped. */
-export type KeepExisting = (present: Uint8Array) => Promise<boolean>
+/**
+ * Called just before a write, with the stored value. If it returns true, that value stays and the write is skipped.
+ * `read` returns another value of the same kind, as the earlier writes leave it.
+ */
+export type KeepExisting = (
+  present: Uint8Array,
+  read: (name: string) => Promise<Uint8Array | undefined>,
+) => Promise<boolean>
 
 /** A queued write, whose values are set atomically. */
 interface Write {
   readonly values: readonly NewValue[]
   readonly fencingTokens: readonly FencingToken[]
-  /** Only for a single value. */
+  /** Judges the first value. */
   readonly unless?: KeepExisting | undefined
   resolve(value?: PromiseLike<never>): void
 }
@@ -141,8 +147,13 @@ export class StateLog {
     value: Uint8Array | undefined,
     restsOn: number,
     unless?: KeepExisting,
+    together: readonly NewValue[] = [],
   ): Promise<void> {
-    return this.#queue({ values: [{ kind, name, value, restsOn }], fencingTokens: [], unless })
+    return this.#queue({
+      values: [{ kind, name, value, restsOn }, ...together],
+      fencingTokens: [],
+      unless,
+    })
   }
 
   /** Like `set`, for a call that was made before the store began to close. */
@@ -310,11 +321,14 @@ export class StateLog {
       const { values, unless } = write
       if (unless === undefined) return write
       const { kind, name } = values[0] as NewValue
-      const before = newest.get(`${kind} ${name}`)
-      const read = () => this.#native.stateGet(kind, name).catch(unlessLost)
-      const value = before ? before.value : ((await read()) ?? undefined)
-      if (value !== undefined && (await unless(value))) return undefined
-      const isFenced = this.hasRivals && before === undefined
+      const read = async (name: string): Promise<Uint8Array | undefined> => {
+        const before = newest.get(`${kind} ${name}`)
+        if (before !== undefined) return before.value
+        return (await this.#native.stateGet(kind, name).catch(unlessLost)) ?? undefined
+      }
+      const value = await read(name)
+      if (value !== undefined && (await unless(value, read))) return undefined
+      const isFenced = this.hasRivals && !newest.has(`${kind} ${name}`)
       return { ...write, fencingTokens: isFenced ? [{ kind, name, value }] : [] }
     }
     for (const write of writes) {

@@ -3,6 +3,7 @@
 
 import { randomInt } from '../../base/platform.js'
 import type { Session } from '../../log/read/session.js'
+import { MIN_LIMITED_EPOCH } from '../../rpc/seen.js'
 import type { Restriction } from './restriction.js'
 
 export class OwnDeletions {
@@ -11,7 +12,7 @@ export class OwnDeletions {
    * another restriction or on another server never looks current. That number is above any store's epoch, so that nodes of an
    * older release do not mistake it for one of theirs.
    */
-  epoch = randomInt(2 ** 40, 2 ** 48)
+  epoch = randomInt(MIN_LIMITED_EPOCH, 2 ** 48)
   readonly #whole: Session
   readonly #restriction: Restriction
   /** The store's epoch up to which the deletions were examined. */

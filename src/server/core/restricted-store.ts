@@ -111,6 +111,7 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
     ...newContext(session, queue),
     contention: new OwnContention(whole.contention, (key) => ownKey(restriction, key)),
     state: new StateLog(session, overRpc(writer)),
+    takesGuards: whole.takesGuards,
     maySaveState: false,
     isLimited: true,
     limits: { digest: restriction.digest, deletions: session.deletions },

@@ -4,7 +4,7 @@ import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { EventDelivery } from '../../features/consumers/handler/delivery.js'
 import { receiveEvents as receiveLeases } from '../../features/consumers/pull/client.js'
 import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
-import { resetsOf } from '../../features/consumers/run/start.js'
+import { generationOf } from '../../features/consumers/run/start.js'
 import { readRecord } from '../../features/consumers/state/records.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import { contextOf } from '../../store.js'
@@ -90,7 +90,7 @@ export async function appendEffects(call: Call): Promise<void> {
   const name = parameters.get('name') as string
   const context = contextOf(store, 'append')
   if ((await readRecord(context.state, name)) === undefined) throw noConsumer(name)
-  const generation = (await store.version(resetsOf(name))) + 1
+  const generation = await generationOf(contextOf(store, 'consumers').session, name)
   const { append } = new EventDelivery({ context, name, generation, lineage: false }, cause, 1)
   const { events, ...options } = body
   const receipt = await append(events, {

@@ -133,12 +133,35 @@ impl View {
         while !self.ends_append(last)? {
             last += 1;
         }
+        self.events_between(first, last).map(Some)
+    }
+
+    /// Finds the events whose ids are derived from an idempotency key. It ignores the bounds of
+    /// appends, which an import changes.
+    pub(crate) fn appended_for(&self, idempotency_key: &[u8]) -> Result<Option<StoredAppend>> {
+        let Some(store_id) = self.store_id() else { return Ok(None) };
+        let mut ids = derive_ids(idempotency_key, u32::MAX);
+        let id = ids.next().unwrap_or_default();
+        let Some(first) = self.find_id(ANY_ENTITY, &id)? else { return Ok(None) };
+        let mut last = first;
+        for (position, id) in (first + 1..self.end()).zip(ids) {
+            match self.has_id(position, ANY_ENTITY, &id, id_hash(store_id, ANY_ENTITY, &id)) {
+                Ok(true) => last = position,
+                Ok(false) => break,
+                Err(Error::Corrupt { .. }) if self.ends_append(last)? => break,
+                Err(error) => return Err(error),
+            }
+        }
+        self.events_between(first, last).map(Some)
+    }
+
+    fn events_between(&self, first: u64, last: u64) -> Result<StoredAppend> {
         let event = |position| {
             let entity = self.entity_at(position)?;
             Ok((entity.unwrap_or_default(), self.version_with_id(position)?))
         };
         let events = (first..=last).map(event).collect::<Result<_>>()?;
         let deleted = (first..=last).any(|position| self.hides(position));
-        Ok(Some(StoredAppend { position: first, events, deleted }))
+        Ok(StoredAppend { position: first, events, deleted })
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct TombstoneSet {
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
     expiries: Vec<FrameAddress>,
+    /// For each of the [`TombstoneSet::decisions`], a hash of all their ids up to it.
+    decision_hashes: Vec<u32>,
     /// Tombstones restored from the deletion copy, under substitute frame addresses.
     restored: BTreeMap<FrameAddress, CopiedBlock>,
     pub(crate) anchors: Anchors,
@@ -142,6 +144,12 @@ impl TombstoneSet {
                 self.expiries.push(frame);
             }
         }
+        if !matches!(block.removal, Removal::Expire(_)) {
+            let before = self.decision_hashes.last().copied().unwrap_or_default();
+            let mut hasher = crc32fast::Hasher::new_with_initial(before);
+            hasher.update(&block.id);
+            self.decision_hashes.push(hasher.finalize());
+        }
         self.emptied.add(&block.emptied);
         self.frames.push(frame);
     }
@@ -170,7 +178,7 @@ impl TombstoneSet {
 
     /// The frames of explicit deletions, redactions and their undoing, without those of retention
     /// rules.
-    pub(crate) fn decisions(&self) -> impl Iterator<Item = FrameAddress> {
+    pub(crate) fn decisions(&self) -> impl DoubleEndedIterator<Item = FrameAddress> {
         let is_expiry = |frame: &FrameAddress| self.expiries.binary_search(frame).is_ok();
         self.frames.iter().copied().filter(move |frame| !is_expiry(frame))
     }
@@ -178,6 +186,28 @@ impl TombstoneSet {
     /// Number of [`TombstoneSet::decisions`].
     pub(crate) fn decision_count(&self) -> usize {
         self.frames.len() - self.expiries.len()
+    }
+
+    /// Distinguishes a deletion epoch from the same number in another history of the store. `None`
+    /// if the log has not reached it.
+    pub(crate) fn epoch_hash(&self, epoch: usize) -> Option<u32> {
+        epoch.checked_sub(1).map_or(Some(0), |last| self.decision_hashes.get(last).copied())
+    }
+
+    /// The frames after a number of decisions and of expiries. A kind without a number is left out.
+    /// Returns `None` if the log has not reached a number, or is more than `max` past it.
+    pub(crate) fn since(
+        &self,
+        decisions: Option<u64>,
+        expiries: Option<u64>,
+        max: usize,
+    ) -> Option<Vec<FrameAddress>> {
+        let newer = |count: usize, seen: Option<u64>| {
+            seen.map_or(Some(0), |seen| count.checked_sub(seen as usize)).filter(|new| *new <= max)
+        };
+        let decisions = self.decisions().rev().take(newer(self.decision_count(), decisions)?);
+        let expiries = self.expiries.iter().rev().take(newer(self.expiry_count(), expiries)?);
+        Some(decisions.chain(expiries.copied()).collect())
     }
 
     /// Number of frames that retention rules have made.

@@ -9,9 +9,13 @@ use super::hit::matches_at;
 use super::redaction::redacts_tag;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern, Restriction};
+use crate::fs::borrowing;
 use crate::index::{Candidates, PLACEHOLDER_START, Part, placeholder};
 use crate::log::View;
 use crate::positions::Positions;
+
+/// The most records that [`may_have_matched`] reads.
+const MAX_INSPECTED: u64 = 4096;
 
 /// Selects the events that match any of the filters. Those that a compaction has removed match none.
 pub(crate) fn matching(view: &View, filters: &[Filter], events: &Positions) -> Result<Positions> {
@@ -54,6 +58,30 @@ pub(crate) fn may_match(
         matching.extend(locals.map(|local| base + u64::from(local)));
     }
     Ok(Positions::from_sorted(matching.into_iter()))
+}
+
+/// Whether any of the events matched the filters before it was hidden or redacted. It is true when
+/// in doubt: if a candidate is purged, or if there are too many to read.
+pub(crate) fn may_have_matched(
+    view: &View,
+    filters: &[Filter],
+    events: &Positions,
+) -> Result<bool> {
+    let candidates = may_match(view, filters, events, &(0..u64::MAX))?;
+    if candidates.len() > MAX_INSPECTED {
+        return Ok(true);
+    }
+    let whole = view.without_tombstones();
+    for position in candidates.iter() {
+        let Some((nth, local)) = view.locate(position) else { return Ok(true) };
+        let Some(part) = view.parts().get(nth) else { return Ok(true) };
+        let may_be_purged = part.segment().header.is_compacted
+            && (view.tombstones().redacted().contains(position) || part.removed()?.contains(local));
+        if may_be_purged || borrowing(|| matches_at(&whole, position, filters))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Selects the events that may have matched by redacted tags, which the index of a compacted part has lost.

@@ -154,6 +154,12 @@ impl Store {
         self.raw.deletion_epoch()
     }
 
+    /// Identifies a deletion epoch, whose number is reached again after a restore. `None` if the
+    /// store has not reached it.
+    pub fn epoch_hash(&self, epoch: u64) -> Option<u32> {
+        self.raw.shared.layout().tombstones.epoch_hash(epoch as usize)
+    }
+
     /// Whether deletions or redactions have changed the result of `read` since the deletion epoch
     /// `since`. The read must not have started. Events that its filters might match are included.
     pub fn is_changed_since(&self, read: &Read, since: u64) -> Result<bool> {

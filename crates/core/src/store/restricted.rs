@@ -23,8 +23,7 @@ impl Store {
     /// Like [`Store::appended`], for an append that had a restriction. `limits` is that as a packed filter.
     pub fn appended_within(&self, limits: &[u8], id: &[u8; 16]) -> Result<Option<StoredAppend>> {
         let keys = KeySpace::new(&*Restriction::unpack(limits)?, limits);
-        let mut ids = keys.new_ids(id).take(1).chain(keys.other_first_ids(id));
-        ids.find_map(|id| self.appended(&id).transpose()).transpose()
+        keys.spellings_of(id).find_map(|key| self.appended_for(&key).transpose()).transpose()
     }
 
     /// Whether a delete, redact or undelete since the deletion epoch `since` may affect events

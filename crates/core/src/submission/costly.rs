@@ -4,11 +4,11 @@
 use std::ops::Range;
 
 use super::restricted::AppendRestriction;
-use super::{read_condition, read_map, split};
-use crate::codec::{Reader, u32_at};
+use super::{Guard, read_condition, read_map, split};
+use crate::codec::{Reader, u16_at, u32_at};
 use crate::filter::{Filter, Pattern};
 use crate::json::JsonMatch;
-use crate::layouts::append;
+use crate::layouts::{append, append_flag};
 
 /// Conditions are not costly if together they inspect at most this many events.
 const FEW_EVENTS: u64 = 4096;
@@ -67,7 +67,11 @@ fn at_conditions(bytes: &[u8]) -> Option<Reader<'_>> {
     if expected > 0 && AppendRestriction::read(&mut reader).ok()?.is_some() {
         expected -= 1;
     }
-    read_map(&mut reader, expected).ok()??;
+    if u16_at(fixed, append::FLAGS) & append_flag::GUARDED == 0 {
+        read_map(&mut reader, expected).ok()??;
+    } else {
+        Guard::read(&mut reader, expected)?;
+    }
     Some(reader)
 }
 

@@ -49,6 +49,10 @@ impl<'a> AppendRestriction<'a> {
         if !append.expected_by_entity.iter().all(|(entity, _)| within.has_entity(entity)) {
             return refuse("an entity with an expected version".to_owned());
         }
+        // The verdict on such a guard would reveal how often other tenants delete.
+        if let Some(guard) = &mut append.guard {
+            guard.is_sealed &= guard.deletion_epoch.or(guard.expiries).is_none();
+        }
         for condition in &mut append.unless {
             within.narrow(&mut condition.filters);
         }

@@ -34,15 +34,18 @@ impl KeySpace {
 
     /// The ids of the events of a new append. `key` is the first id that its caller has derived.
     pub(crate) fn new_ids(&self, key: &[u8; 16]) -> impl Iterator<Item = [u8; 16]> {
-        let key = [self.0.first().map_or(&[][..], Vec::as_slice), key].concat();
-        derive_ids(&key, u32::MAX)
+        derive_ids(&self.spellings_of(key).next().unwrap_or_default(), u32::MAX)
+    }
+
+    /// The idempotency keys from which the stored ids may be derived.
+    pub(crate) fn spellings_of(&self, key: &[u8; 16]) -> impl Iterator<Item = Vec<u8>> {
+        self.0.iter().map(|spelling| [spelling, &key[..]].concat())
     }
 
     /// Returns the first id that an append with this key would have under each of the other
     /// spellings.
     pub(crate) fn other_first_ids(&self, key: &[u8; 16]) -> Vec<[u8; 16]> {
-        let first_id = |spelling: &Vec<u8>| derive_ids(&[spelling, &key[..]].concat(), 1).next();
-        self.0.iter().skip(1).filter_map(first_id).collect()
+        self.spellings_of(key).skip(1).filter_map(|key| derive_ids(&key, 1).next()).collect()
     }
 }
 

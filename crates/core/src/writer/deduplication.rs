@@ -25,6 +25,8 @@ pub(super) struct RecentTokens {
     repeated: TokenWindow,
     /// Tokens of retries that a node rejected. Their originals may still arrive too.
     pub(super) refused: TokenWindow,
+    /// The guard tokens of accepted appends, on which later ones may depend.
+    pub(super) followed: TokenWindow,
 }
 
 /// A bounded set of the most recent tokens.

@@ -18,6 +18,7 @@ mod deduplication;
 mod delivery;
 mod dictionary;
 mod group;
+mod guarding;
 mod heads;
 mod invariants;
 mod queue;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use super::deduplication::TokenWindow;
 use super::delivery::Delivery;
 use super::group::Savepoint;
 use super::release::LazyReleaseLock;
@@ -102,6 +103,8 @@ impl Sequencer {
         self.times.continue_from(self.appender.end.frames().recorded_us);
         self.start_group();
         self.trials += 1;
+        // The appends of the last trial may not have reached the journal.
+        self.tokens.followed = TokenWindow::default();
         let tail = Tail::new(self.appender.end.segment(), self.group.base, self.group.offset);
         self.trial = Some(Trial {
             tail: Arc::new(tail),
@@ -129,6 +132,7 @@ impl Sequencer {
                     }
                     self.roll_back_group(start);
                     self.tokens.start_group();
+                    self.tokens.followed = TokenWindow::default();
                     return Err(too_long(bound));
                 }
                 Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {

@@ -1,5 +1,5 @@
 //! Validates an append and adds it to the group. The checks come in this order: ids, expected versions,
-//! conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
+//! the guard, conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
 //! verdict takes effect only when everything that it depends on is released.
 
 use smallvec::SmallVec;
@@ -35,6 +35,7 @@ impl Sequencer {
     /// is `Accepted`.
     ///
     /// The verdict depends only on the log and the append, so every node would reach the same one.
+    /// An append that follows another also fails if this writer has not just accepted that one.
     pub(super) fn validate(
         &mut self,
         append: &Append<'_>,
@@ -68,6 +69,7 @@ impl Sequencer {
             IdSearch::InGroup => return Ok(Verdict::CommitFirst),
         }
         let slots = self.check_expected(append, &view)?;
+        self.check_guard(append, &view)?;
         if needs_search {
             self.check_conditions(append, &view)?;
         }
@@ -359,6 +361,9 @@ impl Sequencer {
             let recorded_ahead_s = self.times.ahead_s();
             if let Some(retry_header) = append.retry_header {
                 self.tokens.add(retry_header);
+            }
+            if let Some(token) = append.guard.as_ref().and_then(|guard| guard.token) {
+                self.tokens.followed.add(token);
             }
             let receipt = receipt(append, first, versions, false);
             return Ok(Verdict::Accepted(Receipt { recorded_ahead_s, ..receipt }));

@@ -13,7 +13,7 @@ import type { StoreContext } from '../../../log/context.js'
 import { asStored } from '../../../log/read/event.js'
 import { type InspectArguments, shown } from '../../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../../types/index.js'
-import { executeOn } from '../../folds/execute.js'
+import { executeOn } from '../../folds/commands/execute.js'
 import { asEffects } from '../../lineage/members.js'
 
 /** The consumer on whose behalf a delivery appends. */

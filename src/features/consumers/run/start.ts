@@ -7,7 +7,8 @@ import { RESERVED_PREFIX } from '../../../base/system-events.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import { checkpointAt } from '../../../log/read/by-position.js'
-import { readHead, readVersion } from '../../../log/read/single-events.js'
+import type { Session } from '../../../log/read/session.js'
+import { readHead, readVersionWith } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
@@ -52,6 +53,11 @@ export function resetsOf(consumer: string): string {
   return RESERVED_PREFIX + consumer
 }
 
+/** Counts a consumer's resets with `again`, including those whose events have expired or were deleted. */
+export async function generationOf(session: Session, consumer: string): Promise<number> {
+  return (await readVersionWith(session, resetsOf(consumer), { hidden: true })) + 1
+}
+
 /**
  * Loads the state that the previous run left, and saves the new run's first record. Saves reject once `lost` is
  * aborted.
@@ -91,7 +97,7 @@ export async function prepare(
   if (due || stored?.due)
     state.pendingWrites.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
-  const generation = (await readVersion(session, resetsOf(name))) + 1
+  const generation = await generationOf(session, name)
   const handover = await readHandover(context.state, name, since)
   const hasOtherFilters =
     stored !== undefined && filtersIdOf(stored.filters) !== filtersIdOf(filters)

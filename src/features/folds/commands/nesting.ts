@@ -1,8 +1,8 @@
 // Detects an `execute()` that is called from the `decide` of another one on the same input. The inner command would
 // append, the outer one would then conflict and decide again, and so on until it ran out of attempts.
-import { invalidArgument } from '../../base/errors.js'
-import { isThenable } from '../../base/thenable.js'
-import type { DecisionLocks } from '../../log/decision-locks.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { isThenable } from '../../../base/thenable.js'
+import type { DecisionLocks } from '../../../log/decision-locks.js'
 
 /** A call of `decide` that is in progress. */
 export interface PendingDecision {

@@ -1,17 +1,20 @@
 // Handles the call with which other processes set `meta` values and snapshots.
-import { invalidArgument } from '../base/errors.js'
-import type { WriterContext } from './context.js'
-import type { SentValue } from './state/calls.js'
-import { hasHigherVersion, isKeyOfNewest } from './state/saved-states.js'
-import type { StateLog } from './state/state-log.js'
-import type { Call, Effect, FencingToken, NewValue } from './writer.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { WriterContext } from '../../log/context.js'
+import type { SentValue } from '../../log/state/calls.js'
+import { correctionFor } from '../../log/state/corrections.js'
+import { decodeHead, isKeyOfNewest } from '../../log/state/saved-states.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { Call, Effect, FencingToken, NewValue } from '../../log/writer.js'
+import { isKept, keepsStored } from './replacing.js'
 
 export async function setValues(
-  { state, snapshotLocks }: WriterContext,
+  context: WriterContext,
   values: readonly SentValue[],
   effect: Effect,
   { isRepeated }: Call,
 ): Promise<void> {
+  const { state, snapshotLocks } = context
   // The other kinds have calls of their own, with their permissions.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is reserved for values that only the writer sets')
@@ -20,8 +23,9 @@ export async function setValues(
   await snapshotLocks.runAll(
     due.filter(isNewestSnapshot).map(({ name }) => name),
     async () => {
-      const { kept, fencingTokens } = await withoutOlderSnapshots(state, due)
-      await effect.commit(kept, undefined, fencingTokens)
+      const { kept, fencingTokens } = await withoutOlderSnapshots(context, due)
+      const correction = correctionFor(kept.filter(isNewestSnapshot).map(({ name }) => name))
+      await effect.commit([...kept, ...correction], undefined, fencingTokens)
     },
   )
 }
@@ -30,13 +34,14 @@ const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
   kind === 'snapshot' && isKeyOfNewest(name)
 
 /** Drops snapshots that are older than the stored one, which another client may have saved after this client checked. */
-async function withoutOlderSnapshots(state: StateLog, values: readonly NewValue[]) {
+async function withoutOlderSnapshots(context: WriterContext, values: readonly NewValue[]) {
   const [kept, fencingTokens] = [[] as NewValue[], [] as FencingToken[]]
   for (const { kind, name, value, restsOn } of values) {
     if (value !== undefined && isNewestSnapshot({ kind, name, value, restsOn })) {
-      const present = await state.get(kind, name)
+      const present = await context.state.get(kind, name)
       fencingTokens.push({ kind, name, value: present })
-      if (present !== undefined && hasHigherVersion(present, value)) continue
+      const head = present && decodeHead(value)
+      if (head && (await isKept(context, present, keepsStored(context, name, head)))) continue
     }
     kept.push({ kind, name, value, restsOn })
   }

@@ -1,0 +1,94 @@
+import { invalidArgument } from '../../../base/errors.js'
+import { stringifyJson } from '../../../base/platform.js'
+import { extraArgumentError } from '../../../base/validate/arity.js'
+import { boolean, integer, optionalSignal, readFields } from '../../../base/validate/options.js'
+import { readUuid, writeUuid } from '../../../log/codec/uuid.js'
+import type { StoreContext } from '../../../log/context.js'
+import type { EventType, Execute, Fold } from '../../../types/index.js'
+import { checkFold, checkFunction } from '../fold.js'
+import { inputOf } from '../input.js'
+import { Command } from './command.js'
+import type { CommandOptions, Decide } from './request.js'
+
+const DEFAULT_ATTEMPTS = 10
+
+/** Derives a command's idempotency key from the option `id` and its entity, if it has one. */
+export type IdempotencyKeyOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
+
+/** Returns a store's `execute` function, which also works when it is detached from the store. */
+export function executeOn<Events extends EventType>(
+  context: StoreContext,
+  idempotencyKeyOf: IdempotencyKeyOf = idempotencyKeyOfCommand,
+): Execute<Events> {
+  const call: unknown = (
+    fold: Fold<unknown>,
+    over: unknown,
+    decide: Decide<unknown>,
+    options: unknown,
+    ...extra: unknown[]
+  ): Promise<unknown> => {
+    try {
+      const error =
+        extra.length > 0 &&
+        extraArgumentError('execute', [fold, over, decide, options, ...extra], 4)
+      if (error) throw error
+      const checked = checkFold(fold)
+      const input = inputOf(context, over, checked, 'execute')
+      checkFunction(decide, 'decide')
+      const given = executeOptions(options, input.entity, idempotencyKeyOf)
+      return new Command(context, checked, input, decide, given).run()
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+  return call as Execute<Events>
+}
+
+const KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const
+
+function executeOptions(
+  options: unknown,
+  entity: string | undefined,
+  idempotencyKeyOf: IdempotencyKeyOf,
+): CommandOptions {
+  if (options === undefined) {
+    const idempotencyKey = idempotencyKeyOf(undefined, entity)
+    return {
+      idempotencyKey,
+      attempts: DEFAULT_ATTEMPTS,
+      signal: undefined,
+      partial: false,
+      append: undefined,
+    }
+  }
+  const given = readFields(options, 'options', KEYS)
+  const { id, attempts = DEFAULT_ATTEMPTS, signal, partial = false, unless, durability } = given
+  const append =
+    unless === undefined && durability === undefined ? undefined : { unless, durability }
+  if (unless !== undefined && entity === undefined) {
+    throw invalidArgument(
+      'options.unless',
+      'cannot be set for a command over a query, because the query is already its condition',
+    )
+  }
+  return {
+    idempotencyKey: idempotencyKeyOf(id, entity),
+    attempts: integer(attempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER),
+    signal: optionalSignal(signal),
+    partial: boolean(partial, 'options.partial'),
+    append: append as CommandOptions['append'],
+  }
+}
+
+const idBytes = new Uint8Array(16)
+
+/** The key includes the entity, so the same id on another entity is a different command. */
+export function idempotencyKeyOfCommand(
+  id: unknown,
+  entity: string | undefined,
+  argument = 'options.id',
+): Uint8Array | undefined {
+  if (id === undefined) return undefined
+  writeUuid(idBytes, 0, id, argument)
+  return Buffer.from(stringifyJson(['command', readUuid(idBytes, 0), entity ?? null]))
+}

@@ -1,0 +1,157 @@
+// Shows the events of an append to a fold before they are stored. They are decoded from the packed append, so they have
+// the output of the store's schemas. Ids, times, positions and hashes are not known yet.
+import { parseJson } from '../../../base/platform.js'
+import { syncResult } from '../../../base/validate/options.js'
+import { eventMembers, storedBytes } from '../../../log/read/event.js'
+import { EVENT, METADATA_KIND, PAYLOAD_KIND } from '../../../native/layouts.js'
+import type { RecordedEvent, Upcast } from '../../../types/index.js'
+
+const UNREAD = Symbol('unread')
+/** Ends a call of `apply` that needs the stored event. It is created once, because its stack would be of no use. */
+const NOT_STORED = new Error('The event is not stored yet, and will be applied again when it is.')
+
+/** Whether a fold has asked for something that only the stored event has. It may have caught the error. */
+export let wasMissed: (event: PendingEvent) => boolean
+/** Whether a stored event has the payload of a pending one. A server's schema may have changed it. */
+export let hasSamePayload: (event: PendingEvent, stored: RecordedEvent) => boolean
+/** Returns the packed events of an append, or undefined if one has its own content type, as an encrypted one does. */
+export let pendingEvents: (
+  packed: Buffer,
+  entity: string,
+  version: number,
+  upcast: Upcast | undefined,
+) => PendingEvent[] | undefined
+
+export class PendingEvent {
+  readonly #bytes: Buffer
+  readonly #at: number
+  readonly #metadataAt: number
+  readonly #payloadAt: number
+  readonly #end: number
+  readonly #entity: string
+  readonly #version: number
+  readonly #upcast: Upcast | undefined
+  #fact: string | undefined
+  #payload: unknown = UNREAD
+  #metadata: unknown = UNREAD
+  #isMissed = false
+
+  private constructor(
+    bytes: Buffer,
+    at: number,
+    entity: string,
+    version: number,
+    upcast: Upcast | undefined,
+  ) {
+    this.#bytes = bytes
+    this.#at = at
+    this.#entity = entity
+    this.#version = version
+    this.#upcast = upcast
+    let next = this.#startOf(EVENT.tagCount)
+    for (let tags = this.#u32(EVENT.tagCount); tags > 0; tags--)
+      next += 4 + bytes.readUInt32LE(next)
+    this.#metadataAt = next
+    this.#payloadAt = next + this.#u32(EVENT.metadataLength)
+    this.#end = this.#payloadAt + this.#u32(EVENT.payloadLength)
+  }
+
+  #u32(field: number): number {
+    return this.#bytes.readUInt32LE(this.#at + field)
+  }
+
+  /** Returns the offset of a text or of the tags. They are in the order of their lengths in the header. */
+  #startOf(field: number): number {
+    let at = this.#at + EVENT.bytes
+    for (let before = EVENT.entityLength; before < field; before += 4) at += this.#u32(before)
+    return at
+  }
+
+  #text(field: number): string {
+    const at = this.#startOf(field)
+    return this.#bytes.toString('utf8', at, at + this.#u32(field))
+  }
+
+  #miss(): never {
+    this.#isMissed = true
+    throw NOT_STORED
+  }
+
+  get entity(): string {
+    return this.#entity
+  }
+
+  get version(): number {
+    return this.#version
+  }
+
+  get fact(): string {
+    this.#fact ??= this.#text(EVENT.factLength)
+    return this.#fact
+  }
+
+  get scope(): string {
+    return this.#text(EVENT.scopeLength)
+  }
+
+  get redacted(): boolean {
+    return false
+  }
+
+  get erased(): boolean {
+    return false
+  }
+
+  get payload(): unknown {
+    if (this.#payload !== UNREAD) return this.#payload
+    const kind = this.#bytes[this.#at + EVENT.usualType]
+    if (kind === PAYLOAD_KIND.bytes) this.#miss()
+    const text =
+      kind === PAYLOAD_KIND.none
+        ? undefined
+        : this.#bytes.toString('utf8', this.#payloadAt, this.#end)
+    this.#payload = kind === PAYLOAD_KIND.json ? parseJson(text as string) : text
+    const upcast = this.#upcast
+    try {
+      const newer = upcast && syncResult(upcast(this as unknown as RecordedEvent), 'options.upcast')
+      if (newer !== undefined) this.#payload = newer
+    } catch {
+      this.#miss()
+    }
+    return this.#payload
+  }
+
+  get metadata(): unknown {
+    const kind = this.#bytes[this.#at + EVENT.metadataKind]
+    if (kind !== METADATA_KIND.json) return kind === METADATA_KIND.none ? undefined : this.#miss()
+    if (this.#metadata === UNREAD)
+      this.#metadata = parseJson(this.#bytes.toString('utf8', this.#metadataAt, this.#payloadAt))
+    return this.#metadata
+  }
+
+  static {
+    for (const name of eventMembers()) {
+      if (Object.hasOwn(PendingEvent.prototype, name)) continue
+      Object.defineProperty(PendingEvent.prototype, name, {
+        get(this: PendingEvent) {
+          return this.#miss()
+        },
+      })
+    }
+    wasMissed = (event) => event.#isMissed
+    hasSamePayload = (event, stored) => {
+      const { payload } = storedBytes(stored)
+      return event.#bytes.compare(payload, 0, payload.length, event.#payloadAt, event.#end) === 0
+    }
+    pendingEvents = (packed, entity, version, upcast) => {
+      const events: PendingEvent[] = []
+      for (let at = 0; at < packed.length; ) {
+        const event = new PendingEvent(packed, at, entity, version + events.length, upcast)
+        if (event.#u32(EVENT.contentTypeLength) > 0) return undefined
+        events.push(event)
+        at = event.#end
+      }
+      return events
+    }
+  }
+}

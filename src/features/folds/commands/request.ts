@@ -1,0 +1,27 @@
+// The arguments and the result of a command, as its steps pass them around.
+import type { StoreContext } from '../../../log/context.js'
+import type { AppendOptions, EventType, Fold, Receipt } from '../../../types/index.js'
+import type { FoldInput } from '../input.js'
+
+export type Decide<S> = (state: S, offset: number) => unknown
+
+export interface CommandOptions {
+  readonly idempotencyKey: Uint8Array | undefined
+  readonly attempts: number
+  readonly signal: AbortSignal | undefined
+  readonly partial: boolean
+  readonly append: Pick<AppendOptions, 'unless' | 'durability'> | undefined
+}
+
+export interface CommandRequest<S> {
+  readonly context: StoreContext
+  readonly fold: Fold<S>
+  readonly input: FoldInput<EventType>
+  readonly options: CommandOptions
+}
+
+export interface Outcome<S> {
+  readonly state: S
+  readonly offset: number
+  readonly receipt: Receipt | undefined
+}

@@ -1,0 +1,148 @@
+// Caches and saves the states that loads and commands have computed. A failure to do so never fails a call.
+
+import { perProcess } from '../../base/platform.js'
+import type { StoreContext } from '../../log/context.js'
+import type { RecentState, Stamp } from '../../log/recent-states.js'
+import {
+  type CopiedState,
+  encryptedKeyOf,
+  type StateKey,
+  withHead,
+} from '../../log/state/saved-states.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { isUndisturbed } from '../snapshots/stamps.js'
+import { SAVE_STATE } from './calls.js'
+import { cloneToFold } from './cloning.js'
+import { serialiseState } from './copying.js'
+import { encryptState, hasErased } from './encrypted-states.js'
+import { fingerprintOf } from './fingerprint.js'
+import { type FoldInput, MatchInput, type StateAtOffset } from './input.js'
+import { DEFAULT_REVISION, RECENT_EVENTS, warnOnce } from './snapshots.js'
+
+export const DEFAULT_SNAPSHOT_EVERY = 200
+/** The largest state that `load()` and `execute()` save, because serialising it delays the call. */
+const MAX_BYTES = 8 << 20
+const MAX_UNSAVABLE = 1000
+
+/** States that could not be saved, which are remembered so that they are not serialised again on every load. */
+const unsavable = perProcess(() => new Set<StateKey>())
+
+/** Whether enough events were applied since the last save to save the state again. */
+export function isDue<S, E extends EventType>(fold: Fold<S, E>, events: number): boolean {
+  return fold.name !== undefined && events >= (fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY)
+}
+
+/** A state that was computed from a snapshot and the events after it. */
+export interface FoldedState<S>
+  extends StateAtOffset<S>,
+    Pick<RecentState, 'position' | 'events' | 'unsaved'> {
+  readonly stamp: Stamp
+}
+
+/** Describes the state of a named fold for the cache, without copying it. */
+export function recentOf<S, E extends EventType>(
+  { session }: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, offset, position, events, unsaved, stamp, keys }: FoldedState<S>,
+  wasOutdated = false,
+): RecentState<S> {
+  const key = input.stateKey(fold.name as string)
+  return {
+    key: keys ? encryptedKeyOf(key) : key,
+    revision: fold.revision ?? DEFAULT_REVISION,
+    madeBy: fingerprintOf(fold, session.hasUpcast),
+    facts: input.facts,
+    filters: input.filters,
+    stamp,
+    keys: keys && [...keys],
+    state,
+    offset,
+    position,
+    events,
+    unsaved,
+    wasOutdated,
+    bytes: 0,
+  }
+}
+
+/** Caches and saves a loaded state if enough events were applied. It must be called before the caller can change it. */
+export function keepState<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  loaded: FoldedState<S>,
+  applied: number,
+): void {
+  if (fold.name === undefined || (applied < RECENT_EVENTS && !isDue(fold, loaded.unsaved))) return
+  if (!isUndisturbed(context, loaded.stamp) || hasErased(loaded.keys)) return
+  const recent = recentOf(context, fold, input, loaded)
+  saveIfDue(context, fold, input, recent)
+  loaded.unsaved = recent.unsaved
+  const clone = cloneToFold(loaded.state)
+  if (clone === undefined) context.recentStates.delete(recent.key)
+  else context.recentStates.set({ ...recent, state: clone.state }, clone.bytes)
+}
+
+/** Saves a state in the background. After a failure, the next attempt comes after another `snapshotEvery` events. */
+export function saveIfDue<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  recent: RecentState<S>,
+): void {
+  const { key, keys, stamp, position: restsOn } = recent
+  // If events were deleted meanwhile, the state must not bring them back into the files. If some expired, it may lack
+  // them.
+  if (!isDue(fold, recent.unsaved) || !isUndisturbed(context, stamp)) return
+  recent.unsaved = 0
+  recent.events = Number.POSITIVE_INFINITY
+  if (!context.maySaveState || context.info.readOnly || unsavable.has(key)) return
+  const name = fold.name as string
+  try {
+    const copy = copyState(context, fold, input, recent, stamp.deletionEpoch)
+    const { head, state } = keys ? encryptState(key, copy, new Set(keys)) : copy
+    if (state.length > MAX_BYTES) throw new Error('one is larger than 8 MiB')
+    const bytes = withHead(
+      input.entity === undefined ? head : { ...head, correction: stamp.correction },
+      state,
+    )
+    const saved = context.writer.call(SAVE_STATE, { key, fold: name, bytes, restsOn })
+    const unregister = context.shutdown.add('projections', () => saved)
+    saved.then(unregister, unregister)
+  } catch (error) {
+    if (unsavable.size === MAX_UNSAVABLE) unsavable.clear()
+    unsavable.add(key)
+    warnUnsaved(name, error as Error)
+  }
+}
+
+/** Warns once that the states of a fold cannot be saved. */
+export function warnUnsaved(fold: string, { message }: Error): void {
+  const reason = message.replace(/\.$/, '')
+  const advice = 'All events are applied each time.'
+  const text = `States of the fold '${fold}' cannot be saved, because ${reason}. ${advice}`
+  warnOnce('TETRALOG_NO_SNAPSHOT', fold, text)
+}
+
+/** Serialises a state with its header. Throws an error that says why, if it cannot be serialised faithfully. */
+export function copyState<S, E extends EventType>(
+  { time, session }: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, offset }: Omit<StateAtOffset<S>, 'keys'>,
+  deletionEpoch: number,
+): CopiedState {
+  const { name = '', revision = DEFAULT_REVISION } = fold
+  const head = {
+    name,
+    revision,
+    version: offset,
+    savedAt: time.now(),
+    forgettings: deletionEpoch,
+    madeBy: fingerprintOf(fold, session.hasUpcast),
+    ...(input.facts && { facts: input.facts }),
+    ...(input instanceof MatchInput && { filters: input.filters }),
+  }
+  return { head, state: serialiseState(state) }
+}

@@ -1,0 +1,59 @@
+// Decides whether a new saved state replaces the stored one. Folds, projections and programs save in any order, from
+// any process, and with any revision, and all of them ask here.
+import { readVersion } from '../../log/read/single-events.js'
+import { CORRECTION, decodeCorrection } from '../../log/state/corrections.js'
+import { decodeHead, entityOfState, type SavedHead } from '../../log/state/saved-states.js'
+import type { KeepExisting } from '../../log/state/state-log.js'
+import { newestHeldAlone, type SnapshotSource } from './encrypted.js'
+import { newestExpired } from './expired.js'
+import { isOutdated } from './outdated.js'
+
+/**
+ * Returns the test for whether the stored state stays in place of `next`. For a projection, `reliedOn` is the position
+ * up to which retention rules count on its saved state.
+ */
+export function keepsStored(
+  context: SnapshotSource,
+  key: string,
+  next: SavedHead,
+  reliedOn = -1,
+): KeepExisting {
+  const { session } = context
+  const entity = entityOfState(key)
+
+  async function hasMoreEvents({ version, facts }: SavedHead): Promise<boolean> {
+    if (version <= next.version) return false
+    if (entity === undefined || facts === undefined) return true
+    // Its version may be that of a deleted event with another fact.
+    if ((await readVersion(session, entity)) > next.version) return true
+    return (await newestExpired(session, entity, next.version)) >= 0
+  }
+
+  // After a rollback, a higher revision has to give way, or rules would rely on a state that no running code can load.
+  async function isNeededRevision(stored: SavedHead): Promise<boolean> {
+    if (stored.revision <= next.revision || next.madeBy === 'program') return false
+    if (entity === undefined) return reliedOn >= stored.version
+    return (await newestHeldAlone(context, key, stored)) >= 0
+  }
+
+  return async (bytes, read) => {
+    const stored = decodeHead(bytes)
+    if (stored === undefined) return false
+    const mayLackCorrection =
+      next.correction !== undefined &&
+      next.correction !== stored.correction &&
+      next.correction !== decodeCorrection(await read(CORRECTION))
+    const isBetter =
+      mayLackCorrection || (await hasMoreEvents(stored)) || (await isNeededRevision(stored))
+    return isBetter && !(await isOutdated(session, stored, entity))
+  }
+}
+
+/** Applies such a test to the stored value, for a caller that keeps other saves away by itself. */
+export async function isKept(
+  { state }: SnapshotSource,
+  present: Uint8Array | undefined,
+  test: KeepExisting,
+): Promise<boolean> {
+  return present !== undefined && test(present, (name) => state.get('snapshot', name))
+}

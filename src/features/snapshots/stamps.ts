@@ -1,0 +1,36 @@
+// Takes and compares stamps. While a store has the stamp with which a state was read, only new events can have changed
+// that state. Otherwise outdated.ts has to decide.
+import type { StoreContext } from '../../log/context.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Stamp } from '../../log/recent-states.js'
+import { correctionNow, readCorrection } from '../../log/state/corrections.js'
+
+/** Returns the stamp as of the last read, or of the server's last response. */
+export function knownStamp({ session, recentStates }: StoreContext, correction: number): Stamp {
+  const { deletionEpoch, expiries } = session.native
+  return { deletionEpoch, expiries, correction, era: recentStates.era }
+}
+
+/** Returns the current stamp, or undefined if that would have to wait. Only named states of entities can be corrected. */
+export function stampNow(context: StoreContext, isCorrectable: boolean): Stamp | undefined {
+  if (!context.session.native.catchUpNow()) return undefined
+  const correction = isCorrectable ? correctionNow(context.state) : 0
+  return correction === undefined ? undefined : knownStamp(context, correction)
+}
+
+/** Like `stampNow()`, but waits. A client must have had a response since its caller's call. */
+export async function readStamp(context: StoreContext, isCorrectable: boolean): Promise<Stamp> {
+  const { session, state, isLimited } = context
+  if (!session.isRemote) await readHead(session)
+  return knownStamp(context, isCorrectable && !isLimited ? await readCorrection(state) : 0)
+}
+
+export const isSameStamp = (one: Stamp, other: Stamp | undefined): boolean =>
+  one.deletionEpoch === other?.deletionEpoch &&
+  one.expiries === other.expiries &&
+  one.correction === other.correction &&
+  one.era === other.era
+
+/** Whether the store knows of no deletion, expiry or reconnection since a stamp. */
+export const isUndisturbed = (context: StoreContext, stamp: Stamp): boolean =>
+  isSameStamp(stamp, knownStamp(context, stamp.correction))

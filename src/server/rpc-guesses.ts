@@ -1,0 +1,36 @@
+// A client may decide on a state that it has kept, without loading it. The engine checks such a guess against the log. This
+// file checks the rest of what a load would have shown: a corrected snapshot, and other commands that queue for the entity.
+import { breakSeal, guardField, UNSET } from '../log/append/guard.js'
+import { endsOf, viewOf } from '../log/append/packed.js'
+import type { StoreContext } from '../log/context.js'
+import { correctionNow } from '../log/state/corrections.js'
+import { eventBounds } from '../native/binding.js'
+import { EVENT } from '../native/layouts.js'
+
+/** Makes the appends of a submission conflict if their guesses cannot be confirmed without waiting. */
+export function refuseWrongGuesses(
+  { state, contention }: StoreContext,
+  submission: Uint8Array,
+): void {
+  const view = viewOf(submission)
+  let current: number | undefined
+  let start = 0
+  for (const end of endsOf(submission)) {
+    const seen = guardField(view, start, end, 'correction')
+    if (seen !== UNSET) {
+      current ??= correctionNow(state) ?? UNSET
+      const isContended =
+        !contention.isIdle && contention.has(entityOf(submission.subarray(start, end)))
+      // It still goes to the engine, because it may repeat an append that is stored.
+      if (seen !== current || isContended) breakSeal(view, start)
+    }
+    start = end
+  }
+}
+
+function entityOf(append: Uint8Array): string {
+  const [at] = eventBounds(append)
+  if (at === undefined) return ''
+  const event = Buffer.from(append.buffer, append.byteOffset + at, append.length - at)
+  return event.toString('utf8', EVENT.bytes, EVENT.bytes + event.readUInt32LE(EVENT.entityLength))
+}
