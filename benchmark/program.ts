@@ -13,6 +13,9 @@ export interface Measured extends Header {
 /** Takes a measurement, prints its results, and keeps them. */
 export type Measure = (one: Measurement) => Promise<void>
 
+/** Says whether `--only` selects a measurement, so that a program can skip the setup of the others. */
+export type IsSelected = (name: string) => boolean
+
 export interface Program {
   /** Names the data. */
   readonly name: string
@@ -21,7 +24,7 @@ export interface Program {
   /** The usual numbers, and the number of events that shows whether everything runs. */
   readonly usual: { readonly events: number; readonly rounds: number; readonly smoke: number }
   /** Takes the measurements, one after the other. */
-  readonly work: (settings: Settings, measure: Measure) => Promise<void>
+  readonly work: (settings: Settings, measure: Measure, isSelected: IsSelected) => Promise<void>
 }
 
 export function runProgram({ name, events: meaning, usual, work }: Program): Promise<void> {
@@ -58,12 +61,14 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
     await inNewFolder(values.folder ?? storesFolder, name, async (folder) => {
       const header = describeRun(folder)
       const all: Result[] = []
-      await work({ events, rounds, folder }, async (one) => {
-        if (!one.name.includes(values.only ?? '')) return
+      const isSelected: IsSelected = (one) => one.includes(values.only ?? '')
+      const measure: Measure = async (one) => {
+        if (!isSelected(one.name)) return
         const taken = await take(one, rounds)
         printResults(taken)
         all.push(...taken)
-      })
+      }
+      await work({ events, rounds, folder }, measure, isSelected)
       if (values.only === undefined) writeResults(results, name, { ...header, results: all })
     })
   })

@@ -1,25 +1,30 @@
 // The program behind `npm run bench commands`. It measures what an application does: load a state, decide, and append.
 import { runProgram } from '../program.js'
 import { Cleanup } from './cleanup.js'
-import { loneCalls } from './measure-calls.js'
-import { connectedCoupons } from './measure-coupons.js'
-import { connectedOrders, embeddedOrders, ordersByHand } from './measure-orders.js'
-import { startRivals } from './rivals.js'
+import { measureByHand } from './measure-by-hand.js'
+import { measureLoneCalls } from './measure-calls.js'
+import { measureCoupons } from './measure-coupons.js'
+import { measureCold, measureHot, measureOrders, measureTurns } from './measure-entities.js'
+import { findRivals } from './rivals.js'
 import { eventsForOneMs } from './rounds.js'
 
 const usual = { events: 100_000, rounds: 5, smoke: 1000 }
 
 await runProgram({
   name: 'commands',
-  events: `events stored before coupons and lone calls; a round lasts 1 ms for ${eventsForOneMs} of them`,
+  events: `cold orders, and events stored before coupons and lone calls; a round lasts 1 ms for ${eventsForOneMs} of them`,
   usual,
-  async work(settings, measure) {
+  async work(settings, measure, isSelected) {
     await using cleanup = new Cleanup()
-    const rivals = await startRivals(settings.folder, settings.events <= usual.smoke, cleanup)
-    await embeddedOrders(settings, rivals, measure)
-    await connectedOrders(settings, rivals, measure)
-    await connectedCoupons(settings, rivals, measure)
-    await ordersByHand(settings, rivals, measure)
-    await loneCalls(settings, rivals, measure)
+    const rivals = findRivals(settings.folder, settings.events <= usual.smoke, cleanup)
+    const suite = { ...settings, rivals, measure, isSelected }
+    for (const measureIn of [measureOrders, measureHot, measureCold]) {
+      await measureIn(suite, 'embedded')
+      await measureIn(suite, 'connected')
+    }
+    await measureTurns(suite)
+    await measureCoupons(suite)
+    await measureByHand(suite)
+    await measureLoneCalls(suite)
   },
 })

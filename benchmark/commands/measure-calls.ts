@@ -1,19 +1,21 @@
 // Single reads and appends of one client that waits for each answer.
-import type { Settings, Unit } from '../measurement.js'
+import type { Unit } from '../measurement.js'
 import { touch } from '../measurements/sink.js'
-import type { Measure } from '../program.js'
 import { randomNumbers } from '../workload.js'
 import { Cleanup } from './cleanup.js'
-import { connectedSides } from './measure-orders.js'
+import { replay } from './domain.js'
 import { subjects } from './names.js'
-import { replay } from './orders.js'
-import type { Rivals } from './rivals.js'
-import { type Caller, contenderOf, sidesFor, timed } from './rounds.js'
+import { type OrderEvent, orders } from './orders.js'
+import { type Caller, timed } from './rounds.js'
 import { rowsOfNewOrder, shopperRows } from './shoppers.js'
-import type { RemoteOrderStore } from './stores.js'
+import { connectedRivals, sidesFor } from './sides.js'
+import type { RemoteStreams } from './stores.js'
+import type { Suite } from './suite.js'
+import { plainTetralog } from './tetralog.js'
 
 const streamLength = 20
 
+type RemoteOrderStore = RemoteStreams<OrderEvent>
 type Read = (store: RemoteOrderStore, entity: string) => Promise<void>
 
 const readLatest: Read = async (store, entity) => {
@@ -25,7 +27,7 @@ const readLatest: Read = async (store, entity) => {
 const readStream: Read = async (store, entity) => {
   const events = await store.stream(entity)
   if (events.length !== streamLength) throw new Error(`Events of ${entity} are missing.`)
-  touch(replay(events).items.length)
+  touch(replay(orders, events).items.length)
 }
 
 function readerOf(store: RemoteOrderStore, read: Read, entities: readonly string[]): Caller {
@@ -44,10 +46,25 @@ function writerOf(store: RemoteOrderStore): Caller {
   }
 }
 
-export async function loneCalls(settings: Settings, rivals: Rivals, measure: Measure) {
+type CallerOf = (store: RemoteOrderStore, entities: readonly string[]) => Caller
+
+const calls: [string, Unit, CallerOf][] = [
+  ['latest', 'reads/s', (store, all) => readerOf(store, readLatest, all)],
+  [`stream of ${streamLength}`, 'reads/s', (store, all) => readerOf(store, readStream, all)],
+  ['append', 'events/s', writerOf],
+]
+
+const nameOf = (call: string) => `${subjects.loneCalls}, ${call}`
+
+export async function measureLoneCalls(suite: Suite) {
+  const chosen = calls.filter(([call]) => suite.isSelected(nameOf(call)))
+  if (chosen.length === 0) return
   await using cleanup = new Cleanup()
-  const sides = sidesFor(1, await connectedSides(settings, rivals, cleanup))
-  const length = Math.ceil(settings.events / streamLength)
+  const sides = [
+    await plainTetralog(orders, suite.folder, 'connected', cleanup),
+    ...sidesFor(1, await connectedRivals<OrderEvent>(suite, cleanup)),
+  ]
+  const length = Math.ceil(suite.events / streamLength)
   // Sorting by version spreads each order over the whole log.
   const rows = Array.from({ length }, () => rowsOfNewOrder(streamLength))
     .flat()
@@ -55,15 +72,9 @@ export async function loneCalls(settings: Settings, rivals: Rivals, measure: Mea
   for (const { store } of sides) await store.fill(rows)
   const entities = rows.slice(0, length).map(({ entity }) => entity)
 
-  const calls: [string, Unit, (store: RemoteOrderStore) => Caller][] = [
-    ['latest', 'reads/s', (store) => readerOf(store, readLatest, entities)],
-    [`stream of ${streamLength}`, 'reads/s', (store) => readerOf(store, readStream, entities)],
-    ['append', 'events/s', writerOf],
-  ]
-  for (const [call, unit, callerOf] of calls) {
-    const contenders = sides.map((side) =>
-      contenderOf(settings, side, 1, () => callerOf(side.store)),
-    )
-    await measure({ ...timed(settings), name: `${subjects.loneCalls}, ${call}`, unit, contenders })
+  const warmUpShare = 1 / chosen.length
+  for (const [call, unit, callerOf] of chosen) {
+    const entrants = sides.map((side) => ({ ...side, callers: [callerOf(side.store, entities)] }))
+    await suite.measure(timed(suite, nameOf(call), entrants, { unit, warmUpShare }))
   }
 }

@@ -1,14 +1,14 @@
 // Commands over a query, beside SERIALIZABLE transactions of PostgreSQL.
-import type { Contender, Settings } from '../measurement.js'
-import type { Measure } from '../program.js'
+import type { Settings } from '../measurement.js'
 import { Cleanup } from './cleanup.js'
 import { redeemed } from './coupons.js'
-import { measurementName, subjects } from './names.js'
+import { subjects } from './names.js'
 import { couponsInPostgres } from './postgres-coupons.js'
 import { redemptions } from './redemptions.js'
-import type { Rivals } from './rivals.js'
-import { callerCounts, contenderOf, sidesFor, timed } from './rounds.js'
+import { callerCounts, type Entrant, timed } from './rounds.js'
+import { sidesFor } from './sides.js'
 import type { CouponStore, Side } from './stores.js'
+import { type Suite, selected } from './suite.js'
 import { couponsInTetralog } from './tetralog.js'
 
 /** Fills the log that the sides share with the first redemptions. Their callers go on from there. */
@@ -16,23 +16,20 @@ async function prepare(settings: Settings, sides: readonly Side<CouponStore>[]) 
   const source = redemptions()
   const next = () => source.next().value
   await sides[0]?.store.fill(Array.from({ length: settings.events }, () => redeemed(next())))
-  return (callers: number): Contender[] =>
+  return (callers: number): Entrant[] =>
     sidesFor(callers, sides).map((side) => {
       const caller = async () => ((await side.store.redeem(next())) ? 1 : 0)
-      return contenderOf(settings, side, callers, () => caller)
+      return { ...side, callers: Array.from({ length: callers }, () => caller) }
     })
 }
 
-export async function connectedCoupons(settings: Settings, { postgres }: Rivals, measure: Measure) {
+export async function measureCoupons(suite: Suite) {
+  const rows = selected(suite, subjects.coupons, 'connected', callerCounts)
+  if (rows.length === 0) return
   await using cleanup = new Cleanup()
-  const ours = await prepare(settings, [await couponsInTetralog(settings.folder, cleanup)])
-  const theirs = await prepare(settings, postgres ? await couponsInPostgres(postgres, cleanup) : [])
-  for (const callers of callerCounts) {
-    await measure({
-      ...timed(settings),
-      name: measurementName(subjects.coupons, 'connected', callers),
-      unit: 'commands/s',
-      contenders: [...ours(callers), ...theirs(callers)],
-    })
-  }
+  const postgres = await suite.rivals.postgres()
+  const ours = await prepare(suite, [await couponsInTetralog(suite.folder, cleanup)])
+  const theirs = await prepare(suite, postgres ? await couponsInPostgres(postgres, cleanup) : [])
+  for (const { name, callers } of rows)
+    await suite.measure(timed(suite, name, [...ours(callers), ...theirs(callers)]))
 }

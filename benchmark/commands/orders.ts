@@ -1,28 +1,23 @@
 // A small order service: its events, its state and its decisions. Every store runs this code.
-import type { Fold } from 'tetralog'
+import type { EventsOf } from 'tetralog'
+import * as z from 'zod'
+import type { Domain } from './domain.js'
 
-interface Item {
-  readonly sku: string
-  readonly title: string
-  readonly quantity: number
-  readonly priceCents: number
+const text = z.string()
+const positive = z.int().positive()
+
+const schemas = {
+  placed: z.object({ customer: text, email: text, currency: text }),
+  itemAdded: z.object({ sku: text, title: text, quantity: positive, priceCents: positive }),
+  itemRemoved: z.object({ sku: text }),
+  addressSet: z.object({ name: text, street: text, city: text, postcode: text, country: text }),
+  paid: z.object({ amountCents: positive, method: text, reference: text }),
+  shipped: z.object({ carrier: text, tracking: text, parcels: positive }),
 }
 
-interface Address {
-  readonly name: string
-  readonly street: string
-  readonly city: string
-  readonly postcode: string
-  readonly country: string
-}
-
-export type OrderEvent =
-  | { fact: 'placed'; payload: { customer: string; email: string; currency: string } }
-  | { fact: 'itemAdded'; payload: Item }
-  | { fact: 'itemRemoved'; payload: { sku: string } }
-  | { fact: 'addressSet'; payload: Address }
-  | { fact: 'paid'; payload: { amountCents: number; method: string; reference: string } }
-  | { fact: 'shipped'; payload: { carrier: string; tracking: string; parcels: number } }
+export type OrderEvent = EventsOf<typeof schemas>
+type Item = z.infer<typeof schemas.itemAdded>
+type Address = z.infer<typeof schemas.addressSet>
 
 export interface Order {
   status: 'new' | 'open' | 'paid' | 'shipped'
@@ -30,10 +25,7 @@ export interface Order {
   address?: Address
 }
 
-/** Returns the event that a command causes, or throws if the order's state forbids it. */
-export type Decide = (order: Order) => OrderEvent
-
-export const orderFold = {
+const fold = {
   name: 'order',
   initial: (): Order => ({ status: 'new', items: [] }),
   apply(order: Order, { fact, payload }: OrderEvent): void {
@@ -44,13 +36,9 @@ export const orderFold = {
     else if (fact === 'addressSet') order.address = payload
     else order.status = fact
   },
-} satisfies Fold<Order, OrderEvent>
-
-export function replay(events: readonly OrderEvent[]): Order {
-  const order = orderFold.initial()
-  for (const event of events) orderFold.apply(order, event)
-  return order
 }
+
+export const orders: Domain<Order, OrderEvent> = { fold, schemas }
 
 function requireStatus(order: Order, status: Order['status']): void {
   if (order.status !== status) throw new Error(`The order is ${order.status}, not ${status}.`)

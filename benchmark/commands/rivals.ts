@@ -8,10 +8,11 @@ import type { Cleanup } from './cleanup.js'
 import { type PostgresServer, startTunedPostgres } from './postgres.js'
 import { type RedisClass, type RedisServer, redisVersion, startRedis } from './redis.js'
 
+/** Each store is loaded or started when a measurement first asks for it. */
 export interface Rivals {
-  readonly sqlite: Package<DatabaseClass> | undefined
-  readonly postgres: PostgresServer | undefined
-  readonly redis: RedisServer | undefined
+  sqlite(): Package<DatabaseClass> | undefined
+  postgres(): Promise<PostgresServer | undefined>
+  redis(): Promise<RedisServer | undefined>
 }
 
 export function leaveOut(name: string, program: string): undefined {
@@ -27,19 +28,27 @@ export function requireOneDisk(folder: string): void {
 }
 
 /** A smoke run installs nothing, and tries one small pool. */
-export async function startRivals(
-  folder: string,
-  isSmoke: boolean,
-  cleanup: Cleanup,
-): Promise<Rivals> {
+export function findRivals(folder: string, isSmoke: boolean, cleanup: Cleanup): Rivals {
   if (!isSmoke) requireOneDisk(folder)
-  const sqlite = optionalPackage<DatabaseClass>('better-sqlite3', !isSmoke)
-  const ioredis = redisVersion()
-    ? optionalPackage<RedisClass>('ioredis', !isSmoke)
-    : leaveOut('Redis', 'redis-server')
-  const postgres = hasPostgres
-    ? await startTunedPostgres(isSmoke ? [4] : [8, 24, 64], cleanup)
-    : leaveOut('PostgreSQL', 'postgres')
-  const redis = ioredis && (await startRedis(ioredis.exports, cleanup))
-  return { sqlite, postgres, redis }
+  return {
+    sqlite: once(() => optionalPackage<DatabaseClass>('better-sqlite3', !isSmoke)),
+    postgres: once(async () =>
+      hasPostgres
+        ? startTunedPostgres(isSmoke ? [4] : [8, 24, 64], cleanup)
+        : leaveOut('PostgreSQL', 'postgres'),
+    ),
+    redis: once(async () => {
+      if (!redisVersion()) return leaveOut('Redis', 'redis-server')
+      const ioredis = optionalPackage<RedisClass>('ioredis', !isSmoke)
+      return ioredis && startRedis(ioredis.exports, cleanup)
+    }),
+  }
+}
+
+function once<T>(make: () => T): () => T {
+  let made: { readonly value: T } | undefined
+  return () => {
+    made ??= { value: make() }
+    return made.value
+  }
 }

@@ -1,42 +1,64 @@
 // Rounds that last for a fixed time, because the stores' rates differ too much for a fixed number of commands.
-import { type Contender, milliseconds, type Settings } from '../measurement.js'
+import {
+  type Contender,
+  type Measurement,
+  milliseconds,
+  type Settings,
+  type Unit,
+} from '../measurement.js'
+import { productOf } from './names.js'
 import type { Countable, Side } from './stores.js'
 
+export const manyCallers = 64
 /** Many callers go first. A lone one makes too few calls for V8 to optimise a new server's code. */
-export const callerCounts = [64, 1] as const
-export const eventsForOneMs = 200
-const warmingShare = 0.2
-/** Services run for long, so each side first works for some rounds, until V8 has optimised its code and caches are filled. */
-const firstWarmingShare = 6
+export const callerCounts = [manyCallers, 1] as const
+export const eventsForOneMs = 500
+/** Services run for long, so each store first works for this many rounds, until V8 has optimised its code and caches are filled. */
+const warmUpRounds = 15
+/** Each later round is preceded by this share of its time, which is not measured. */
+const leadInShare = 0.2
 
 /** Makes one call, and resolves with the number of events that it stored. */
 export type Caller = () => Promise<number>
 
-const roundMs = ({ events }: Settings) => events / eventsForOneMs
-
-/** The fields that all measurements of this suite have in common. */
-export function timed(settings: Settings) {
-  return { size: `${roundMs(settings)} ms`, keepsGarbage: true }
+/** A side with its callers. */
+export interface Entrant extends Side<Countable> {
+  readonly callers: readonly Caller[]
 }
 
-export function sidesFor<S>(callers: number, sides: readonly Side<S>[]): Side<S>[] {
-  return sides.filter(({ isForManyCallers }) => callers > 1 || !isForManyCallers)
+interface Options {
+  readonly unit?: Unit
+  /** This is below 1 if other sides or measurements do the rest of a store's warm-up. */
+  readonly warmUpShare?: number
+}
+
+/** Makes a measurement in which every store has the same time to warm up, divided among its setups. */
+export function timed(
+  { events }: Settings,
+  name: string,
+  entrants: readonly Entrant[],
+  { unit = 'commands/s', warmUpShare = 1 }: Options = {},
+): Measurement {
+  const roundMs = events / eventsForOneMs
+  const contenders = entrants.map((entrant) => {
+    const setups = entrants.filter((other) => productOf(other.name) === productOf(entrant.name))
+    return contenderOf(entrant, roundMs, (roundMs * warmUpRounds * warmUpShare) / setups.length)
+  })
+  return { name, unit, size: `${roundMs} ms`, keepsGarbage: true, contenders }
 }
 
 /** A round fails unless the store has gained exactly the events that its callers counted. */
-export function contenderOf(
-  settings: Settings,
-  { name, kind, store }: Side<Countable>,
-  callerCount: number,
-  newCaller: () => Caller,
+function contenderOf(
+  { name, kind, store, callers }: Entrant,
+  roundMs: number,
+  warmUpMs: number,
 ): Contender {
-  const callers = Array.from({ length: callerCount }, newCaller)
-  let share = callerCount > 1 ? firstWarmingShare : warmingShare
+  let unmeasuredMs = warmUpMs
   const round = async () => {
     const before = await store.count()
-    const warming = await callFor(callers, roundMs(settings) * share)
-    share = warmingShare
-    const { rate, events } = await callFor(callers, roundMs(settings))
+    const warming = await callFor(callers, unmeasuredMs)
+    unmeasuredMs = roundMs * leadInShare
+    const { rate, events } = await callFor(callers, roundMs)
     const counted = warming.events + events
     const stored = (await store.count()) - before
     if (stored !== counted) throw new Error(`${name} stored ${stored} events, not ${counted}.`)

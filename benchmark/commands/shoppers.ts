@@ -1,15 +1,18 @@
 // The workload of the order service: shoppers who take one order after another from placing to shipping.
+
+import type { Command } from './domain.js'
 import {
   addItem,
-  type Decide,
+  type Order,
   type OrderEvent,
-  orderFold,
+  orders,
   pay,
   place,
   removeItem,
   setAddress,
   ship,
 } from './orders.js'
+import type { Row } from './stores.js'
 
 const commandsPerOrder = 10
 const commandsBesideAdding = 5
@@ -22,27 +25,23 @@ const address = {
   country: 'GB',
 }
 
-export interface Command {
-  readonly entity: string
-  readonly decide: Decide
+export type OrderCommand = Command<Order, OrderEvent>
+type Decide = OrderCommand['decide']
+type OrderRow = Row<OrderEvent>
+
+export function itemOf(sku: string, nth: number) {
+  const title = 'Stoneware mug, 350 ml, glazed in dark blue'
+  return { sku, title, quantity: 1 + (nth % 3), priceCents: 990 + 100 * nth }
 }
 
-/** An event with its place in an order's stream. */
-export interface OrderRow {
-  readonly entity: string
-  readonly version: number
-  readonly event: OrderEvent
-}
-
-let orders = 0
+let orderCount = 0
 
 /** The commands of a new order. No two orders of a run have the same entity. */
-function newOrder(length: number): Command[] {
-  const number = orders++
+function newOrder(length: number): OrderCommand[] {
+  const number = orderCount++
   const skuOf = (nth: number) => `sku-${(number * 31 + nth) % 5000}`
   const additions = Array.from({ length: length - commandsBesideAdding }, (_, nth): Decide => {
-    const title = 'Stoneware mug, 350 ml, glazed in dark blue'
-    const item = { sku: skuOf(nth), title, quantity: 1 + (nth % 3), priceCents: 990 + 100 * nth }
+    const item = itemOf(skuOf(nth), nth)
     return (order) => addItem(order, item)
   })
   const decisions: Decide[] = [
@@ -59,16 +58,16 @@ function newOrder(length: number): Command[] {
 
 /** The events that the commands of a new order would cause. */
 export function rowsOfNewOrder(length = commandsPerOrder): OrderRow[] {
-  const order = orderFold.initial()
+  const order = orders.fold.initial()
   return newOrder(length).map(({ entity, decide }, version) => {
     const event = decide(order)
-    orderFold.apply(order, event)
+    orders.fold.apply(order, event)
     return { entity, version, event }
   })
 }
 
 /** The commands of one shopper. */
-export function* shopperCommands(): Generator<Command, never> {
+export function* shopperCommands(): Generator<OrderCommand, never> {
   for (;;) yield* newOrder(commandsPerOrder)
 }
 

@@ -1,6 +1,7 @@
-// Orders in better-sqlite3.
+// The streams of entities in better-sqlite3.
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
+import type { EventType } from 'tetralog'
 import { GroupCommit } from '../contenders/group-commit.js'
 import type { Package } from '../contenders/install.js'
 import {
@@ -10,16 +11,14 @@ import {
   sqliteSetups,
 } from '../contenders/sqlite.js'
 import type { Cleanup } from './cleanup.js'
-import type { OrderEvent } from './orders.js'
-import type { OrderRow } from './shoppers.js'
-import type { OrderStore, Side } from './stores.js'
+import type { LocalStreams, Row, Side, Streams } from './stores.js'
 
 const schema = `
   CREATE TABLE events (
     position INTEGER PRIMARY KEY, entity TEXT NOT NULL, version INTEGER NOT NULL, fact TEXT NOT NULL,
     recorded_at INTEGER NOT NULL, payload TEXT NOT NULL, UNIQUE (entity, version))`
 
-function ordersIn(database: Database, callers: number): OrderStore {
+function streamsIn<E extends EventType>(database: Database): LocalStreams<E> {
   database.exec(schema)
   const read = (sql: string) => database.prepare(sql).raw(true)
   const select = read('SELECT fact, payload FROM events WHERE entity = ? ORDER BY version')
@@ -27,35 +26,43 @@ function ordersIn(database: Database, callers: number): OrderStore {
   const insert = database.prepare(
     'INSERT INTO events (entity, version, fact, recorded_at, payload) VALUES (?, ?, ?, ?, ?)',
   )
-  const append = ({ entity, version, event }: OrderRow) =>
+  const append = ({ entity, version, event }: Row<E>) =>
     insert.run(entity, version, event.fact, Date.now(), JSON.stringify(event.payload))
-  const group = new GroupCommit({
-    append: database.transaction((rows: readonly OrderRow[]) => {
-      for (const row of rows) append(row)
-    }),
-  })
   return {
     stream: (entity) =>
-      (select.all(entity) as [OrderEvent['fact'], string][]).map(([fact, payload]) => ({
-        fact,
-        payload: JSON.parse(payload),
-      })),
-    append: callers === 1 ? append : (row) => group.append(row),
+      (select.all(entity) as [string, string][]).map(
+        ([fact, payload]) => ({ fact, payload: JSON.parse(payload) }) as E,
+      ),
+    append,
+    transaction: (work) => database.transaction(work),
+    fill(rows) {
+      database.transaction<void>(() => rows.forEach(append))()
+      database.pragma('wal_checkpoint(TRUNCATE)')
+    },
     count: () => (count.get() as [number])[0],
   }
 }
 
-export function ordersInSqlite(
+/** Commits the appends of one turn of the event loop together. */
+export function withGroupCommit<E>({ store, ...side }: Side<LocalStreams<E>>): Side<Streams<E>> {
+  const group = new GroupCommit({
+    append: store.transaction((rows: readonly Row<E>[]) => {
+      for (const row of rows) store.append(row)
+    }),
+  })
+  return { ...side, store: { ...store, append: (row) => group.append(row) } }
+}
+
+export function streamsInSqlite<E extends EventType>(
   { exports, version }: Package<DatabaseClass>,
   folder: string,
-  callers: number,
   cleanup: Cleanup,
-): Side<OrderStore>[] {
+): Side<LocalStreams<E>>[] {
   return sqliteSetups.map(({ name, pragmas }) => {
     const path = mkdtempSync(join(folder, 'sqlite-'))
     const database = openSqlite(exports, path, pragmas, { isDurable: true })
     cleanup.defer(() => database.close())
     const versioned = name.replace(/,|$/, ` ${version}$&`)
-    return { name: versioned, kind: 'peer', store: ordersIn(database, callers) }
+    return { name: versioned, kind: 'peer', store: streamsIn<E>(database) }
   })
 }

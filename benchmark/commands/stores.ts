@@ -1,25 +1,40 @@
-// What the measurements need from a store, and the command handler for stores that have none.
+// What the measurements need from a store.
 import type { Kind } from '../measurement.js'
 import type { Redemption, TaggedEvent } from './coupons.js'
-import { type OrderEvent, replay } from './orders.js'
-import type { Command, OrderRow } from './shoppers.js'
+import type { Handler } from './domain.js'
+
+/** An event with its place in an entity's stream. */
+export interface Row<E> {
+  readonly entity: string
+  readonly version: number
+  readonly event: E
+}
 
 export interface Countable {
   /** The number of stored events. */
   count(): Promise<number> | number
 }
 
-export interface OrderStore extends Countable {
-  stream(entity: string): Promise<readonly OrderEvent[]> | readonly OrderEvent[]
-  /** Returns when the event is durable. Fails if its version is taken. */
-  append(row: OrderRow): unknown
-  /** The store's own command handler. */
-  execute?(command: Command): Promise<unknown>
+export interface Executor<S, E> extends Countable {
+  readonly execute: Handler<S, E>
 }
 
-export interface RemoteOrderStore extends OrderStore {
-  latest(entity: string): Promise<OrderEvent | undefined>
-  fill(rows: readonly OrderRow[]): Promise<void>
+export interface Streams<E> extends Countable {
+  stream(entity: string): Promise<readonly E[]> | readonly E[]
+  /** Returns when the event is durable. Fails if its version is taken. */
+  append(row: Row<E>): unknown
+  fill(rows: readonly Row<E>[]): Promise<void> | void
+}
+
+/** A store whose calls are all synchronous. */
+export interface LocalStreams<E> extends Streams<E> {
+  stream(entity: string): readonly E[]
+  /** Wraps a function, so that its appends become durable together when it returns. */
+  transaction<T>(work: (argument: T) => void): (argument: T) => void
+}
+
+export interface RemoteStreams<E> extends Streams<E> {
+  latest(entity: string): Promise<E | undefined>
 }
 
 export interface CouponStore extends Countable {
@@ -35,10 +50,4 @@ export interface Side<S> {
   readonly store: S
   /** Whether a lone caller can gain nothing from this setup, as from a larger pool. */
   readonly isForManyCallers?: boolean
-}
-
-/** Needs no retry, because each order has one shopper. */
-export async function handleByHand(store: OrderStore, { entity, decide }: Command): Promise<void> {
-  const events = await store.stream(entity)
-  await store.append({ entity, version: events.length, event: decide(replay(events)) })
 }

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { variantName, variants } from '../commands/names.js'
 import type { Kind } from '../measurement.js'
 import { commandsTable } from './commands.js'
 
@@ -10,7 +11,7 @@ const header = {
 
 function rowsOf(...rates: [measurement: string, contender: string, median: number][]): string[] {
   const results = rates.map(([measurement, contender, median]) => {
-    const kind: Kind = contender === 'Tetralog' ? 'tetralog' : 'peer'
+    const kind: Kind = contender.startsWith('Tetralog') ? 'tetralog' : 'peer'
     return { measurement, contender, median, kind, unit: 'commands/s', size: '' } as const
   })
   return commandsTable({ ...header, results }, ['orders'])
@@ -29,6 +30,31 @@ test('each other store has a row with its best setup, whoever wins', () => {
   expect(rows).toEqual([
     '| orders | **300 commands/s** | PostgreSQL 15, pool of 24 | 100 commands/s | 3.0 times faster |',
     '| | 300 commands/s | Redis 7 | **600 commands/s** | 2.0 times slower |',
+  ])
+})
+
+test('a store with a cache has a row of its own', () => {
+  const rows = rowsOf(
+    ['orders', 'Tetralog', 300],
+    ['orders', 'Redis 7', 100],
+    ['orders', variantName('Redis 7', variants.cache), 400],
+    ['orders', variantName('Redis 7, auto-pipelining', variants.cache), 600],
+  )
+  expect(rows).toEqual([
+    '| orders | **300 commands/s** | Redis 7 | 100 commands/s | 3.0 times faster |',
+    '| | 300 commands/s | Redis 7 with a cache, auto-pipelining | **600 commands/s** | 2.0 times slower |',
+  ])
+})
+
+test('commands as the guides teach are compared with plain ones, even if they are faster', () => {
+  const rows = rowsOf(
+    ['orders', 'Tetralog', 300],
+    ['orders', variantName('Tetralog', variants.guided), 600],
+    ['orders', 'Redis 7', 100],
+  )
+  expect(rows).toEqual([
+    '| orders | **300 commands/s** | Redis 7 | 100 commands/s | 3.0 times faster |',
+    '| orders, as the guides teach | **600 commands/s** | plain Tetralog | 300 commands/s | 2.0 times faster |',
   ])
 })
 

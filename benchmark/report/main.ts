@@ -42,8 +42,9 @@ function makeReport(): Map<string, string> {
     const measured = read<Measured>(name)
     return measured && suiteTable(measured)
   }
+  const { orders, hot, cold, turns, coupons } = subjects
   const overview = {
-    commands: commands && commandsTable(commands, [subjects.orders, subjects.coupons]),
+    commands: commands && commandsTable(commands, [orders, hot, cold, turns, coupons]),
     comparison: comparison && comparisonTable(comparison),
     link: suite('link'),
     cluster: suite('cluster'),

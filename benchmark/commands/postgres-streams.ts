@@ -1,11 +1,11 @@
-// Orders in a table of PostgreSQL. The unique index is the version check.
+// The streams of entities in a table of PostgreSQL. The unique index is the version check.
 import type pg from 'pg'
+import type { EventType } from 'tetralog'
 import { batchSize } from '../contenders/subjects.js'
 import { groupsOf } from '../workload.js'
 import type { Cleanup } from './cleanup.js'
-import type { OrderEvent } from './orders.js'
 import { countEvents, createEvents, openPools, type PostgresServer, settle } from './postgres.js'
-import type { RemoteOrderStore, Side } from './stores.js'
+import type { RemoteStreams, Side } from './stores.js'
 
 const schema = `
   CREATE TABLE events (
@@ -25,9 +25,9 @@ const statements = {
     FROM json_to_recordset($1) AS rows (entity text, version integer, event json)`,
 }
 
-function ordersIn(pool: pg.Pool): RemoteOrderStore {
+function streamsIn<E extends EventType>(pool: pg.Pool): RemoteStreams<E> {
   const run = (name: keyof typeof statements, ...values: unknown[]) =>
-    pool.query<OrderEvent>({ name, text: statements[name], values })
+    pool.query<E>({ name, text: statements[name], values })
   return {
     stream: async (entity) => (await run('stream', entity)).rows,
     latest: async (entity) => (await run('latest', entity)).rows[0],
@@ -42,15 +42,15 @@ function ordersIn(pool: pg.Pool): RemoteOrderStore {
 }
 
 /** All sides share one table. */
-export async function ordersInPostgres(
+export async function streamsInPostgres<E extends EventType>(
   server: PostgresServer,
   cleanup: Cleanup,
-): Promise<Side<RemoteOrderStore>[]> {
+): Promise<Side<RemoteStreams<E>>[]> {
   await createEvents(server, schema, cleanup)
   return (await openPools(server, cleanup, session)).map((pool, nth) => ({
     name: `${server.name}, pool of ${pool.options.max}`,
     kind: 'peer',
-    store: ordersIn(pool),
+    store: streamsIn<E>(pool),
     isForManyCallers: nth > 0,
   }))
 }

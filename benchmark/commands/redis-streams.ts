@@ -1,11 +1,11 @@
-// Orders in Redis Streams. Each order has a stream, and one more lists all events in order, as consumers need it.
+// Events in Redis Streams. Each entity has a stream, and one more lists all events in order, as consumers need it.
+
+import type { EventType } from 'tetralog'
 import { batchSize } from '../contenders/subjects.js'
 import { groupsOf } from '../workload.js'
 import type { Cleanup } from './cleanup.js'
-import type { OrderEvent } from './orders.js'
 import type { RedisClient, RedisServer, StreamEntry } from './redis.js'
-import type { OrderRow } from './shoppers.js'
-import type { RemoteOrderStore, Side } from './stores.js'
+import type { RemoteStreams, Row, Side } from './stores.js'
 
 const log = 'log'
 
@@ -18,19 +18,19 @@ interface Scripts {
   appendEvent(...keysAndValues: (string | number)[]): Promise<string>
 }
 
-function eventOf([, [, fact, , payload = '']]: StreamEntry): OrderEvent {
-  return { fact: fact as OrderEvent['fact'], payload: JSON.parse(payload) }
+function eventOf<E extends EventType>([, [, fact, , payload = '']]: StreamEntry): E {
+  return { fact, payload: JSON.parse(payload) } as E
 }
 
-function ordersIn(client: RedisClient): RemoteOrderStore {
+function streamsIn<E extends EventType>(client: RedisClient): RemoteStreams<E> {
   client.defineCommand('appendEvent', { numberOfKeys: 2, lua })
   const scripts = client as RedisClient & Scripts
-  const append = ({ entity, version, event }: OrderRow) =>
+  const append = ({ entity, version, event }: Row<E>) =>
     scripts.appendEvent(entity, log, version, event.fact, JSON.stringify(event.payload))
   return {
-    stream: async (entity) => (await client.xrange(entity, '-', '+')).map(eventOf),
+    stream: async (entity) => (await client.xrange(entity, '-', '+')).map(eventOf<E>),
     latest: async (entity) =>
-      (await client.xrevrange(entity, '+', '-', 'COUNT', 1)).map(eventOf)[0],
+      (await client.xrevrange(entity, '+', '-', 'COUNT', 1)).map(eventOf<E>)[0],
     append,
     async fill(rows) {
       for (const batch of groupsOf(rows, batchSize)) await Promise.all(batch.map(append))
@@ -40,17 +40,17 @@ function ordersIn(client: RedisClient): RemoteOrderStore {
 }
 
 /** All sides share one database. */
-export async function ordersInRedis(
+export async function streamsInRedis<E extends EventType>(
   server: RedisServer,
   cleanup: Cleanup,
-): Promise<Side<RemoteOrderStore>[]> {
-  const sides: Side<RemoteOrderStore>[] = []
+): Promise<Side<RemoteStreams<E>>[]> {
+  const sides: Side<RemoteStreams<E>>[] = []
   for (const isPipelined of [false, true]) {
     const client = await server.connect(isPipelined)
     cleanup.defer(() => client.disconnect())
     await client.flushall()
     const name = isPipelined ? `${server.name}, auto-pipelining` : server.name
-    sides.push({ name, kind: 'peer', store: ordersIn(client), isForManyCallers: isPipelined })
+    sides.push({ name, kind: 'peer', store: streamsIn<E>(client), isForManyCallers: isPipelined })
   }
   return sides
 }
