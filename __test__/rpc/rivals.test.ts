@@ -15,7 +15,7 @@ import { connected } from './processes.js'
 vi.setConfig({ testTimeout: 120_000 })
 
 const HOT = 'acme/hot'
-const count: Fold<number> = { initial: () => 0, apply: (n) => n + 1 }
+const count: Fold<number> = { name: 'count', initial: () => 0, apply: (n) => n + 1 }
 const counted = (before: number) => ({ fact: 'counted', payload: before })
 const ACME = { entity: 'acme/*' }
 

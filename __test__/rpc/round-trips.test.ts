@@ -1,5 +1,5 @@
-// A command takes two round trips: one loads its state, and one appends. A step that falls back to more calls is still correct,
-// so only these tests notice it.
+// A command takes one round trip if its client has kept the state, and otherwise two. A step that falls back to more calls is
+// still correct, so only these tests notice it.
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -25,6 +25,8 @@ const total: Fold<number> = {
   initial: () => 0,
   apply: (sum, { payload }) => sum + (typeof payload === 'number' ? payload : 0),
 }
+
+const added = { ...total, name: 'added', facts: ['added'] }
 
 /** Returns the result of some work, and the calls that it has made of a server or a writer. */
 async function callsOf<T>(work: () => Promise<T>): Promise<[T, string[]]> {
@@ -57,10 +59,7 @@ const COMMANDS: Record<string, (client: Store) => Promise<{ state: number }>> = 
   'on an entity': (client) => client.execute(total, ORDER, () => ITEM),
   'of several events': (client) => client.execute(total, ORDER, () => [ITEM, ITEM, ITEM]),
   'with facts': (client) =>
-    client.execute({ ...total, name: 'added', facts: ['added'] }, ORDER, () => [
-      ITEM,
-      { fact: 'viewed', payload: 'x' },
-    ]),
+    client.execute(added, ORDER, () => [ITEM, { fact: 'viewed', payload: 'x' }]),
   'with an id': (client) => client.execute(total, ORDER, () => ITEM, { id: randomUUID() }),
   'over a query': (client) => client.execute(total, QUERY, () => ({ ...ITEM, entity: ORDER })),
   'over a query, with an id': (client) =>
@@ -83,11 +82,16 @@ const CLIENTS: Record<string, () => Promise<Store>> = {
   },
 }
 
-describe.each(Object.entries(CLIENTS))('%s', (_, connect) => {
-  test('needs two round trips for each kind of command, and gets the stored state', async () => {
+describe.each(Object.entries(CLIENTS))('%s', (who, connect) => {
+  function callsFor(kind: string): string[] {
+    if (who.includes('node') && kind.includes('an id')) return ['catchUp', ...TWO]
+    return who.includes('limited') || kind.includes('query') ? TWO : ['append']
+  }
+
+  test('needs the fewest round trips for each kind of command, and gets the stored state', async () => {
     const client = await connect()
-    for (const command of Object.values(COMMANDS)) {
-      await expectCalls(() => command(client), TWO)
+    for (const [kind, command] of Object.entries(COMMANDS)) {
+      await expectCalls(() => command(client), callsFor(kind))
       const { state } = await command(client)
       expect(state).toBe(await client.query({ fact: 'added' }).count())
     }
@@ -104,7 +108,7 @@ describe.each(Object.entries(CLIENTS))('%s', (_, connect) => {
     counting.apply.mockClear()
     expect((await client.load(counting, ORDER)).state).toBe(62)
     expect(counting.apply).not.toHaveBeenCalled()
-    await expectCalls(() => client.execute(counting, ORDER, () => ITEM), TWO)
+    await expectCalls(() => client.execute(counting, ORDER, () => ITEM), callsFor('on an entity'))
   })
 })
 
@@ -123,7 +127,7 @@ test('a saved state comes with the events after it, also after a deletion elsewh
 test('a snapshot that the fold cannot use costs one more read', async () => {
   const store = await plainStore()
   const client = await setUp(store)
-  await store.snapshots.save(ORDER, { name: 'total', revision: 9, version: 1, state: 100 })
+  await store.snapshots.save(ORDER, { name: 'total', revision: 0, version: 1, state: 100 })
   expect(await callsOf(() => client.load(total, ORDER))).toEqual([
     { state: 2, version: 2 },
     ['histories', 'read'],
@@ -170,6 +174,30 @@ test('the commands of one tick share their calls, and each gets its own events',
     expect(new Set(names)).toEqual(new Set(TWO))
     expect(names.length).toBeLessThanOrEqual(10)
   })
+})
+
+test.each([{}, { entity: 'acme/*' }])(
+  'the commands on one entity share a call, with the limits %j',
+  async (limits) => {
+    const client = await setUp(await plainStore(), limits)
+    const command = () => client.execute(added, ORDER, () => ITEM, { id: randomUUID() })
+    await expectCalls(
+      () => Promise.all([command(), command(), command()]),
+      'entity' in limits ? TWO : ['append'],
+    )
+  },
+)
+
+test('a client stops guessing while others write its entity, and begins again', async () => {
+  const store = await plainStore()
+  const client = await setUp(store)
+  const decide = vi.fn(() => ITEM)
+  for (let nth = 0; nth < 20; nth++) {
+    await store.append({ entity: ORDER, ...ITEM })
+    await client.execute(total, ORDER, decide)
+  }
+  expect(decide.mock.calls.length).toBeLessThanOrEqual(21)
+  await expectCalls(() => client.execute(total, ORDER, decide), ['append'])
 })
 
 test('long histories and large events take further calls, and lose nothing', async () => {
@@ -248,7 +276,7 @@ test("a tenant cannot find the store's deletion epoch by offering states", async
     key: ORDER,
     states: [{ key: 'any', recent: { version: 0, forgettings }, mayBeSaved: false }],
   }))
-  const outdated = [[null], ...Array(3).fill(expect.anything())]
+  const outdated = [[null], ...Array(3).fill(expect.anything()), null]
   expect((await raw.call('histories', guesses))?.value).toEqual([
     Array(3).fill(outdated),
     expect.anything(),

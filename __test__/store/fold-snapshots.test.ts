@@ -176,6 +176,7 @@ test('with and without snapshots, every state is the same', async () => {
 
 describe('a state of another revision', () => {
   test('is not used, and replaced', async () => {
+    allowWarnings('TETRALOG_FOLD_CHANGED')
     await store.load({ ...count, revision: 2 }, 'a')
     for (const revision of [1, 3]) {
       await reopen()

@@ -13,6 +13,7 @@ const COMPACTION = 'features/consumers/compaction.ts'
 const OWNERS = 'features/consumers/ownership/owners.ts'
 const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
 const REGISTRY = 'features/folds/projection-registry.ts'
+const STORING = 'features/folds/commands/storing.ts'
 const STATE = 'features/consumers/state/state.ts'
 
 /** @type {readonly Race[]} */
@@ -94,5 +95,23 @@ export const races = [
     workload: 'commands',
     mode: 'embedded',
     edits: [['features/folds/projection-state.ts', 'origin, undefined, true', 'origin, undefined']],
+  },
+  {
+    name: 'command-decides-on-deleted-events',
+    workload: 'contention',
+    mode: 'nodes',
+    edits: [[STORING, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
+  },
+  {
+    name: 'command-follows-a-rival',
+    workload: 'contention',
+    mode: 'connected',
+    edits: [[STORING, 'predecessor?.token ?? UNSET', 'UNSET']],
+  },
+  {
+    name: 'guess-ignores-a-correction',
+    workload: 'contention',
+    mode: 'connected',
+    edits: [[STORING, 'isGuess ? stamp.correction : UNSET', 'UNSET']],
   },
 ]

@@ -48,6 +48,8 @@ export interface StoreContext {
   readonly info: StoreInfo
   /** The clock and timers of everything above the log. */
   readonly time: Time
+  /** When this store was opened, in milliseconds since 1970. */
+  readonly openedAt: number
   /** The `execute()` locks among this store's own callers. */
   readonly decisionLocks: DecisionLocks
   readonly contention: Contention
@@ -71,8 +73,11 @@ export interface StoreContext {
   readonly isLimited?: boolean | undefined
   /** Set in a server for a limited token: the digest of its limits, and the deletion epoch that it is allowed to see. */
   readonly limits?: { readonly digest: string; readonly deletions: { readonly epoch: number } }
-  /** Subscribes to reconnections with a token that covers different events. Returns a function that unsubscribes. */
-  readonly onLimitsChanged?: (listener: () => void) => () => void
+  /**
+   * Subscribes to reconnections after which earlier events may look different: the token has other limits, or a restore
+   * has undone deletions. Returns a function that unsubscribes.
+   */
+  readonly onViewChanged?: (listener: () => void) => () => void
   /** The directory; undefined for a store in memory or on a server. */
   readonly path: string | undefined
   /** Set if it was opened with the keys of a protected store. */

@@ -39,8 +39,8 @@ export interface RecentState<S = unknown> extends Pick<SavedHead, 'revision' | '
   /** How many events it includes, and how many of those are in no saved state. A snapshot counts as infinitely many. */
   events: number
   unsaved: number
-  /** Whether another writer had changed its entity before the last command. */
-  readonly wasOutdated: boolean
+  /** Whether the last command would have guessed wrong, so that the next should not guess. */
+  readonly isDoubted: boolean
   /** The size with which the cache has counted it. */
   bytes: number
 }

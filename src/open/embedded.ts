@@ -4,7 +4,7 @@ import { resolve } from 'node:path'
 import { Locks } from '../base/loop/locks.js'
 import { Mutex } from '../base/loop/mutex.js'
 import { systemTime, type Time } from '../base/loop/time.js'
-import { weakRef } from '../base/platform.js'
+import { dateNow, weakRef } from '../base/platform.js'
 import { channels, traced } from '../base/telemetry.js'
 import { startCompressing } from '../features/compression/compressor.js'
 import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
@@ -121,6 +121,7 @@ export function openEngine(
 export function newContext(session: Session, queue: AppendQueue) {
   const shutdown = new ShutdownSteps()
   return {
+    openedAt: dateNow(),
     decisionLocks: new DecisionLocks(),
     contention: new Contention(),
     recentStates: new RecentStates(),

@@ -68,7 +68,7 @@ export function remoteContext(
     peer = rpc.peer
   })
   context.contention.ofWriter = () => rpc.peer.marks
-  const { onLimitsChanged } = rpc
+  const { onViewChanged } = rpc
   const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
   // A shared store that is not a node can read everything without its writer, so losing the writer does not affect its
@@ -89,9 +89,9 @@ export function remoteContext(
     takesGuards: () => rpc.status.takesGuards === true,
     permission: () => rpc.peer.right,
     hasReadToken: rpc.peer.right === 'read',
-    onLimitsChanged(listener) {
-      onLimitsChanged.add(listener)
-      return () => void onLimitsChanged.delete(listener)
+    onViewChanged(listener) {
+      onViewChanged.add(listener)
+      return () => void onViewChanged.delete(listener)
     },
   }
 }

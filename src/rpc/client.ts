@@ -59,8 +59,8 @@ export class RpcClient {
   info!: string
   /** Called when the server's log turns out to lack events that this client has seen, as after a restore. */
   onDiverged: (() => void) | undefined
-  /** Listeners that are called when the client has reconnected with a token that may cover different events. */
-  readonly onLimitsChanged = new Set<() => void>()
+  /** Listeners that are called when the client has reconnected, and earlier events may look different to it. */
+  readonly onViewChanged = new Set<() => void>()
   /**
    * Whether this client has read or written state values. The status does not count those, so failover needs to know.
    */
@@ -212,6 +212,7 @@ export class RpcClient {
       this.#divergence = diverged(this.status.newest)
       for (const pending of this.#pending.values()) this.#fail(pending, this.#divergence)
     }
+    const mayLackDeletions = peer.hasDiverged === true && this.status.forgettings > 0
     const hasOtherLimits = this.peer !== undefined && haveOtherLimits(this.peer, peer)
     if (hasOtherLimits === true) this.#failWithEarlierLimits()
     this.#established = established
@@ -226,9 +227,9 @@ export class RpcClient {
       ended: () => this.#onDisconnect(established),
     }
     // Notify later, because calls made by the listeners must not overtake the pending ones.
-    if (hasOtherLimits !== false)
+    if (hasOtherLimits !== false || mayLackDeletions)
       queueMicrotask(() => {
-        for (const listener of this.onLimitsChanged) listener()
+        for (const listener of this.onViewChanged) listener()
       })
     if (!channel.isOpen) {
       this.#onDisconnect(established)

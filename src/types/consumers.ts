@@ -35,7 +35,7 @@ export interface Delivery<Events extends EventType = AnyEvents> {
   ): Promise<Receipt>
   /**
    * Runs a command like {@link Store.execute}, but only once for this consumer, event and entity. If the handler runs
-   * again, `decide` is not called, and the original receipt is returned. If a handler runs several commands on one
+   * again, nothing more is stored, and the original receipt is returned. If a handler runs several commands on one
    * entity, pass a different `id` to each.
    */
   readonly execute: Execute<Events>

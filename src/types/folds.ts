@@ -157,13 +157,13 @@ export type Awaitable<T> = T | Promise<T>
 export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
   /**
    * A UUID that serves as the command's idempotency key. If a command with this id has already appended events,
-   * `decide` is not called, and the result has the current state and the original receipt with `duplicate: true`.
+   * nothing more is stored, and the result has the current state and the original receipt with `duplicate: true`.
    * {@link uuidFrom} derives a UUID from any text.
    */
   readonly id?: string | undefined
   /**
-   * How many times to decide before giving up. The last conflict rejects with `ERR_WRONG_EXPECTED_VERSION`, or over a
-   * query with `ERR_CONDITION_FAILED`. Default: 10.
+   * How many conflicts it takes to give up. The last rejects with `ERR_WRONG_EXPECTED_VERSION`, or over a query with
+   * `ERR_CONDITION_FAILED`. With 1, `decide` runs at most once. Default: 10.
    */
   readonly attempts?: number | undefined
   /** Aborting it before the append stops the command, which rejects with `signal.reason`. */

@@ -48,7 +48,7 @@ export class BlindIndexSearch implements BlindIndex {
   constructor(store: StoreContext, keys: KeyCache) {
     this.#store = store
     this.#keys = keys
-    store.onLimitsChanged?.(() => this.#coverage.clear())
+    store.onViewChanged?.(() => this.#coverage.clear())
   }
 
   get #personal(): PersonalData {

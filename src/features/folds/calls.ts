@@ -11,6 +11,8 @@ export interface EncodedState {
   readonly bytes: Uint8Array
   /** The position of the newest event that the state depends on. */
   readonly restsOn: number
+  /** When the caller opened its store. Older releases do not send it. */
+  readonly openedAt?: number
 }
 
 export const SAVE_STATE: CallDeclaration<EncodedState, void> = {

@@ -45,7 +45,7 @@ export function recentOf<S, E extends EventType>(
   fold: Fold<S, E>,
   input: FoldInput<E>,
   { state, offset, position, events, unsaved, stamp, keys }: FoldedState<S>,
-  wasOutdated = false,
+  isDoubted = false,
 ): RecentState<S> {
   const key = input.stateKey(fold.name as string)
   return {
@@ -61,7 +61,7 @@ export function recentOf<S, E extends EventType>(
     position,
     events,
     unsaved,
-    wasOutdated,
+    isDoubted,
     bytes: 0,
   }
 }
@@ -107,7 +107,13 @@ export function saveIfDue<S, E extends EventType>(
       input.entity === undefined ? head : { ...head, correction: stamp.correction },
       state,
     )
-    const saved = context.writer.call(SAVE_STATE, { key, fold: name, bytes, restsOn })
+    const saved = context.writer.call(SAVE_STATE, {
+      key,
+      fold: name,
+      bytes,
+      restsOn,
+      openedAt: context.openedAt,
+    })
     const unregister = context.shutdown.add('projections', () => saved)
     saved.then(unregister, unregister)
   } catch (error) {

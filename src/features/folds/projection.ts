@@ -188,10 +188,10 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const stopListening = session.keys?.onErased((key) => {
       if (this.#keys?.has(key)) this.#startRebuild(partial)
     })
-    let stopWatchingLimits: (() => void) | undefined
+    let stopWatchingView: (() => void) | undefined
     try {
       const follower = await this.#begin(signal)
-      stopWatchingLimits = this.#context.onLimitsChanged?.(() => this.#startRebuild(partial))
+      stopWatchingView = this.#context.onViewChanged?.(() => this.#startRebuild(partial))
       if (hasErased(this.#keys)) this.#startRebuild(partial)
       const progress = onProgress && new CatchUpProgress(await readHead(session), onProgress)
       for (let batch = await follower.next(); batch !== undefined; batch = await follower.next()) {
@@ -207,13 +207,13 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       return { error: () => error, isFailure: !this.#isConsistent || signal?.aborted !== true }
     } finally {
       stopListening?.()
-      stopWatchingLimits?.()
+      stopWatchingView?.()
     }
   }
 
   /**
-   * Rebuilds a state that contains an erased subject's data, or was built under another token's limits. If the rebuild
-   * fails, the projection fails.
+   * Rebuilds a state that contains an erased subject's data, or was built under another token's limits or before a
+   * restore. If the rebuild fails, the projection fails.
    */
   #startRebuild(partial: boolean): void {
     const rebuild = async (): Promise<void> => {

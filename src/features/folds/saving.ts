@@ -5,6 +5,7 @@ import {
   decodeHead,
   entityOfState,
   plainKeyOf,
+  type SavedHead,
   STATES_OF_QUERIES,
   type StateKey,
   saveEncoded,
@@ -21,7 +22,7 @@ import type { FoldContext } from './context.js'
 /** Saves a state that `load()` or `execute()` computed. */
 export async function saveState(
   context: FoldContext,
-  { key, fold, bytes, restsOn }: EncodedState,
+  { key, fold, bytes, restsOn, openedAt = 0 }: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
   const head = decodeHead(bytes)
@@ -29,7 +30,7 @@ export async function saveState(
   // The state may arrive after a compaction, and must not bring deleted data back into the files.
   const mayBeLate = isOverRpc || context.state.hasRivals
   if (mayBeLate && (await isOutdated(context.session, head, entityOfState(key)))) return
-  const unless = keepsStored(context, key, head)
+  const unless = keepsStored(context, key, head, ({ savedAt }) => !mayBeLate || savedAt < openedAt)
   if (isEncryptedSnapshot(key)) {
     return context.projections.encryptedSnapshots.save(key, head, unless, (state, condition) =>
       saveEncoded({ state, path: context.path }, key, bytes, restsOn, condition),
@@ -105,7 +106,9 @@ async function saveUnlessAhead(
   if (hasOthers) {
     await context.state.settled()
     const saved = await context.state.get('snapshot', key).catch(() => undefined)
-    if (await isKept(context, saved, keepsStored(context, key, copy.head, model?.position))) return
+    // A projection that starts without using the saved state moves the recorded position back.
+    const hasStartedAfter = ({ version }: SavedHead) => (model?.position ?? version) < version
+    if (await isKept(context, saved, keepsStored(context, key, copy.head, hasStartedAfter))) return
   }
   const before = model === undefined ? await projections.records.parts(key) : model.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)

@@ -9,14 +9,14 @@ import { newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 
 /**
- * Returns the test for whether the stored state stays in place of `next`. For a projection, `reliedOn` is the position
- * up to which retention rules count on its saved state.
+ * Returns the test for whether the stored state stays in place of `next`. `hasStartedAfter` says whether the code that
+ * saves was started after the stored state was saved, which distinguishes a rollback from a rolling deployment.
  */
 export function keepsStored(
   context: SnapshotSource,
   key: string,
   next: SavedHead,
-  reliedOn = -1,
+  hasStartedAfter: (stored: SavedHead) => boolean = () => true,
 ): KeepExisting {
   const { session } = context
   const entity = entityOfState(key)
@@ -32,8 +32,8 @@ export function keepsStored(
   // After a rollback, a higher revision has to give way, or rules would rely on a state that no running code can load.
   async function isNeededRevision(stored: SavedHead): Promise<boolean> {
     if (stored.revision <= next.revision || next.madeBy === 'program') return false
-    if (entity === undefined) return reliedOn >= stored.version
-    return (await newestHeldAlone(context, key, stored)) >= 0
+    if (!hasStartedAfter(stored)) return true
+    return entity !== undefined && (await newestHeldAlone(context, key, stored)) >= 0
   }
 
   return async (bytes, read) => {

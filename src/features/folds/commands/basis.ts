@@ -48,10 +48,7 @@ export function keptBasis<S>(request: CommandRequest<S>, mayGuess: boolean): Bas
   const { offset, stamp } = kept
   const isGuess = session.isRemote
   const isUsable = isGuess
-    ? mayGuess &&
-      recentStates.areMostlyCurrent &&
-      !kept.wasOutdated &&
-      isUndisturbed(context, stamp)
+    ? mayGuess && recentStates.areMostlyCurrent && !kept.isDoubted && isUndisturbed(context, stamp)
     : session.points.version(input.key) === offset && isSameStamp(stamp, stampNow(context, true))
   const clone = isUsable && cloneState(kept.state)
   if (!clone) return undefined
@@ -89,7 +86,11 @@ export function loadedBasis<S>(
     (waiting || (guardsDeletions(context) && (before !== undefined || recentStates.admits()))) &&
     isUndisturbed(context, stamp) &&
     cloneState(loaded.state)
-  const kept = clone ? recentOf(context, fold, input, loaded, wasOutdated) : undefined
+  // Repeated commands come in series, as when a consumer has restarted.
+  const mayBeRepeat = request.options.idempotencyKey !== undefined && !loaded.isChecked
+  const kept = clone
+    ? recentOf(context, fold, input, loaded, wasOutdated || mayBeRepeat)
+    : undefined
   if (clone && kept) cache(context, kept, clone.bytes)
   return {
     state: (clone || loaded).state,

@@ -94,6 +94,17 @@ export class PendingEvent {
     return this.#text(EVENT.scopeLength)
   }
 
+  /** The engine sorts tags by their bytes, and removes duplicates. */
+  get tags(): readonly string[] {
+    const tags: Buffer[] = []
+    for (let at = this.#startOf(EVENT.tagCount); at < this.#metadataAt; ) {
+      const start = at + 4
+      at = start + this.#bytes.readUInt32LE(at)
+      tags.push(this.#bytes.subarray(start, at))
+    }
+    return Object.freeze([...new Set(tags.sort(Buffer.compare).map(String))])
+  }
+
   get redacted(): boolean {
     return false
   }
