@@ -4,8 +4,8 @@ import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { z } from 'zod'
-import { contextOf } from '../../dist/log/context.js'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
+import { contextOf } from '../../src/store.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { eventually, replaceFile, served } from '../server/servers.js'
@@ -165,6 +165,28 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
       expect((await own.execute(list, 'a', next)).state.all).toEqual([0, 1, 2, 1, 2, 3, 6])
     })
 
+    test('does not bring back a snapshot that a program has deleted', async () => {
+      const fold = { ...list, snapshotEvery: 2 }
+      await add(1, fold)
+      await own.snapshots.save('a', { name: 'list', version: 0, state: { all: ['wrong'] } })
+      await add(2, fold)
+      await other.sync()
+      await other.snapshots.delete('a', { name: 'list' })
+      await own.sync()
+      await add(1, fold)
+      await other.sync()
+      expect((await other.load(fold, 'a')).state.all).toEqual(upTo(4))
+    })
+
+    test('with one attempt succeeds although its events expire during decide', async () => {
+      await add(5)
+      const decide = async (state: List) => {
+        await other.retention.set({ name: 'few', match: { entity: 'a' }, maxCount: 2 })
+        return next(state)
+      }
+      expect((await own.execute(list, 'a', decide, { attempts: 1 })).state.all).toEqual(upTo(6))
+    })
+
     test('that is repeated does not decide again', async () => {
       const [id, decide] = [randomUUID(), vi.fn(next)]
       await add(2)
@@ -292,6 +314,26 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     )
     expect(results.at(-1)?.state.all).toEqual([2, 6, 14, 30])
   })
+})
+
+test.each([
+  ['a symbol', () => ({}), Symbol('seen'), true],
+  ['a member that is not enumerable', () => ({}), 'seen', false],
+  ['a named member of an array', () => [], 'seen', true],
+])('a state with %s is neither shared nor incomplete', async (_, create, key, enumerable) => {
+  const store = await openStore(temporaryFolder(), { durability: 'none' })
+  const fold: Fold<{ part?: Record<PropertyKey, number[]> }> = {
+    name: 'hidden',
+    initial: () => ({}),
+    apply(state, { version }) {
+      state.part ??= Object.defineProperty(create() as never, key, { value: [], enumerable })
+      state.part[key]?.push(version)
+    },
+  }
+  for (const nth of upTo(3)) {
+    const { state } = await store.execute(fold, 'a', () => added(nth))
+    expect(state.part?.[key]?.splice(0)).toEqual(upTo(nth + 1))
+  }
 })
 
 test('states with class instances or getters stay right', async () => {

@@ -8,7 +8,7 @@ const GENERATION_BYTES = 4 << 20
 /** The estimated size of an entry without its state and key. */
 const ENTRY_BYTES = 300
 /** Each reuse admits this many new states, up to `MAX_CREDIT`. Without credit, one state in `SAMPLE` is admitted. */
-const CREDIT = 8
+const CREDIT = 2
 const MAX_CREDIT = 2048
 const SAMPLE = 32
 /** The share of wrong guesses at which a client stops guessing, and about how many are averaged for that. */
@@ -39,7 +39,7 @@ export interface RecentState<S = unknown> extends Pick<SavedHead, 'revision' | '
   /** How many events it includes, and how many of those are in no saved state. A snapshot counts as infinitely many. */
   events: number
   unsaved: number
-  /** Whether the last command would have guessed wrong, so that the next should not guess. */
+  /** Whether the last command would have guessed wrong or may have been a repeat, so that the next should not guess. */
   readonly isDoubted: boolean
   /** The size with which the cache has counted it. */
   bytes: number

@@ -6,6 +6,7 @@ import { now, perProcess, queueMicrotask, setImmediate } from '../platform.js'
 // This is low because a step that begins just within the budget still runs to its end. Such a step may take half a
 // millisecond, twice that in cold code, and may include a garbage collection.
 const RESULTS_MS = 0.25
+const APPENDS_MS = 1
 // Packing checks its budget every few events, so it needs less margin.
 const PACKING_MS = 0.5
 const SAMPLE_EVERY = 8
@@ -78,8 +79,11 @@ export class TurnBudget {
   }
 }
 
-/** The budget for reads that are answered without waiting, and for settling appends. */
+/** The budget for reads that are answered without waiting. */
 export const resultBudget = perProcess(() => new TurnBudget(RESULTS_MS))
+
+/** The budget for settling appends and starting commands. It is larger, because the appends of a turn share a submission. */
+export const appendBudget = perProcess(() => new TurnBudget(APPENDS_MS))
 
 /** The budget for packing arrays of events. */
 export const packingBudget = perProcess(() => new TurnBudget(PACKING_MS))

@@ -19,7 +19,7 @@ export interface Clone<S> {
   readonly bytes: number
 }
 
-/** Returns undefined for a state that is large, or has functions or class instances. A getter becomes its value. */
+/** Returns undefined for a state that is large, or has functions, class instances or hidden members. A getter becomes its value. */
 export function cloneState<S>(state: S): Clone<S> | undefined {
   const cloner = new Cloner()
   try {
@@ -63,6 +63,8 @@ class Cloner {
   #cloneObject(value: object, depth: number): object {
     const prototype: object | null = Object.getPrototypeOf(value)
     if (Array.isArray(value) && (prototype === Array.prototype || isBuiltIn(prototype))) {
+      // An array can have named members, as the result of `match()` does.
+      if (Object.values(value).length !== value.length) throw REFUSED
       const copy: unknown[] = this.#remember(value, value.slice())
       for (let at = 0; at < copy.length; at++) {
         const item = this.clone(copy[at], depth)
@@ -72,11 +74,15 @@ class Cloner {
     }
     if (!isPlain(prototype)) return this.#cloneBuiltIn(value, prototype, depth)
     const copy: Record<string, unknown> = this.#remember(value, { ...value })
+    let hidden =
+      Object.getOwnPropertyNames(value).length + Object.getOwnPropertySymbols(value).length
     for (const key in copy) {
+      hidden--
       this.bytes += key.length
       const member = this.clone(copy[key], depth)
       if (typeof member === 'object') copy[key] = member
     }
+    if (hidden !== 0) throw REFUSED
     return copy
   }
 

@@ -2,7 +2,7 @@
 //
 // An event-sourced program has no stored current state. It computes one by applying events to an initial state, and a
 // fold says how. This folder builds three calls on that: `load()` computes a state once (load.ts), `execute()` also
-// appends the events that a decision returns (execute.ts), and `project()` keeps a state up to date (projection.ts).
+// appends the events that a decision returns (commands/), and `project()` keeps a state up to date (projection.ts).
 // Most of the other files save states so that long histories load quickly, and keep those states correct when events
 // are deleted, expire or are erased. docs/internals/folds.md explains the design.
 import { applyEvent } from '../../base/apply-event.js'

@@ -39,7 +39,7 @@ export async function load<S, E extends EventType>(
 }
 
 /** The extra parameters of a load that is part of a command. */
-export interface Command {
+interface CommandLoad {
   readonly idempotencyKey: Uint8Array | undefined
   /** Set if other processes may run commands on the same input. */
   readonly lock: SharedLock | undefined
@@ -64,7 +64,7 @@ export async function loadState<S, E extends EventType>(
   input: FoldInput<E>,
   bounds: Bounds,
   partial: boolean,
-  command?: Command,
+  command?: CommandLoad,
 ): Promise<LoadedState<S>> {
   const { native } = context.session
   const isCorrectable = fold.name !== undefined && input.entity !== undefined
@@ -155,7 +155,7 @@ function requestOf<S, E extends EventType>(
   { key, given, facts }: FoldInput<E>,
   states: readonly SnapshotLookup[],
   { asOf }: Bounds,
-  command: Command | undefined,
+  command: CommandLoad | undefined,
 ): HistoryRequest {
   const request: HistoryRequest = { key, states }
   if (given !== undefined) request.filters = given

@@ -37,23 +37,24 @@ export function keepsStored(
   }
 
   return async (bytes, read) => {
-    const stored = decodeHead(bytes)
-    if (stored === undefined) return false
+    const stored = bytes && decodeHead(bytes)
     const mayLackCorrection =
       next.correction !== undefined &&
-      next.correction !== stored.correction &&
+      next.correction !== stored?.correction &&
       next.correction !== decodeCorrection(await read(CORRECTION))
+    // The correction may have been to delete this snapshot.
+    if (stored === undefined) return mayLackCorrection
     const isBetter =
       mayLackCorrection || (await hasMoreEvents(stored)) || (await isNeededRevision(stored))
     return isBetter && !(await isOutdated(session, stored, entity))
   }
 }
 
-/** Applies such a test to the stored value, for a caller that keeps other saves away by itself. */
+/** Applies the result of `keepsStored()` to the stored value. The caller must hold a lock against other saves. */
 export async function isKept(
   { state }: SnapshotSource,
   present: Uint8Array | undefined,
   test: KeepExisting,
 ): Promise<boolean> {
-  return present !== undefined && test(present, (name) => state.get('snapshot', name))
+  return test(present, (name) => state.get('snapshot', name))
 }

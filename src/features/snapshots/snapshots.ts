@@ -68,7 +68,8 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         const key = keyOfEntity(of, saved.name)
         const isNewer: KeepExisting = async (present, read) => {
           const stays = await keepsStored(context, key, saved)(present, read)
-          if (stays && typeof decodeHead(present)?.madeBy === 'object') warnOfIgnored(saved)
+          if (stays && present && typeof decodeHead(present)?.madeBy === 'object')
+            warnOfIgnored(saved)
           return stays
         }
         // A writer in another process records the correction itself.

@@ -1,6 +1,6 @@
 // Keeps the promises of unsettled appends in the order of their calls, and settles them with the engine's outcomes.
 
-import { resultBudget } from '../../base/loop/turn-budget.js'
+import { appendBudget } from '../../base/loop/turn-budget.js'
 import { Waiters } from '../../base/loop/waiters.js'
 import { queueMicrotask, setImmediate } from '../../base/platform.js'
 import { rejectTraced } from '../../base/rejection.js'
@@ -126,7 +126,7 @@ export class PendingAppends {
 
   #scheduleRest(): void {
     if (this.#outcomes.length === 0) return
-    if (resultBudget.isSpent()) setImmediate(this.#settleSome)
+    if (appendBudget.isSpent()) setImmediate(this.#settleSome)
     else queueMicrotask(this.#settleSome)
   }
 

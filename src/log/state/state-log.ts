@@ -42,7 +42,7 @@ export type SetValues = (
  * `read` returns another value of the same kind, as the earlier writes leave it.
  */
 export type KeepExisting = (
-  present: Uint8Array,
+  present: Uint8Array | undefined,
   read: (name: string) => Promise<Uint8Array | undefined>,
 ) => Promise<boolean>
 
@@ -327,7 +327,7 @@ export class StateLog {
         return (await this.#native.stateGet(kind, name).catch(unlessLost)) ?? undefined
       }
       const value = await read(name)
-      if (value !== undefined && (await unless(value, read))) return undefined
+      if (await unless(value, read)) return undefined
       const isFenced = this.hasRivals && !newest.has(`${kind} ${name}`)
       return { ...write, fencingTokens: isFenced ? [{ kind, name, value }] : [] }
     }

@@ -86,12 +86,13 @@ export function loadedBasis<S>(
     (waiting || (guardsDeletions(context) && (before !== undefined || recentStates.admits()))) &&
     isUndisturbed(context, stamp) &&
     cloneState(loaded.state)
-  // Repeated commands come in series, as when a consumer has restarted.
+  // Repeated commands come in series, as when a consumer has restarted, so the next command should not guess.
   const mayBeRepeat = request.options.idempotencyKey !== undefined && !loaded.isChecked
   const kept = clone
     ? recentOf(context, fold, input, loaded, wasOutdated || mayBeRepeat)
     : undefined
   if (clone && kept) cache(context, kept, clone.bytes)
+  else if (before) recentStates.delete(before.key)
   return {
     state: (clone || loaded).state,
     offset,

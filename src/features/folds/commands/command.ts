@@ -4,7 +4,7 @@
 import { coded, hasCode, mayBeWritten, TetralogError } from '../../../base/errors.js'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { bindAsyncContext } from '../../../base/loop/context.js'
-import { resultBudget } from '../../../base/loop/turn-budget.js'
+import { appendBudget } from '../../../base/loop/turn-budget.js'
 import { isThenable } from '../../../base/thenable.js'
 import { isGuardConflict } from '../../../log/append/guard.js'
 import { isUnusedNow, receiptFor } from '../../../log/append/idempotency.js'
@@ -35,6 +35,7 @@ const OF_THE_DECISION = [
   'ERR_CONDITION_FAILED',
   'ERR_ID_CONFLICT',
   'ERR_FORBIDDEN',
+  'ERR_KEY',
 ]
 
 /** Why a command starts again. Only a conflict uses up an attempt. */
@@ -47,6 +48,7 @@ export class Command<S> implements Candidate<S> {
   readonly options: CommandOptions
   readonly ticket: number
   readonly mustCatchUp: boolean
+  hasCaughtUp: boolean
   invitation: Candidate<S>['invitation']
   readonly #decide: Decide<S>
   readonly #within = currentDecision()
@@ -58,8 +60,8 @@ export class Command<S> implements Candidate<S> {
   #speculations: number
   #conflicts = 0
   #hasDecided = false
-  /** Whether a node is known to have everything that was stored before the call. */
-  #hasCaughtUp: boolean
+  /** Whether it has decided on a state that was neither a guess nor pending. */
+  #isRetry = false
 
   constructor(
     context: StoreContext,
@@ -78,7 +80,7 @@ export class Command<S> implements Candidate<S> {
     this.ticket = context.decisionLocks.tickets++
     this.mustCatchUp =
       isOnNode && (idempotencyKey !== undefined || attempts === 1 || !guardsDeletions(context))
-    this.#hasCaughtUp = !isOnNode
+    this.hasCaughtUp = !isOnNode
     this.#decide = bindAsyncContext(decide)
     this.#earlier = context.order.settled()
     this.#lock =
@@ -140,11 +142,11 @@ export class Command<S> implements Candidate<S> {
     const { idempotencyKey, signal } = this.options
     let basis = this.invitation?.basis
     // A client does not ask about its id in advance if it speculates. The engine recognises a repeated append.
-    let isIdChecked = session.isRemote
+    let skipsIdCheck = session.isRemote
     this.invitation = undefined
     if (basis === undefined) {
       // A loop of commands that append nothing would otherwise never let the event loop run.
-      if (!session.isRemote && resultBudget.isSpentSampled()) await resultBudget.nextTurn()
+      if (!session.isRemote && appendBudget.isSpentSampled()) await appendBudget.nextTurn()
       turn.beginRead()
       const repeated = this.mustCatchUp && (await this.#catchUp())
       if (repeated) return repeated
@@ -152,13 +154,13 @@ export class Command<S> implements Candidate<S> {
         basis = keptBasis(this, this.maySpeculate && !this.mustCatchUp && !this.#hasDecided)
       if (basis === undefined) {
         const loaded = await this.#load(this.#lock)
-        isIdChecked = loaded.isChecked
+        skipsIdCheck = loaded.isChecked
         basis = loadedBasis(this, loaded, turn.next !== undefined)
       }
       if (turn.next !== undefined) turn.beginDecision()
     } else this.#speculations--
     // Checked after the load, so that a repeated command never decides on a state that already contains its own events.
-    if (idempotencyKey && !isIdChecked && !isUnusedNow(session, idempotencyKey)) {
+    if (idempotencyKey && !skipsIdCheck && !isUnusedNow(session, idempotencyKey)) {
       const repeated = await this.#repeated()
       if (repeated) return repeated
     }
@@ -192,16 +194,17 @@ export class Command<S> implements Candidate<S> {
     }
   }
 
-  #callDecide({ state, offset }: Basis<S>): unknown {
+  #callDecide({ state, offset, isGuess, predecessor }: Basis<S>): unknown {
     const { decisionLocks } = this.context
     const one = {
       decisionLocks,
       key: this.input.key,
       within: this.#within,
-      isRetry: this.#hasDecided,
+      isRetry: this.#isRetry,
       isDone: false,
     }
     this.#hasDecided = true
+    this.#isRetry ||= !isGuess && predecessor === undefined
     return decideAs(one, () => this.#decide(state, offset))
   }
 
@@ -227,7 +230,7 @@ export class Command<S> implements Candidate<S> {
   async #catchUp(): Promise<Outcome<S> | undefined> {
     try {
       await unlessAborted(this.context.session.catchUp?.(), this.options.signal)
-      this.#hasCaughtUp = true
+      this.hasCaughtUp = true
       return undefined
     } catch (error) {
       const repeated = hasCode(error, 'ERR_JOURNAL') && (await this.#repeated())
@@ -246,9 +249,9 @@ export class Command<S> implements Candidate<S> {
       this.#speculations = 0
       return true
     }
-    if (this.#hasCaughtUp && !isGuess) return false
+    if (this.hasCaughtUp && !isGuess) return false
     signal?.throwIfAborted()
-    if (!this.#hasCaughtUp && (await this.#catchUp())) return true
+    if (!this.hasCaughtUp && (await this.#catchUp())) return true
     const loaded = await this.#load()
     const isStale =
       loaded.offset !== offset ||

@@ -18,6 +18,8 @@ export interface CommandRequest<S> {
   readonly fold: Fold<S>
   readonly input: FoldInput<EventType>
   readonly options: CommandOptions
+  /** False while a node may lack something that was stored before the call. */
+  readonly hasCaughtUp: boolean
 }
 
 export interface Outcome<S> {

@@ -128,15 +128,15 @@ async function loadAfter<S>(
 }
 
 function guardOf<S>(
-  { context, input }: CommandRequest<S>,
+  { context, input, hasCaughtUp }: CommandRequest<S>,
   { stamp, isGuess, predecessor }: Basis<S>,
   token: number,
 ): Guard | undefined {
   const isChecked = guardsDeletions(context)
-  // Without a guard, a writer of an earlier release would accept an append that has to fail.
+  // A speculative append always has a guard, so that a writer of an earlier release refuses it.
   if (!isChecked && !isGuess && token === UNSET && predecessor === undefined) return undefined
   // An expiry matters only if it may have come before the call, and a current state has seen those.
-  const mayBeStale = isGuess || context.session.catchUp !== undefined
+  const mayBeStale = isGuess || !hasCaughtUp
   return {
     deletionEpoch: context.isLimited ? UNSET : stamp.deletionEpoch,
     expiries: mayBeStale && !context.isLimited ? stamp.expiries : UNSET,

@@ -130,7 +130,7 @@ export class Turn<S> {
     return events.some(wasMissed) ? undefined : clone
   }
 
-  /** The last command to leave ends the turn. One that is finished leaves its shared lock, which lasts until then. */
+  /** The last command to leave ends the turn. A finished command hands over its shared lock, which is released then. */
   leave(lock?: SharedLock): void {
     if (lock?.isRequested) this.#lock = lock
     if (++this.#left < this.#entered) return
