@@ -151,8 +151,9 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
     ],
     [
       [
-        [[null], { after: -1 }, anything, true],
-        [[], { after: -1 }, anything, true],
+        // The last member would be the stamp, which counts the deletions of all tenants.
+        [[null], { after: -1 }, anything, true, null],
+        [[], { after: -1 }, anything, true, null],
       ],
       anything,
     ],

@@ -1,5 +1,6 @@
 // Decides whether a new saved state replaces the stored one. Folds, projections and programs save in any order, from
 // any process, and with any revision, and all of them ask here.
+import { warn } from '../../base/warnings.js'
 import { readVersion } from '../../log/read/single-events.js'
 import { CORRECTION, decodeCorrection } from '../../log/state/corrections.js'
 import { decodeHead, entityOfState, type SavedHead } from '../../log/state/saved-states.js'
@@ -46,8 +47,17 @@ export function keepsStored(
     if (stored === undefined) return mayLackCorrection
     const isBetter =
       mayLackCorrection || (await hasMoreEvents(stored)) || (await isNeededRevision(stored))
-    return isBetter && !(await isOutdated(session, stored, entity))
+    if (!isBetter || (await isOutdated(session, stored, entity))) return false
+    if (next.madeBy === 'program' && typeof stored.madeBy === 'object') warnOfIgnored(next)
+    return true
   }
+}
+
+function warnOfIgnored({ name, version }: SavedHead): void {
+  warn(
+    'TETRALOG_SNAPSHOT_IGNORED',
+    `The fold '${name}' ignores the snapshot that was saved at version ${version}, because it has a later one. To correct its state, save a snapshot at the entity's current version.`,
+  )
 }
 
 /** Applies the result of `keepsStored()` to the stored value. The caller must hold a lock against other saves. */

@@ -9,7 +9,6 @@ import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../ba
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
-import { warn } from '../../base/warnings.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
@@ -17,7 +16,6 @@ import type { Session } from '../../log/read/session.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../log/state/calls.js'
 import { correctionFor } from '../../log/state/corrections.js'
 import {
-  decodeHead,
   decodeState,
   encodeState,
   entityOfState,
@@ -31,7 +29,7 @@ import {
   saveEncoded,
   statesOf,
 } from '../../log/state/saved-states.js'
-import type { KeepExisting, StateEntry, StateLog } from '../../log/state/state-log.js'
+import type { StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { newestHeldAlone } from './encrypted.js'
@@ -66,18 +64,12 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         const position = await finding
         if (saved.name !== '') recentStates.clear()
         const key = keyOfEntity(of, saved.name)
-        const isNewer: KeepExisting = async (present, read) => {
-          const stays = await keepsStored(context, key, saved)(present, read)
-          if (stays && present && typeof decodeHead(present)?.madeBy === 'object')
-            warnOfIgnored(saved)
-          return stays
-        }
         // A writer in another process records the correction itself.
         const correction = context.writer.isOverRpc ? [] : correctionFor([key])
         await Promise.all([
           saveEncoded(context, keptName(key, saved.version), bytes, position),
           // Folds read only this key, which holds the newest state.
-          log.set('snapshot', key, bytes, position, isNewer, correction),
+          log.set('snapshot', key, bytes, position, keepsStored(context, key, saved), correction),
         ])
       }
       return order.run(save, { batch: 'snapshots' })
@@ -119,13 +111,6 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         .finally(() => recentStates.clear())
     },
   }
-}
-
-function warnOfIgnored({ name, version }: SavedHead): void {
-  warn(
-    'TETRALOG_SNAPSHOT_IGNORED',
-    `The fold '${name}' ignores the snapshot that was saved at version ${version}, because it has a later one. To correct its state, save a snapshot at the entity's current version.`,
-  )
 }
 
 async function positionOfVersion(
