@@ -79,6 +79,7 @@ export function keepState<S, E extends EventType>(
   const recent = recentOf(context, fold, input, loaded)
   saveIfDue(context, fold, input, recent)
   loaded.unsaved = recent.unsaved
+  loaded.events = recent.events
   const clone = cloneToFold(loaded.state)
   if (clone === undefined) context.recentStates.delete(recent.key)
   else context.recentStates.set({ ...recent, state: clone.state }, clone.bytes)
