@@ -1,6 +1,7 @@
 // Prepares a run, once this process owns the consumer's name: loads the saved state, checks that the options are
 // compatible with it, and saves the record with which the run starts.
 
+import { isUnknownCall } from '../../../base/error-data.js'
 import { invalidArgument } from '../../../base/errors.js'
 import { hostname, pid, randomUUID, timeOrigin } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
@@ -8,7 +9,7 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import { checkpointAt } from '../../../log/read/by-position.js'
 import type { Session } from '../../../log/read/session.js'
-import { readHead, readVersionWith } from '../../../log/read/single-events.js'
+import { readHead, readVersion, readVersionWith } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
@@ -55,7 +56,14 @@ export function resetsOf(consumer: string): string {
 
 /** Counts a consumer's resets with `again`, including those whose events have expired or were deleted. */
 export async function generationOf(session: Session, consumer: string): Promise<number> {
-  return (await readVersionWith(session, resetsOf(consumer), { hidden: true })) + 1
+  const entity = resetsOf(consumer)
+  try {
+    return (await readVersionWith(session, entity, { hidden: true })) + 1
+  } catch (error) {
+    // An early server of 0.1.0 counts only visible events.
+    if (!isUnknownCall(error)) throw error
+    return (await readVersion(session, entity)) + 1
+  }
 }
 
 /**
