@@ -30,7 +30,12 @@ test('it admits only a sample until states are used again', () => {
   admitted(10_000)
   expect(admitted(3200)).toBe(100)
   cache.noteUse(true)
-  expect(admitted(8)).toBe(8)
+  expect(admitted(8)).toBe(2)
+})
+
+test('a sparse array is copied with its holes', () => {
+  const sparse = Object.assign([], { 2: { n: 1 } })
+  expect(cloneState(sparse)?.state).toStrictEqual(sparse)
 })
 
 test('a copy equals its state', () => {

@@ -64,7 +64,7 @@ class Cloner {
     const prototype: object | null = Object.getPrototypeOf(value)
     if (Array.isArray(value) && (prototype === Array.prototype || isBuiltIn(prototype))) {
       // An array can have named members, as the result of `match()` does.
-      if (Object.values(value).length !== value.length) throw REFUSED
+      if (Object.values(value).length > value.length) throw REFUSED
       const copy: unknown[] = this.#remember(value, value.slice())
       for (let at = 0; at < copy.length; at++) {
         const item = this.clone(copy[at], depth)
