@@ -233,7 +233,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
       await expectCounted(own, version + 1)
     })
 
-    test('never rests on events that lost to a rival, or to a command with the same id', async () => {
+    test('never depends on pending events whose append conflicts or is a duplicate', async () => {
       const ids = upTo(60).map(() => randomUUID())
       const decide = ({ all }: List) => ({ ...added(randomUUID()), metadata: all.at(-1) ?? null })
       await together(120, (nth) =>
