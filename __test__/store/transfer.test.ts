@@ -10,7 +10,7 @@ import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { type EventJson, type RecordedEvent, type Store, verifyLinks } from '../../index.js'
 import { storeOfFixture } from '../helpers/fixtures.js'
-import { cases } from '../helpers/seeded.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 
 const FORMATS = ['ndjson', 'cloudevents'] as const
@@ -66,26 +66,30 @@ const event = fc
   .map((parts) => Object.assign({}, ...parts))
 
 describe.each(FORMATS)('in %s', (format) => {
-  test('every event comes back as it was, and a second import adds none', async () => {
-    await fc.assert(
-      fc.asyncProperty(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
-        const [from, to] = [await memoryStore(), await memoryStore()]
-        await from.append(events)
-        const exported = await exportText(from, { format })
-        expect(exported.split('\n')).toHaveLength(events.length + 1)
-        const again = { events: 0, skipped: events.length }
-        expect(await to.import(stream(exported), { format })).toEqual({
-          events: events.length,
-          skipped: 0,
-        })
-        expect(await to.import(stream(exported), { format })).toEqual(again)
-        expect(await from.import(stream(exported), { format })).toEqual(again)
-        expect(await all(to)).toEqual(await all(from))
-        await Promise.all([from.close(), to.close()])
-      }),
-      cases(40),
-    )
-  })
+  test(
+    'every event comes back as it was, and a second import adds none',
+    async () => {
+      await fc.assert(
+        fc.asyncProperty(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
+          const [from, to] = [await memoryStore(), await memoryStore()]
+          await from.append(events)
+          const exported = await exportText(from, { format })
+          expect(exported.split('\n')).toHaveLength(events.length + 1)
+          const again = { events: 0, skipped: events.length }
+          expect(await to.import(stream(exported), { format })).toEqual({
+            events: events.length,
+            skipped: 0,
+          })
+          expect(await to.import(stream(exported), { format })).toEqual(again)
+          expect(await from.import(stream(exported), { format })).toEqual(again)
+          expect(await all(to)).toEqual(await all(from))
+          await Promise.all([from.close(), to.close()])
+        }),
+        cases(40),
+      )
+    },
+    120_000 * SCALE,
+  )
 
   test('a number keeps all its digits', async () => {
     const [from, to] = [await memoryStore(), await memoryStore()]

@@ -247,22 +247,27 @@ test('every order has one answer, however often the shop is killed', async () =>
   expect([placed, orders.length, confirmed.length, items.apple]).toEqual([40, 40, 20, 0])
 })
 
-test('no order is lost or answered twice while one worker after the other is killed', async () => {
+test('no order is lost or answered twice while one worker after the other is killed', async ({
+  signal,
+}) => {
   await started(3)
   await post('/items/apple/deliveries', { quantity: 20 })
   const taken: string[] = []
   let isKilling = true
+  // Without a limit for each kill, the orders would starve the worker that is starting on a slow machine.
+  let limit = 0
   // As a careful client does: it repeats a request without an answer, with the same key.
   const customer = async () => {
-    while (isKilling) {
+    for (; isKilling && !signal.aborted; await setTimeout(20)) {
+      if (taken.length >= limit) continue
       const key = randomUUID()
       const order = async () => {
+        signal.throwIfAborted()
         const { status, body } = await post('/orders', apples(1), key, AbortSignal.timeout(3000))
         expect(status).toBe(202)
         return body.id
       }
       taken.push(await vi.waitFor(order, { timeout: LONG_MS }))
-      await setTimeout(20)
     }
   }
   const customers = [customer(), customer(), customer()]
@@ -270,6 +275,7 @@ test('no order is lost or answered twice while one worker after the other is kil
     // One of these three writes the store, and all answer orders.
     for (const [nth, pid] of shop.workers.slice(0, 3).entries()) {
       const enough = taken.length + 10
+      limit = enough + 50
       await vi.waitUntil(() => taken.length >= enough, { timeout: LONG_MS })
       process.kill(pid, 'SIGKILL')
       await started(4 + nth)
