@@ -187,6 +187,20 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
       expect((await own.execute(list, 'a', decide, { attempts: 1 })).state.all).toEqual(upTo(6))
     })
 
+    test('returns the right state if its own events expire before its receipt arrives', async () => {
+      await add(2)
+      const { queue } = contextOf(own, 'test')
+      const append = queue.append.bind(queue)
+      vi.spyOn(queue, 'append').mockImplementationOnce(async (...given) => {
+        const receipt = await append(...given)
+        await other.snapshots.save('a', { name: 'list', version: 3, state: { all: upTo(4) } })
+        await other.retention.set({ name: 'old', match: {}, behindSnapshot: 'list' })
+        await own.sync()
+        return receipt
+      })
+      expect((await own.execute(list, 'a', () => [added(2), added(3)])).state.all).toEqual(upTo(4))
+    })
+
     test('that is repeated does not decide again', async () => {
       const [id, decide] = [randomUUID(), vi.fn(next)]
       await add(2)

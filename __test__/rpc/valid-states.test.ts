@@ -72,6 +72,19 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     expect([(await store.load(count, 'a')).state, await projected(store, SOLD)]).toEqual([20, 20])
   })
 
+  test('after a rollback, a snapshot whose events have expired can be converted', async () => {
+    allowWarnings('TETRALOG_FOLD_CHANGED')
+    const store = await (await create())()
+    await store.append(sales('a', 10))
+    await store.load({ ...count, revision: 2 }, 'a')
+    await savedIs(store, { revision: 2 })
+    await store.retention.set(BEHIND)
+    await expect(store.load(count, 'a')).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
+    const { version = -1, state } = (await store.snapshots.load('a', { name: 'count' })) ?? {}
+    await store.snapshots.save('a', { name: 'count', revision: 1, version, state })
+    expect((await store.load(count, 'a')).state).toBe(10)
+  })
+
   if (mode !== 'embedded')
     test('during a deployment, the earlier revision warns and replaces nothing', async () => {
       const open = await create()

@@ -14,6 +14,7 @@ import { TIMEOUTS } from '../base/timeouts.js'
 import { compactFinal } from '../features/deletion/compact.js'
 import type { DeletionContext } from '../features/deletion/context.js'
 import type { NodeSettings } from '../log/node-settings.js'
+import { newCorrection } from '../log/state/corrections.js'
 import type { ClusterStats } from '../types/index.js'
 import type { NodeContext } from './bootstrap.js'
 import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
@@ -64,6 +65,9 @@ export class Cluster {
   readonly #maintenance = onDemandTask('prune the journal', () => this.#maintain())
   readonly #compaction = onDemandTask('remove from its files what another node has compacted', () =>
     this.#compact(),
+  )
+  readonly #correction = onDemandTask('announce a snapshot that an older node has changed', () =>
+    this.#context.state.commit([newCorrection()], []),
   )
   #reporting: Promise<void> | undefined
   #reportedAt = Number.NEGATIVE_INFINITY
@@ -159,6 +163,11 @@ export class Cluster {
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === FINAL) this.#compaction.wake()
     }
+    // A node of 0.2.0 does not record its corrections, so the newer ones do that for it.
+    if (values.some(([kind]) => kind === 'snapshot') && !this.members.allRecordCorrections) {
+      this.#context.recentStates.clear()
+      this.#correction.wake()
+    }
   }
 
   /** Writes this node's report. Concurrent calls share one write. */
@@ -214,6 +223,7 @@ export class Cluster {
       () => {
         this.#compaction.wake()
         this.#maintenance.wake()
+        if (this.#correction.status !== undefined) this.#correction.wake()
       },
       () => {},
     )
@@ -294,6 +304,7 @@ export class Cluster {
     clearInterval(this.#ticker)
     this.#maintenance.stop()
     this.#compaction.stop()
+    this.#correction.stop()
     if (this.node.failure !== undefined) return
     await within(
       LAST_REPORT_MS,

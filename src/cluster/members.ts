@@ -28,6 +28,8 @@ export interface Report {
   readonly format: number
   /** Whether the node can read tombstones that redact tags. */
   readonly redactsTags?: true
+  /** Whether the node tells the others when a program saves or deletes a snapshot. */
+  readonly recordsCorrections?: true
   readonly isClosed?: true | undefined
 }
 
@@ -88,7 +90,8 @@ export class Members {
     isClosed?: true,
   ): Promise<void> {
     const own = { run: this.run, host: hostname(), url: this.#url, format: ITEM_FORMAT }
-    const report: Report = { ...own, redactsTags: true, item, journal, at: dateNow(), isClosed }
+    const features = { redactsTags: true, recordsCorrections: true } as const
+    const report: Report = { ...own, ...features, item, journal, at: dateNow(), isClosed }
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)
   }
 
@@ -99,6 +102,10 @@ export class Members {
 
   get reports(): ReadonlyMap<string, Report> {
     return new Map([...this.#members].map(([id, { report }]) => [id, report]))
+  }
+
+  get allRecordCorrections(): boolean {
+    return [...this.#members.values()].every(({ report }) => report.recordsCorrections)
   }
 
   urlOf(id: string): string | undefined {

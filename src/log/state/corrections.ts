@@ -10,12 +10,17 @@ export const CORRECTION = 'correction'
 /** It follows a head of length 0, so that it cannot be mistaken for a state. */
 const [AT, BYTES] = [4, 6]
 
-/** Returns what a program must write together with the snapshots of these names. No fold reads an unnamed one. */
-export function correctionFor(names: readonly string[]): NewValue[] {
-  if (!names.some((name) => isKeyOfNewest(name) && !name.endsWith('\0\0'))) return []
+/** No fold reads an unnamed snapshot, or one that is kept under its version. */
+const isReadByFolds = (name: string): boolean => isKeyOfNewest(name) && !name.endsWith('\0\0')
+
+export function newCorrection(): NewValue {
   const value = Buffer.concat([new Uint8Array(AT), randomBytes(BYTES)])
-  return [{ kind: 'snapshot', name: CORRECTION, value, restsOn: -1 }]
+  return { kind: 'snapshot', name: CORRECTION, value, restsOn: -1 }
 }
+
+/** Returns what a program must write together with the snapshots of these names. */
+export const correctionFor = (names: readonly string[]): NewValue[] =>
+  names.some(isReadByFolds) ? [newCorrection()] : []
 
 export const decodeCorrection = (value: Uint8Array | undefined): number =>
   value?.subarray(AT, AT + BYTES).reduce((sum, byte) => sum * 256 + byte, 0) ?? 0

@@ -39,7 +39,9 @@ use crate::raw::RawStore;
 pub(crate) use current::Current;
 pub(crate) use indexes::DefinitionLoader;
 use name::prefix_of;
-pub(crate) use name::{entity_of_encrypted, snapshot_name, snapshots_of};
+pub(crate) use name::{
+    CORRECTION, entity_of_encrypted, is_kept_snapshot, snapshot_name, snapshots_of,
+};
 use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
 use value::StoredValue;
