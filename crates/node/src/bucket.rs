@@ -116,6 +116,12 @@ impl NativePin {
         Ok(self.held()?.tombstones as f64)
     }
 
+    /// Returns the number of writes to the state log since opening, without a node's heartbeats and leases.
+    #[napi(catch_unwind)]
+    pub fn value_writes(&self) -> Result<f64> {
+        Ok(self.held()?.value_writes as f64)
+    }
+
     /// Returns the files whose names sort at or after `from`, in order.
     #[napi(catch_unwind)]
     pub fn files(&self, from: String) -> Result<Vec<NativeFile>> {
@@ -298,4 +304,11 @@ pub fn finish_restore(directory: String, point: NativePoint) -> AsyncWork<(), ()
     let state = point.state.map(end).zip(point.current.map(|current| current.to_vec()));
     let point = RestorePoint { log: end(point.log), state };
     Work::start(move || tetralog_core::finish_restore(directory.as_ref(), &point), |()| ())
+}
+
+/// Identifies the current boot of this machine, or returns null if the system cannot.
+#[napi(catch_unwind)]
+#[must_use]
+pub fn boot_id() -> Option<Buffer> {
+    tetralog_core::fs::boot().map(Buffer::from)
 }

@@ -81,6 +81,9 @@ impl<T: Send + 'static, J: ToNapiValue + TypeName + 'static> Work<T, J> {
 
     #[cfg(feature = "faults")]
     fn queue(mut self) -> AsyncWork<T, J> {
+        if let Some(BucketJob(job, _)) = self.bucket_job.take_if(|_| simulation::is_on()) {
+            return Either::B(NativeJob::of(true, job, self.convert));
+        }
         match self.job.take_if(|_| simulation::is_on()) {
             Some(job) => Either::B(NativeJob::of(false, job, self.convert)),
             None => Either::A(AsyncTask::new(self)),

@@ -86,6 +86,7 @@ pub(crate) fn run(
         let copy = Copy::plan(store, &log, &target)?;
         target.begin()?;
         state::finish_switch(&target)?;
+        state::check_is_older(store, state.as_ref(), &target, log.end.next_position)?;
         Ok((copy, log, state::copy(store, values, state.as_ref(), &target, watch)?))
     })?;
     copy.write(store, &log, watch)?;

@@ -87,6 +87,8 @@ pub struct Pin {
     pub point: RestorePoint,
     /// Number of the tombstones in the log.
     pub tombstones: usize,
+    /// Number of writes to the state log since opening, without a node's heartbeats and leases.
+    pub value_writes: u64,
 }
 
 impl Pin {
@@ -102,6 +104,7 @@ impl Pin {
     }
 
     fn of_moment(store: &Arc<RawStore>, values: StateLog<'_>) -> Result<Self> {
+        let value_writes = values.write_count();
         let Moment { log, state } = Moment::pin(store, values, &WorkCounter::new(&Unobserved))?;
         if store.shared().is_damaged() {
             return Err(Error::Corrupt { damage: store.damage() });
@@ -130,7 +133,15 @@ impl Pin {
             point.state = Some((end_of(&state.log, false), state.current.encode(store.id())));
         }
         let (store, tombstones) = (Arc::clone(store), log.tombstone_count());
-        Ok(Self { store, state: state_store, last_state_link, files, point, tombstones })
+        Ok(Self {
+            store,
+            state: state_store,
+            last_state_link,
+            files,
+            point,
+            tombstones,
+            value_writes,
+        })
     }
 
     /// The lineage of the log up to a number of events and of tombstones. `None` if it has fewer.

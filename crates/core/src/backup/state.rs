@@ -1,15 +1,58 @@
 //! The state log in a backup. Each backup puts it into a new directory, beside the one in use, and switches to it
 //! together with the log. Segments that have not changed are linked, where the file system can.
 
-use super::Copy;
 use super::moment::PinnedState;
 use super::target::Target;
+use super::{Copy, PARTIAL, parts};
 use crate::error::{AtPath, Error, Result};
+use crate::format::manifest::Manifest;
 use crate::format::state::DIRECTORY;
 use crate::fs::remove_all;
 use crate::progress::WorkCounter;
 use crate::raw::RawStore;
 use crate::state::{Current, StateLog, directory_of, switch};
+
+/// Fails if the target has values that the store lacks, and all of its events. The target is then
+/// the newer of the two, as when a backup's arguments are swapped.
+pub(super) fn check_is_older(
+    store: &RawStore,
+    pinned: Option<&PinnedState>,
+    target: &Target,
+    next_position: u64,
+) -> Result<()> {
+    let fs = &target.fs;
+    let Some(current) = Current::read(&**fs, &target.directory.join(DIRECTORY), store.id())? else {
+        return Ok(());
+    };
+    let path = directory_of(&target.directory, current.number);
+    // A backup replaces a damaged copy.
+    let Ok(Some(theirs)) = Manifest::read(&**fs, &path) else { return Ok(()) };
+    let is_newer = match pinned {
+        None => !store.had_state_log()?,
+        Some(PinnedState { store: from, log, .. }) if log.manifest.store_id == theirs.store_id => {
+            let inner = Target::open_inner(from.store().shared(), fs, &path)?;
+            match inner.check_is_older(&parts(log, &inner)?) {
+                Err(Error::Format { .. }) => true,
+                checked => checked.map(|()| false)?,
+            }
+        }
+        Some(PinnedState { log, .. }) => {
+            let is_copy = |of: &Manifest| of.segments.iter().any(|(_, own)| *own >= PARTIAL);
+            // Clocks can be wrong, so they decide only if both state logs are copies, or neither is.
+            if is_copy(&theirs) == is_copy(&log.manifest) {
+                theirs.created_us > log.manifest.created_us
+            } else {
+                is_copy(&log.manifest)
+            }
+        }
+    };
+    if is_newer && target.reaches(next_position)? {
+        let reason = "it has newer values or checkpoints than the store: check that the store comes \
+                      first and the backup second, or choose another directory";
+        return Err(Error::format(&target.directory, reason));
+    }
+    Ok(())
+}
 
 /// Copies the state log of a store, and returns the entry that names the copy; `None` if the store has none.
 pub(super) fn copy(

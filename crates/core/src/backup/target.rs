@@ -130,6 +130,21 @@ impl Target {
         Ok(())
     }
 
+    /// Whether the previous backup has the event before a position, or any later one.
+    pub(super) fn reaches(&self, next_position: u64) -> Result<bool> {
+        let Some((number, generation)) = self.listed().last() else { return Ok(false) };
+        let path = self.segments().join(file_name(*number, *generation));
+        if self.fs.kind(&path).at(&path)?.is_none() {
+            return Ok(false);
+        }
+        let Ok(own) = Segment::open(&*self.fs, &path, OpenMode::Read, None)? else {
+            return Ok(false);
+        };
+        let own = Arc::new(own);
+        let last = last_event(&own, own.file_length()?, u64::MAX)?;
+        Ok(last.map_or(own.header.base_position, |(position, _)| position + 1) >= next_position)
+    }
+
     /// Fails if the directory has one of the events that the store has lost. It may be their only copy.
     pub(super) fn check_has_none_of(&self, lost: &Positions, parts: &[Part]) -> Result<()> {
         let is_new = |part: &&Part| part.header.is_salvaged && !self.has(part);

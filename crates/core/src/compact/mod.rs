@@ -8,6 +8,7 @@
 
 mod compress;
 mod exchange;
+mod finished;
 mod join;
 mod names;
 mod offload;
@@ -18,6 +19,7 @@ mod segments;
 
 pub(crate) use compress::{compress, due_for_compression};
 pub(crate) use exchange::has_old_key_index;
+pub(crate) use finished::FinishedRedactions;
 pub(crate) use offload::{cold_file, due_for_offloading, offload};
 pub(crate) use output::check_room_for_macs;
 
@@ -60,6 +62,8 @@ pub(crate) struct Task<'a> {
     pub(crate) deletion_epoch: usize,
     /// The segments to rewrite even if they have nothing to purge.
     pub(crate) renewed: MacRenewal,
+    /// Set if segments may be cold.
+    pub(crate) finished: Option<&'a FinishedRedactions>,
 }
 
 /// Selects the segments that need new MACs under the first key.
@@ -127,6 +131,7 @@ pub(crate) fn protect_history(store: &RawStore, watch: &WorkCounter<'_>) -> Resu
         finals: None,
         deletion_epoch: 0,
         renewed: MacRenewal::Legacy,
+        finished: None,
     };
     compact_log(store, task, false, watch)?;
     remove_replaced(store.shared()).map(drop)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use roaring::{RoaringBitmap, RoaringTreemap};
 
 use super::exchange;
+use super::finished::key_of;
 use super::join;
 use super::retained::{LaterRecords, choose_retained};
 use super::rewrite::{RemovalPlan, rewrite};
@@ -19,7 +20,7 @@ use crate::format::purge_stubs::PURGE_STUB_BYTES;
 use crate::format::record::is_stub;
 use crate::fs::borrowing;
 use crate::index::{Extent, IndexFile, Part};
-use crate::log::{TombstoneSet, View, record_of};
+use crate::log::{View, record_of};
 use crate::maintenance;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
@@ -169,17 +170,37 @@ fn find(view: &View, part: &Part, task: Task<'_>) -> Result<PurgeableEvents> {
         return Ok(if is_worth_it { found } else { PurgeableEvents::default() });
     }
     let oversized = if is_old { before } else { revealing_records(view, part)? };
-    let mut redacted = RoaringBitmap::new();
-    for local in view.redacted_in(part) - &removed - part.removed()? {
-        let position = part.base() + u64::from(local);
-        let is_final = |finals: &TombstoneSet| {
+    let redacted = view.redacted_in(part) - &removed - part.removed()?;
+    let redacted = unapplied(view, part, task, redacted)?;
+    Ok(PurgeableEvents { removed, redacted, oversized, is_renewed })
+}
+
+/// The events among `redacted` whose records still have what a final redaction removes.
+fn unapplied(
+    view: &View,
+    part: &Part,
+    task: Task<'_>,
+    mut redacted: RoaringBitmap,
+) -> Result<RoaringBitmap> {
+    if let Some(finals) = task.finals {
+        let is_final = |local: &u32| {
+            let position = part.base() + u64::from(*local);
             finals.redactions_of(position).eq(view.tombstones().redactions_of(position))
         };
-        if task.finals.is_none_or(is_final) && redaction_bytes(view, part, local)?.is_some() {
-            redacted.insert(local);
+        redacted = redacted.iter().filter(is_final).collect();
+    }
+    let finished = task.finished.filter(|_| !redacted.is_empty());
+    let finished = finished.map(|finished| (finished, key_of(view, part, &redacted)));
+    let mut found = RoaringBitmap::new();
+    if finished.is_none_or(|(finished, key)| !finished.has(key)) {
+        for local in redacted {
+            found.extend(redaction_bytes(view, part, local)?.map(|_| local));
         }
     }
-    Ok(PurgeableEvents { removed, redacted, oversized, is_renewed })
+    if let Some((finished, key)) = finished.filter(|_| found.is_empty()) {
+        finished.add(key);
+    }
+    Ok(found)
 }
 
 /// Purged or lost events that were deleted afterwards, and whose records still reveal a fact or

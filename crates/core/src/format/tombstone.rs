@@ -22,7 +22,7 @@ const TAG: u8 = 1;
 const ALL_TAGS: u8 = 2;
 
 /// A part of an event that a redaction removes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Field {
     /// A member of payload and metadata.
     Member(String),

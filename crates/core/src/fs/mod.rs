@@ -58,7 +58,8 @@ pub(crate) use residency::Moment;
 pub(crate) use system::ALLOCATES_HOLES;
 
 /// A value that identifies the current boot of the machine, if the platform has one.
-pub(crate) fn boot() -> Option<Vec<u8>> {
+#[must_use]
+pub fn boot() -> Option<Vec<u8>> {
     system::boot()
 }
 

@@ -23,7 +23,7 @@ pub(crate) mod switch;
 mod value;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -93,6 +93,8 @@ pub(crate) struct StateSlot {
     found: Mutex<StateStatus>,
     /// Held while values are written.
     writing: Mutex<()>,
+    /// See [`StateLog::write_count`].
+    writes: AtomicU64,
     /// When the index definitions were last loaded. Locked while they load.
     indexes_loaded_at: Mutex<Option<Instant>>,
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use super::current::{self, Current};
 use super::loss::Cause;
-use super::name::{kind_of, others_of};
+use super::name::{entity_of, is_newest_snapshot, kind_of, others_of};
 use super::state_store::{Entry, StateStore, directory_of};
-use super::value::{StoredValue, copy_of, is_set, lost};
+use super::value::{StoredValue, copy_of, is_set, lost, name_of_lost};
 use super::{DIRECTORY, NewestValue, StateKind, StateValue, loss};
 use crate::change::COMPLETE;
 use crate::error::{AtPath, Error, Result};
@@ -25,6 +25,10 @@ const GROWTH_MIN_BYTES: u64 = 8 << 20;
 /// Values and bytes that are copied in one append, which costs a sync. A larger value goes alone.
 const COPY_VALUES: usize = 8192;
 const COPY_BYTES: usize = 4 << 20;
+
+/// A value of the kind `Node`, which changes whenever a replacement drops data of the application.
+/// It tells a compaction whether a bucket's history has anything to purge.
+const DROPPED: &str = "dropped";
 
 /// Whether a state log has grown so much since it was made that more than half of it may be
 /// outdated.
@@ -93,9 +97,14 @@ fn make(outer: &RawStore, current: Current, from: Option<CopySource<'_>>) -> Res
 fn finish(outer: &RawStore, made: &mut StateStore, from: Option<CopySource<'_>>) -> Result<()> {
     if let Some((from, watch)) = from {
         let mut has_lost = made.current.first != from.current.first;
-        each_newest(from, outer, &made.current, &mut |events| {
+        let (marker, mut dropped) = (entity_of(StateKind::Node, DROPPED), None);
+        let drops_data = each_newest(from, outer, &made.current, &mut |events| {
             has_lost |= events.iter().any(|event| event.metadata.is_empty());
-            let copies: Vec<_> = events.iter().map(copy_of).collect();
+            if let Some(event) = events.iter().find(|event| event.entity == marker) {
+                dropped = Some(event.payload.clone());
+            }
+            let others = events.iter().filter(|event| event.entity != marker);
+            let copies: Vec<_> = others.map(copy_of).collect();
             made.store.append(&copies, &AppendOptions::default())?;
             watch.advance(0, events.iter().map(length_of).sum())
         })?;
@@ -105,6 +114,10 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<CopySource<'_>>)
             return Err(Error::Corrupt { damage: from.store.damage() });
         }
         let (kind, name) = (StateKind::Node, COMPLETE);
+        if let Some(id) = drops_data.then(|| made.store.id().to_vec()).or(dropped) {
+            let value = StateValue { kind, name: DROPPED, value: Some(&id), depends_on: None };
+            made.append(&[value], &[None])?;
+        }
         if has_lost
             && !from.is_whole()
             && matches!(made.newest(kind, name)?, NewestValue::Stored(_))
@@ -123,16 +136,16 @@ fn finish(outer: &RawStore, made: &mut StateStore, from: Option<CopySource<'_>>)
 }
 
 /// Calls `each` with batches of the events that the state log `next` needs: the newest event of
-/// each value, or a marker if the value is lost.
+/// each value, or a marker if the value is lost. Returns whether the rest has application data.
 pub(super) fn each_newest(
     from: &StateStore,
     outer: &RawStore,
     next: &Current,
     each: &mut dyn FnMut(&[BatchEvent]) -> Result<()>,
-) -> Result<()> {
+) -> Result<bool> {
     let unknown_below = from.unknown_below()?;
     let others = StateKind::ALL.map(others_of);
-    let mut after = None;
+    let (mut after, mut drops_data) = (None, false);
     loop {
         let listed = from.entities("", after.as_deref(), COPY_VALUES)?;
         let (mut events, mut bytes) = (Vec::new(), 0);
@@ -140,7 +153,9 @@ pub(super) fn each_newest(
             if next.first != from.current.first && others.contains(entity) {
                 continue;
             }
-            let event = match from.entry(entity, *position, unknown_below)? {
+            let entry = from.entry(entity, *position, unknown_below)?;
+            drops_data |= matches!(&entry, Entry::Whole(event) if replaces_data(event));
+            let event = match entry {
                 Entry::Whole(event) if !is_needed(outer, next, &event)? => continue,
                 Entry::Whole(event) => event,
                 Entry::Lost(name) => lost(entity.clone(), name),
@@ -154,10 +169,24 @@ pub(super) fn each_newest(
         }
         each(&events)?;
         if listed.len() < COPY_VALUES {
-            return Ok(());
+            return Ok(drops_data);
         }
         after = listed.into_iter().next_back().map(|(entity, _)| entity);
     }
+}
+
+/// Whether an event has replaced or removed a value or a snapshot of the application. Folds replace
+/// their newest snapshots all the time, so only the removal of those counts.
+fn replaces_data(event: &BatchEvent) -> bool {
+    let is_by_program = |name: String| {
+        name.starts_with("entity\0") && !(is_set(event) && is_newest_snapshot(&name))
+    };
+    event.version > 0
+        && match kind_of(&event.entity) {
+            Some(StateKind::Meta) => true,
+            Some(StateKind::Snapshot) => name_of_lost(event).is_none_or(is_by_program),
+            _ => false,
+        }
 }
 
 /// Whether the newest event of a value has to be in the state log `next`.

@@ -1,5 +1,7 @@
 //! Writes values to the state log, directly or through a node's journal.
 
+use std::sync::atomic::Ordering;
+
 use super::value::DEPENDS_ON_LEN;
 use super::{StateKind, StateLog, StateStatus, StateValue, loss, replacement};
 use crate::change::{Command, FencingToken, OwnedValue, bytes_of};
@@ -86,9 +88,17 @@ impl StateLog<'_> {
         loss::clear(self.store)
     }
 
+    /// Counts the writes since opening, except those by which nodes coordinate, such as heartbeats.
+    pub(crate) fn write_count(self) -> u64 {
+        self.slot.writes.load(Ordering::Acquire)
+    }
+
     /// Writes values to the state log of this copy.
     pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
         self.append(values)?;
+        if values.iter().any(|one| one.kind != StateKind::Node || one.is_index_definition()) {
+            self.slot.writes.fetch_add(1, Ordering::Release);
+        }
         if values.iter().any(StateValue::is_index_definition) {
             // If this fails, the next query tries again.
             let _ = self.load_indexes();

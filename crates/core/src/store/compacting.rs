@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
-use crate::compact::{Compacted, Compaction, MacRenewal, Task, compress, due_for_compression, run};
+use crate::compact::{
+    Compacted, Compaction, FinishedRedactions, MacRenewal, Task, compress, due_for_compression, run,
+};
 use crate::error::{Error, KeyFault, Result};
 use crate::fs::{SegmentForm, waited_for_bucket};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
@@ -150,13 +152,15 @@ impl Store {
                 node.make_final(deletion_epoch)?;
             }
             let finals = node.map(Node::final_tombstones).transpose()?;
-            run(
-                &self.raw,
-                self.state(),
-                Task { what, finals: finals.as_ref(), deletion_epoch, renewed },
-                dry_run,
-                watch,
-            )
+            let reads_cold = self.has_cold() && what != Compaction::Expired;
+            let loaded = reads_cold.then(|| FinishedRedactions::load(&self.raw));
+            let (finals, finished) = (finals.as_ref(), loaded.as_ref());
+            let task = Task { what, finals, deletion_epoch, renewed, finished };
+            let compacted = run(&self.raw, self.state(), task, dry_run, watch)?;
+            if let Some(finished) = loaded {
+                finished.save(&self.raw);
+            }
+            Ok(compacted)
         })
     }
 
