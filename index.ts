@@ -64,6 +64,7 @@ export type {
   DeletionTrace,
   DeliveredEvent,
   Delivery,
+  DeliveryDurability,
   Due,
   Durability,
   Encrypt,

@@ -1477,7 +1477,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * outdated snapshots and values. Reads and appends continue meanwhile.
    *
    * If any event was ever hidden, it also removes what crash recovery and repair have kept in `torn/` and `damaged/`.
-   * With a bucket, each call ends all earlier restore points. Call it about once a day rather than after each deletion.
+   * If anything was deleted or replaced, it ends a bucket's earlier restore points, unless that has `deferPurge`. Call it
+   * about once a day rather than after each deletion.
    * `docs/reference/deletion.md` has the details.
    *
    * @param options A dry run, an abort signal, a progress listener and `rekey`.

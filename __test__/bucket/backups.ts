@@ -69,10 +69,13 @@ export class FolderBucket {
     })
   }
 
-  /** Lets the lease expire, as if its holder had been silent for a long time. */
+  /** Frees the lease behind its holder's back, which saves waiting until it has expired. */
   expireLease(): void {
     const path = join(this.path, this.keys('leases/').at(-1) as string)
-    writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), at: 0 }))
+    writeFileSync(
+      path,
+      JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), released: true }),
+    )
   }
 
   /** Makes every request fail, until the returned function is called. */

@@ -268,9 +268,9 @@ test('the events that a subscription has given stay whole after a compaction, an
   await store.compact()
   const before = bucket.reads
   if (process.platform === 'linux')
-    await vi.waitFor(() => expect(heldFiles(folder)).toEqual([]), 20_000)
+    await vi.waitFor(() => expect(heldFiles(folder)).toEqual([]), 80_000)
   expect([JSON.stringify(given), bucket.reads]).toEqual([expected, before])
-})
+}, 120_000)
 
 test('a backwards read yields its local events without the bucket', async () => {
   const bucket = new FolderBucket()

@@ -5,9 +5,11 @@ import { rmSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import pg from 'pg'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
 import { Store } from '../../index.js'
+import { hasPostgres, startPostgres } from '../helpers/journal-servers.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
@@ -16,6 +18,7 @@ import { bucketAt, failsAs } from './buckets.js'
 import { hasSeaweed, startSeaweed } from './seaweed.js'
 
 const PROGRAM = fileURLToPath(new URL('machine.mjs', import.meta.url))
+const BILLING = fileURLToPath(new URL('billing.mjs', import.meta.url))
 const EVENT = { entity: 'e', fact: 'f' }
 
 describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
@@ -25,11 +28,17 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
     return s3.stop
   }, 90_000)
 
-  /** With `expires` the lease of a killed process is made old, which spares the next one 90 seconds. */
+  /** Makes the lease of a killed process old, which spares the next one 90 seconds. */
+  async function expireLease(prefix: string): Promise<void> {
+    const bucket = await bucketAt(s3.url({ prefix }), s3.credentials)
+    const key = (await bucket.list('leases/')).at(-1) as string
+    const lease = JSON.parse(String(await bucket.get(key)))
+    await bucket.put(key, Buffer.from(JSON.stringify({ ...lease, serverAt: 0 })))
+  }
+
   async function loseMachines(kills: number, expires: boolean): Promise<void> {
     const [below, prefix] = [randomNumbers(SEED), `kills-${kills}-${expires}`]
     const relay = await relayTo(s3.port)
-    const bucket = await bucketAt(s3.url({ prefix }), s3.credentials)
     const confirmed = { ids: [] as string[], value: 0 }
     for (let life = 0; life <= kills; life++) {
       const directory = temporaryFolder()
@@ -64,10 +73,7 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
       expect((await exited)[1]).toBe('SIGKILL')
       await trouble
       rmSync(directory, { recursive: true })
-      if (!expires) continue
-      const key = (await bucket.list('leases/')).at(-1) as string
-      const lease = JSON.parse(String(await bucket.get(key)))
-      await bucket.put(key, Buffer.from(JSON.stringify({ ...lease, at: 0 })))
+      if (expires) await expireLease(prefix)
     }
   }
 
@@ -81,6 +87,49 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
     'is taken over when the lease of a lost machine expires',
     { timeout: 300_000 },
     () => loseMachines(1, false),
+  )
+
+  test.runIf(hasPostgres)(
+    "charges each invoice once with durability: 'bucket'",
+    { timeout: 240_000 * SCALE },
+    async () => {
+      const [below, postgres, url] = [
+        randomNumbers(SEED),
+        await startPostgres(),
+        s3.url({ prefix: 'billing' }),
+      ]
+      onTestFinished(() => postgres.stop())
+      const [acknowledged, charges] = [[] as string[], new Map<string, string>()]
+      let directory = ''
+      for (let losses = 4 * SCALE; losses >= 0; losses--) {
+        directory = temporaryFolder()
+        const words = [BILLING, directory, url, postgres.connectionString, losses > 0 ? '8' : '0']
+        const child = spawn(process.execPath, words, {
+          env: { ...process.env, ...s3.env },
+          stdio: ['ignore', 'pipe', 'inherit'],
+        })
+        onTestFinished(() => void child.kill('SIGKILL'))
+        const [exited, enough] = [once(child, 'exit'), acknowledged.length + 30 + below(100)]
+        for await (const line of createInterface(child.stdout)) {
+          const message = JSON.parse(line)
+          if (message.charged) charges.set(message.key, message.charged)
+          else if (acknowledged.push(message.acknowledged) === enough)
+            void setTimeout(below(50)).then(() => child.kill('SIGKILL'))
+        }
+        expect(await exited).toEqual(losses > 0 ? [null, 'SIGKILL'] : [0, null])
+        await expireLease('billing')
+      }
+      const store = await openStore(directory, { readOnly: true })
+      const invoices = (await store.query({ fact: 'issued' }).toArray())
+        .map(({ entity }) => entity)
+        .sort()
+      const pool = new pg.Pool({ connectionString: postgres.connectionString })
+      const { rows } = await pool.query('SELECT name FROM invoices').finally(() => pool.end())
+      expect(acknowledged.filter((one) => !invoices.includes(one))).toEqual([])
+      expect(new Set(invoices).size).toBe(invoices.length)
+      expect([...charges.values()].sort()).toEqual(invoices)
+      expect(rows.map(({ name }) => name).sort()).toEqual(invoices)
+    },
   )
 
   test('reports wrong credentials and forbidden writes without a secret, and restores with read access', async () => {

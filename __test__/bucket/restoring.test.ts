@@ -41,14 +41,15 @@ describe('Store.restore()', () => {
   test('goes back to a time or a position', async () => {
     const { bucket, points } = await history()
     for (const { at, position, contents } of points) {
-      for (const asOf of [at, position, position + 599])
+      for (const asOf of [at, position, Math.min(position + 599, 3599)])
         expect(await contentsOf(await bucket.restored({ asOf }))).toEqual(contents)
     }
     const early = await rejected(
       () => bucket.restored({ asOf: new Date(0) }),
       'ERR_INVALID_ARGUMENT',
     )
-    await rejected(() => bucket.restored({ asOf: Date.now() }), 'ERR_INVALID_ARGUMENT')
+    for (const asOf of [3600, Math.floor(Date.now() / 1000), Date.now()])
+      await rejected(() => bucket.restored({ asOf }), 'ERR_INVALID_ARGUMENT')
     expect(early.message).toMatch(/before the oldest restore point .* at position -1/)
   }, 120_000)
 
@@ -122,7 +123,10 @@ describe('Store.restore()', () => {
     const { message } = await failsAs('missing', () => bucket.restored({ asOf: 700 }))
     expect(message).toContain('move it out of the prefix')
     rmSync(path)
-    expect(await contentsOf(await bucket.restored())).toEqual(points[3]?.contents)
+    await failsAs('missing', () => bucket.restored())
+    expect(await contentsOf(await bucket.restored({ asOf: new Date() }))).toEqual(
+      points[3]?.contents,
+    )
   })
 
   test('writes no file outside its target', async () => {

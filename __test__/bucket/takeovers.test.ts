@@ -64,7 +64,11 @@ function uploaderOf(
 ): Uploader {
   const settings = {
     store: store.id,
-    holder: { directory, host: 'here' },
+    holder: { directory, boot: '', lock: directory, host: 'here' },
+    recorded: undefined,
+    firstMark: undefined,
+    isRestored: true,
+    isCommand: false,
     origin: undefined,
     isNode: false,
   }
@@ -75,6 +79,7 @@ function uploaderOf(
     {
       report() {},
       onWait() {},
+      warn() {},
       beforeSending: async () => {},
       beforePinning: async () => () => {},
     },
@@ -137,7 +142,7 @@ async function compete(
         await store.append({ entity: 'gone', fact: 'f' })
         await store.delete('gone')
         await store.compact()
-        await uploader.purge(++purges)
+        await uploader.purge({ number: ++purges, isForced: true })
       }
       const ids = await idsOf(store)
       await uploader.upload()
@@ -263,7 +268,9 @@ describe('a lone writer', () => {
     await upload()
     const early = [...objects.keys()].filter((key) => key.startsWith('manifests/'))
     await upload()
-    await expect(uploader.purge(1)).rejects.toMatchObject({ reason: 'refused' })
+    await expect(uploader.purge({ number: 1, isForced: true })).rejects.toMatchObject({
+      reason: 'refused',
+    })
     await upload()
     await upload()
     refusals = 0

@@ -30,7 +30,7 @@ const TABLE: Record<Permission, string> = {
     catchUp cluster savedPlace unsettled wouldForget delete2DryRun refuseLostState awaitConsumer getConsumer listParked
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding`,
-  append: `append sync upload setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
+  append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     commitConsumer createTimedConsumer settleDeferring bindVault`,
   admin: `inclusion forward forwardPull removeNode noteBackup forget delete2 unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer

@@ -8,6 +8,7 @@ import { Child, clockAhead } from '../cluster/children.js'
 import { faultyWay, type Random } from '../cluster/faulty-way.js'
 import { type Way as JournalAccess, MemoryJournal } from '../cluster/memory-journal.js'
 import { copyOf } from '../cluster/nodes.js'
+import { tetralog } from '../helpers/command.js'
 import { coldFiles } from '../helpers/compression.js'
 import { secretFile } from '../helpers/keys.js'
 import { Relay } from '../helpers/relay.js'
@@ -382,6 +383,10 @@ export class Run {
     })
     await store.backup(restored).finally(() => store.close())
     this.#replace(folder, restored, 'restore')
+    if (!this.isCold) return
+    // A prefix keeps its cold segments for the original, until the operator says that it is gone.
+    const takeover = ['takeover', restored, '--bucket', this.buckets.of(restored).url, '--yes']
+    expect(await tetralog(takeover)).toMatchObject({ code: 0 })
   }
 
   #replace(folder: string, by: string, how: string): void {

@@ -26,6 +26,8 @@ export const TIMEOUTS = {
   projectionReply: 5000,
   /** The longest time that a node stops applying its journal, so that its projections can apply events before they expire. */
   projectionCatchUp: 30_000,
+  /** How long a call with `durability: 'bucket'` waits for its upload. */
+  confirmation: 30_000,
   /** The shortest time that a bucket's module gets to load. */
   moduleLoading: 10_000,
 }

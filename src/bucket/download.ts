@@ -12,11 +12,12 @@ import {
   lengthOf,
   objectsOf,
   type Range,
+  type RestoredPoint,
   type StoredFile,
   type StoredRange,
 } from './format.js'
-import type { Plan, RestoredPoint } from './plan.js'
-import { inParallel } from './work.js'
+import type { Plan } from './plan.js'
+import { inParallel, unlessMissing } from './work.js'
 
 /** How many files are downloaded in parallel. Each is held in memory while it is written. */
 const FILES_AT_ONCE = 4
@@ -110,19 +111,20 @@ export class Download {
     const expand = async (to: string, object: StoredRange): Promise<void> =>
       this.#expand(to, object, await plan.fetch(object), plan.history.where(object.key))
     this.#written.set(name, { salt, length: 0 })
+    // The store rebuilds these files if they are lost. A repair does so in any case.
+    const hasExpanded = async (to: string, object: StoredRange | undefined): Promise<boolean> => {
+      if (object === undefined || this.#selection !== undefined) return false
+      return (await expand(to, object).then(() => true, unlessMissing)) === true
+    }
+    const hasIndex = await hasExpanded(indexName(name), index)
+    for (const object of values) await hasExpanded(object.name, object)
     // A segment without an index cannot stay cold, because opening the store would download it anyway.
-    const staysCold = this.#keepsCold && cold !== undefined && index !== undefined
-    if (staysCold) await expand(coldName(name), cold)
-    else plan.advance(cold?.size ?? 0)
+    const staysCold = this.#keepsCold && hasIndex && (await hasExpanded(coldName(name), cold))
+    if (!staysCold) plan.advance(cold?.size ?? 0)
     for (const object of objects) {
       if (staysCold) plan.advance(object.size)
       else if (compressed) await this.#writeAsItIs(`${name}.zst`, await plan.fetch(object))
       else await expand(name, object)
-    }
-    for (const object of [...(index ? [{ ...index, name: indexName(name) }] : []), ...values]) {
-      // A repair builds indexes itself, and must not lose a segment because its index is missing.
-      if (this.#selection === undefined) await expand(object.name, object)
-      else plan.advance(object.size)
     }
     this.#written.set(name, {
       salt,

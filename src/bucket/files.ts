@@ -4,7 +4,14 @@ import { bucketError } from '../base/errors.js'
 import type { NativeRange } from '../native/binding.js'
 import type { BucketReason } from '../types/index.js'
 import type { Bucket } from './backends/bucket.js'
-import { lengthOf, type NamedRange, type StoredFile, type StoredRange } from './format.js'
+import { lostObject } from './cold-reads.js'
+import {
+  lengthOf,
+  type NamedRange,
+  type StoredFile,
+  type StoredRange,
+  withoutLost,
+} from './format.js'
 import { fileKey } from './keys.js'
 import type { LocalFile, Moment } from './source.js'
 import { inParallel, SMALL_AT_ONCE, sha256 } from './work.js'
@@ -39,12 +46,32 @@ export class StoredFiles {
     const local = new Map(moment.files().map((file) => [file.name, file]))
     await inParallel(files, SMALL_AT_ONCE, async (file) => {
       const own = local.get(file.name)
-      // The caller has checked that each cold file names the object of its entry.
       const isSame =
         own?.salt === file.salt &&
         (own.isCold || (await moment.fingerprint(file.name, lengthOf(file))) === file.fingerprint)
       if (isSame) this.#byName.set(file.name, file)
     })
+    for (const [name, key] of await moment.coldKeys())
+      if (key !== null && this.#byName.get(name)?.objects[0]?.key !== key) this.#byName.delete(name)
+  }
+
+  /** Describes the object that a cold file names, if no manifest does. A cold segment must keep its key. */
+  async #describeCold(
+    moment: Moment,
+    { name, salt, length }: LocalFile,
+    signal: AbortSignal,
+  ): Promise<StoredFile> {
+    const key = (await moment.pin.coldKey(name)) as string
+    const bytes = await this.#bucket.get(key, undefined, signal)
+    if (bytes === undefined) throw lostObject(this.#bucket, key)
+    // This verifies the object against the cold file.
+    await moment.pin.coldFile(name, key, bytes)
+    const { end } = await moment.pin.read(name, length, WHOLE)
+    const objects = [
+      { key, offset: 0, length: end, size: bytes.length, sha256: await sha256(bytes) },
+    ]
+    const fingerprint = (await moment.fingerprint(name, end)) as string
+    return { name, salt, objects, fingerprint, sealed: true, compressed: true }
   }
 
   get(name: string): StoredFile | undefined {
@@ -80,17 +107,8 @@ export class StoredFiles {
    * data.
    */
   forget(keys: ReadonlySet<string>): void {
-    const isKept = ({ key }: StoredRange): boolean => !keys.has(key)
-    for (const { index, cold, values, ...file } of this.#byName.values()) {
-      const rest = {
-        ...(index && isKept(index) && { index }),
-        ...(cold && isKept(cold) && { cold }),
-      }
-      this.#byName.set(file.name, {
-        ...file,
-        ...rest,
-        ...(values && { values: values.filter(isKept) }),
-      })
+    for (const file of this.#byName.values()) {
+      this.#byName.set(file.name, withoutLost(file, keys))
       for (const { key } of file.objects) if (keys.has(key)) this.#lost.add(key)
     }
   }
@@ -128,9 +146,7 @@ export class StoredFiles {
     const isLost = !isCold && found?.objects.some(({ key }) => this.#lost.has(key))
     let stored = found?.salt === salt && found.sealed === sealed && !isLost ? found : undefined
     const isNew = stored === undefined
-    // A cold segment must keep its key. Otherwise garbage collection would delete the object that its cold file refers
-    // to.
-    if (isNew && isCold) throw unlistedColdSegment(this.#bucket, name, 'diverged')
+    if (isNew && isCold) stored = await this.#describeCold(moment, file, signal)
     if (stored === undefined || (!sealed && lengthOf(stored) < file.length)) {
       const kept = stored !== undefined && stored.objects.length < MAX_OBJECTS ? stored : undefined
       const offset = kept === undefined ? 0 : lengthOf(kept)

@@ -8,6 +8,7 @@ import { parseJson, stringifyJson } from '../base/platform.js'
 import { isKeyIn } from './keys.js'
 
 export const FORMAT = 1
+export const MAX_PEAKS = 8
 
 /** The end of the log or of the state log. */
 export interface LogEnd {
@@ -22,6 +23,10 @@ export interface Point {
   readonly store: string
   /** Milliseconds since 1970. */
   readonly at: number
+  /** How much of `at` is due to jumps of the clock, and so does not count towards the age of earlier points. */
+  readonly skipped?: number
+  /** The times of earlier points from which the clock has jumped back, and which it has not reached again. */
+  readonly peaks?: readonly number[]
   readonly log: LogEnd
   /**
    * The end of the state log. `current` is the file `state/CURRENT`, and `link` the start of the last event's chain
@@ -78,6 +83,12 @@ export interface Span {
   readonly end: number
 }
 
+/** A restore point, and the manifest and increments that lead to it. */
+export interface RestoredPoint {
+  readonly point: Point
+  readonly span: Span
+}
+
 export interface Manifest {
   readonly point: Point
   /** The number of the first increment after this manifest. */
@@ -85,6 +96,10 @@ export interface Manifest {
   /** The history before this manifest. It is absent in the first manifest, and after a purge. */
   readonly parent?: Span
   readonly files: readonly StoredFile[]
+  /** The id of the directory that has uploaded it. */
+  readonly directory?: string | undefined
+  /** While the store has this removal mark, the history holds nothing that the store has removed. */
+  readonly purgedMark?: string | undefined
 }
 
 export interface AppendedRange extends Range {
@@ -119,6 +134,20 @@ export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
   files.flatMap(({ objects, index = [], cold = [], values = [] }) =>
     objects.concat(index, cold, values),
   )
+
+/** Returns a file's entry without those of its indexes and its cold file whose objects are lost. */
+export function withoutLost(
+  { index, cold, values, ...file }: StoredFile,
+  lost: ReadonlySet<string>,
+): StoredFile {
+  const isKept = ({ key }: StoredRange): boolean => !lost.has(key)
+  return {
+    ...file,
+    ...(index && isKept(index) && { index }),
+    ...(cold && isKept(cold) && { cold }),
+    ...(values && { values: values.filter(isKept) }),
+  }
+}
 
 /** Returns the text that ends a JSON object: a last member with the checksum of everything before it. */
 const checksumOf = (before: Buffer | string): string =>
@@ -167,11 +196,11 @@ export function decodeIncrement(bytes: Buffer, where: string): Increment {
 export function damaged(where: string): Error {
   // Earlier points are found through the later manifests, so `asOf` does not get around a damaged one.
   const advice = where.startsWith('manifests/')
-    ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore then uses the previous one, and may lack the latest writes.'
+    ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore with asOf then uses the previous one, and may lack the latest writes.'
     : 'Restore an earlier point with asOf, or an earlier version of the object.'
   return bucketError(
     'missing',
-    `The object ${where} is damaged. ${advice} A store that is intact can start again with an empty prefix.`,
+    `The object ${where} is damaged. ${advice} If the store's own directory is intact, open that instead.`,
   )
 }
 
@@ -228,6 +257,8 @@ const FILE = { name: matches(NAME), salt: isHex }
 const isPoint = shape({
   store: isId,
   at: upTo(8.64e15),
+  skipped: optional(Number.isSafeInteger),
+  peaks: optional(listOf(isCount)),
   log: shape(END),
   state: optional(shape({ ...END, current: isHex, link: optional(isHex) })),
   tombstones: isCount,
@@ -246,10 +277,15 @@ const areContiguous: Check = (objects) => {
   return end > 0
 }
 
+const isSpan = shape({ manifest: (key) => isKeyIn('manifests/', key), end: isCount })
+
+export const isRestoredPoint = (value: unknown): value is RestoredPoint =>
+  shape({ point: isPoint, span: isSpan })(value)
+
 const isManifest = shape({
   point: isPoint,
   next: isCount,
-  parent: optional(shape({ manifest: (key) => isKeyIn('manifests/', key), end: isCount })),
+  parent: optional(isSpan),
   files: listOf(
     shape({
       ...FILE,

@@ -1,31 +1,38 @@
-// Deletes the objects that no restore point needs any more.
+// Finds and deletes the objects that no restore point needs any more.
+import { Task } from '../base/loop/task.js'
+import { Waiters } from '../base/loop/waiters.js'
+import { historyTime } from './clock.js'
 import { objectsOf } from './format.js'
 import type { History, KeyedManifest } from './history.js'
 import { FOLDERS, incrementNumber, isKeyIn, leaseKey, leaseOf } from './keys.js'
-import { inParallel, SMALL_AT_ONCE } from './work.js'
+import type { Times } from './times.js'
+import { inParallel, SMALL_AT_ONCE, unlessMissing } from './work.js'
 
 /**
- * Deletes everything that the restore points from `since` on do not need. The caller must have put `newest`, confirmed
- * its lease afterwards, and must put no other manifest meanwhile. Returns the keys of objects that `newest` lists but
- * the bucket lacks.
+ * Returns the keys that the restore points of the last `historyMs` do not need. The caller must have put `newest`,
+ * confirmed its lease afterwards, and must upload no file meanwhile. No later manifest names any of these keys.
  */
-export async function collectGarbage(
+export async function findGarbage(
   history: History,
   newest: KeyedManifest,
-  since: number,
-): Promise<Set<string>> {
-  const { bucket, signal } = history
+  historyMs: number,
+): Promise<string[]> {
   const own = leaseOf(newest.key)
   const needed = new Set([leaseKey(own)])
   // The increments within one lease are numbered consecutively across its manifests, so one range for each lease is
   // enough.
   const increments = new Map<string, { readonly next: number; readonly end: number }>()
-  for await (const manifest of history.ancestry(newest)) {
-    const { key, next, end = Number.POSITIVE_INFINITY } = manifest
-    needed.add(key)
-    for (const object of objectsOf(manifest)) needed.add(object.key)
-    increments.set(leaseOf(key), { next, end: increments.get(leaseOf(key))?.end ?? end })
-    if (manifest.point.at <= since) break
+  try {
+    for await (const manifest of history.ancestry(newest)) {
+      const { key, next, end = Number.POSITIVE_INFINITY } = manifest
+      needed.add(key)
+      for (const object of objectsOf(manifest)) needed.add(object.key)
+      increments.set(leaseOf(key), { next, end: increments.get(leaseOf(key))?.end ?? end })
+      if (historyTime(newest.point) - historyTime(manifest.point) >= historyMs) break
+    }
+  } catch (error) {
+    // No restore gets past a damaged manifest, so the history ends there.
+    unlessMissing(error)
   }
   const isNeeded = (key: string): boolean => {
     if (needed.has(key) || leaseOf(key) > own) return true
@@ -34,13 +41,69 @@ export async function collectGarbage(
       kept !== undefined && incrementNumber(key) >= kept.next && incrementNumber(key) < kept.end
     )
   }
-  const missing = new Set(objectsOf(newest).map(({ key }) => key))
-  // Manifests are deleted first, so that an interruption leaves no manifest without its objects.
-  for (const folder of FOLDERS) {
-    const keys = (await bucket.list(folder, signal)).filter((key) => isKeyIn(folder, key))
-    for (const key of keys) missing.delete(key)
-    const garbage = keys.filter((key) => !isNeeded(key))
-    await inParallel(garbage, SMALL_AT_ONCE, (key) => bucket.delete(key, signal))
+  const keys = await Promise.all(FOLDERS.map((folder) => history.keysIn(folder)))
+  return keys.flat().filter((key) => !isNeeded(key))
+}
+
+/** Deletes garbage beside all other work, because a week of increments can take an hour. */
+export class Collector {
+  readonly #history: History
+  readonly #keys = new Set<string>()
+  readonly #emptied = new Waiters<void>()
+  readonly #attempted = new Waiters<void>()
+  readonly #task: Task
+
+  /** `report` is called after each attempt, with the error if there was one. */
+  constructor(history: History, { retryMs, sealedMs }: Times, report: (error: unknown) => void) {
+    this.#history = history
+    const note = (error: unknown): undefined => {
+      report(error)
+      this.#attempted.resolve(() => true)
+    }
+    this.#task = new Task({
+      keeps: 'process',
+      backoff: [retryMs, sealedMs],
+      onFailure: ({ error }) => note(error),
+    })
+    void this.#task.run(async () => {
+      while (this.isBusy) await this.#deleteSome()
+      this.#emptied.resolve(() => true)
+      note(undefined)
+      return Infinity
+    }, Infinity)
   }
-  return missing
+
+  get isBusy(): boolean {
+    return this.#keys.size > 0
+  }
+
+  /** Resolves once the objects are gone. Failures are retried until the collector is stopped. */
+  delete(keys: readonly string[]): Promise<void> {
+    for (const key of keys) this.#keys.add(key)
+    this.#task.wake()
+    return this.#emptied.add()
+  }
+
+  /** Resolves when nothing is left, or an attempt has failed. */
+  async settled(): Promise<void> {
+    if (this.#emptied.size === 0 || this.#task.isStopped) return
+    this.#task.wake()
+    await this.#attempted.add()
+  }
+
+  stop(): void {
+    this.#task.stop()
+    this.#attempted.resolve(() => true)
+  }
+
+  /** Manifests go first, so that an interruption leaves none without its objects. */
+  #deleteSome(): Promise<void> {
+    const { bucket, signal } = this.#history
+    const all = [...this.#keys]
+    const manifests = all.filter((key) => key.startsWith('manifests/'))
+    return inParallel(manifests.length > 0 ? manifests : all, SMALL_AT_ONCE, async (key) => {
+      await bucket.delete(key, signal)
+      this.#keys.delete(key)
+    })
+  }
 }

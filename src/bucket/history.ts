@@ -2,14 +2,16 @@
 import { bucketError } from '../base/errors.js'
 import type { Bucket } from './backends/bucket.js'
 import {
+  damaged,
   decodeIncrement,
   decodeManifest,
   type Increment,
   type Manifest,
-  type Point,
-  type Span,
+  type RestoredPoint,
+  type StoredRange,
 } from './format.js'
-import { incrementKey, incrementNumber, isKeyIn, leaseOf } from './keys.js'
+import { type Folder, incrementKey, incrementNumber, isKeyIn, leaseOf } from './keys.js'
+import { sha256, unlessMissing } from './work.js'
 
 /** A lease may have millions of increments, so each listing covers only those that differ in this many final digits. */
 const UNLISTED_DIGITS = 4
@@ -21,10 +23,21 @@ export interface KeyedManifest extends Manifest {
 }
 
 /** The newest restore point of a history. */
-export interface Head {
+export interface Head extends RestoredPoint {
   readonly manifest: KeyedManifest
-  readonly span: Span
-  readonly point: Point
+}
+
+/** Whether a history lacks some of what a lease says that its holder had uploaded. */
+export function endsBefore(
+  head: RestoredPoint | undefined,
+  { point, span }: RestoredPoint,
+): boolean {
+  if (head === undefined || head.span.manifest > span.manifest) return head === undefined
+  return (
+    head.point.log.events < point.log.events ||
+    head.point.tombstones < point.tombstones ||
+    (leaseOf(head.span.manifest) === leaseOf(span.manifest) && head.span.end < span.end)
+  )
 }
 
 export class History {
@@ -42,8 +55,7 @@ export class History {
   }
 
   async newestKey(): Promise<string | undefined> {
-    const keys = await this.bucket.list('manifests/', this.signal)
-    return keys.findLast((key) => isKeyIn('manifests/', key))
+    return (await this.keysIn('manifests/')).at(-1)
   }
 
   async manifest(key: string, end?: number): Promise<KeyedManifest | undefined> {
@@ -62,6 +74,26 @@ export class History {
       key = next
     }
     return undefined
+  }
+
+  /** Returns the newest manifest that is intact. */
+  async newestIntact(): Promise<KeyedManifest | undefined> {
+    for (const key of (await this.keysIn('manifests/')).reverse()) {
+      const manifest = await this.manifest(key).catch(unlessMissing)
+      if (manifest !== undefined) return manifest
+    }
+    return undefined
+  }
+
+  /** Whether the prefix has any of a store's data, with or without a manifest. */
+  async hasData(): Promise<boolean> {
+    for (const folder of ['files/', 'increments/'] as const)
+      if ((await this.keysIn(folder)).length > 0) return true
+    return false
+  }
+
+  async keysIn(folder: Folder): Promise<string[]> {
+    return (await this.bucket.list(folder, this.signal)).filter((key) => isKeyIn(folder, key))
   }
 
   /** Yields a manifest and those of its ancestors that have not been garbage collected. */
@@ -95,11 +127,19 @@ export class History {
     return bytes && decodeIncrement(bytes, this.where(own))
   }
 
-  /** Finds the last restore point after a manifest. */
-  async headOf(manifest: KeyedManifest): Promise<Head> {
+  /** Downloads an object, and verifies its size and hash. */
+  async object({ key, size, sha256: hash }: StoredRange): Promise<Buffer> {
+    const bytes = await this.bucket.get(key, undefined, this.signal)
+    if (bytes === undefined) throw this.missing(key)
+    if (bytes.length !== size || (await sha256(bytes)) !== hash) throw damaged(this.where(key))
+    return bytes
+  }
+
+  /** Finds the last restore point after a manifest. With `onDamage`, it passes over damaged increments. */
+  async headOf(manifest: KeyedManifest, onDamage?: (error: unknown) => undefined): Promise<Head> {
     const span = { manifest: manifest.key, end: await this.endOf(manifest) }
     for (let number = span.end - 1; number >= manifest.next; number--) {
-      const point = (await this.increment(manifest, number))?.point
+      const point = (await this.increment(manifest, number).catch(onDamage))?.point
       if (point !== undefined) return { manifest, span, point }
     }
     return { manifest, span, point: manifest.point }

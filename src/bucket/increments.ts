@@ -1,5 +1,6 @@
 // Uploads increments, which contain the bytes appended to the log and the state log. Only one is in flight at a time,
 // so the bucket never has a gap.
+import { now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { type AppendedRange, encodeIncrement, isOfStateLog, type Point } from './format.js'
 import { incrementKey } from './keys.js'
@@ -31,11 +32,16 @@ interface PendingFile {
 export interface Backlog {
   readonly replacesState: boolean
   readonly files: PendingFile[]
+  /** Whether it has only values by which nodes coordinate. */
+  readonly hasOnlyHeartbeats: boolean
 }
 
 export class Increments {
   /** The number of the next increment. */
   next = 1
+  /** When the bucket was last brought up to date. */
+  sentAt = 0
+  #valueWrites = 0
   readonly #bucket: Bucket
   readonly #lease: string
   readonly #signal: AbortSignal
@@ -55,6 +61,17 @@ export class Increments {
     const ends = moment.files().filter(({ isSealed }) => !isSealed)
     const [log, state] = ends.map(({ name, salt, length }) => ({ name, salt, end: length }))
     this.#sent = { log: log as Cursor, state, point: moment.point }
+    this.#noteSent(moment)
+  }
+
+  /** Whether the increments so far lead from the previous manifest to the newest moment. */
+  get areComplete(): boolean {
+    return this.#sent !== undefined
+  }
+
+  #noteSent(moment: Moment): void {
+    this.sentAt = now()
+    this.#valueWrites = moment.pin.valueWrites()
   }
 
   /**
@@ -76,7 +93,8 @@ export class Increments {
       return 'manifest'
     }
     if (files.length === 0 && sent.point?.log.manifest === moment.point.log.manifest) return 'none'
-    return { replacesState: state === undefined && ofState.length > 0, files }
+    const hasOnlyHeartbeats = log.length === 0 && moment.pin.valueWrites() === this.#valueWrites
+    return { replacesState: state === undefined && ofState.length > 0, files, hasOnlyHeartbeats }
   }
 
   async send(moment: Moment, backlog: Backlog): Promise<void> {
@@ -106,6 +124,7 @@ export class Increments {
       await this.flush()
       replacesState = false
     } while (files.length > 0)
+    this.#noteSent(moment)
   }
 
   /** Sends the increment in flight, if there is one. After a failure, this repeats it with the same bytes. */

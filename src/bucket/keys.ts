@@ -2,13 +2,14 @@
 // last.
 import { randomBytes } from '../base/platform.js'
 
-export const FOLDERS = ['manifests/', 'increments/', 'files/', 'leases/'] as const
+export const FOLDERS = ['manifests/', 'increments/', 'files/', 'leases/', 'probes/'] as const
 export type Folder = (typeof FOLDERS)[number]
 
 const LEASE = String.raw`\d{10}-[0-9a-f]{16}`
 const NUMBER_DIGITS = 12
 const PATTERNS: Readonly<Record<Folder, RegExp>> = {
   'leases/': new RegExp(`^leases/${LEASE}$`),
+  'probes/': new RegExp(`^probes/${LEASE}-[12]$`),
   'manifests/': new RegExp(String.raw`^manifests/${LEASE}-\d{12}\.json$`),
   'increments/': new RegExp(String.raw`^increments/${LEASE}-\d{12}$`),
   'files/': new RegExp(

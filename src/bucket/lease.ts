@@ -11,21 +11,44 @@ import { type Problem, Task } from '../base/loop/task.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import type { Bucket } from './backends/bucket.js'
+import { serverTime, TOLERANCE_MS } from './clock.js'
+import { isRestoredPoint, type RestoredPoint } from './format.js'
 import { History } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
+import { probe } from './probe.js'
 import type { Times } from './times.js'
 
+/** Some servers refuse a key's ten-thousandth version, so a lease is replaced after this many renewals. */
+const MAX_RENEWALS = 2000
+
 export interface Holder {
-  /** The id of the store's directory, which none of its copies share. */
+  /** The id of the store's directory. Of its copies, only a snapshot of the whole volume has the same. */
   readonly directory: string
+  /** The boot of its machine, and the directory's lock within that. Two running stores never have the same pair. */
+  readonly boot: string
+  readonly lock: string
   readonly host: string
 }
 
-interface LeaseRecord extends Holder {
+/** What each lease inherits from the previous one. */
+interface Heritage {
+  /** The time of the last garbage collection. */
+  collectedAt: number
+  /** The history reaches at least this far. */
+  end: RestoredPoint | undefined
+  /** Set by `tetralog takeover`: see admission.ts. */
+  permit: string | undefined
+  /** The number of events to which a rollback or a takeover has cut the history. */
+  cutTo: number | undefined
+}
+
+interface LeaseRecord extends Holder, Readonly<Heritage> {
   readonly at: number
+  /** The same time by the server's clock. */
+  readonly serverAt: number | undefined
   readonly released: boolean
-  /** The time of the last garbage collection, which each lease inherits. */
-  readonly collectedAt: number
+  /** The URL under which the server has passed its probe. */
+  readonly probed: string | undefined
 }
 
 export interface BucketLease extends LeaseRecord {
@@ -33,11 +56,12 @@ export interface BucketLease extends LeaseRecord {
 }
 
 export interface LeaseWaitOptions {
-  /** The caller's directory id. There is no need to wait for a lease of this directory to expire. */
-  readonly own: string | undefined
+  /** The caller. There is no need to wait for a lease that was taken under its lock. */
+  readonly own: Holder | undefined
   readonly times: Times
   readonly signal: AbortSignal | undefined
-  readonly onWait?: ((reason: Error) => void) | undefined
+  /** Awaited before each pause. `mayBeOwn` is set for a lease of the caller's directory, or of a snapshot of it. */
+  readonly onWait?: ((reason: Error, mayBeOwn: boolean) => unknown) | undefined
 }
 
 async function greatestId(bucket: Bucket, signal?: AbortSignal): Promise<string | undefined> {
@@ -46,7 +70,7 @@ async function greatestId(bucket: Bucket, signal?: AbortSignal): Promise<string 
 }
 
 /** Reads the greatest lease. One that cannot be parsed counts as just renewed. */
-async function greatestLease(
+export async function greatestLease(
   bucket: Bucket,
   signal?: AbortSignal,
 ): Promise<BucketLease | undefined> {
@@ -60,13 +84,21 @@ async function greatestLease(
   } catch {
     // Every field has a default below.
   }
-  const { directory, host, at, released, collectedAt } = given
+  const { directory, boot, lock, host, at, serverAt, released, collectedAt, end, permit, probed } =
+    given
   return {
     id,
     directory: String(directory),
+    boot: String(boot),
+    lock: String(lock),
     host: printable(String(host).slice(0, 255)),
     at: typeof at === 'number' ? at : Number.POSITIVE_INFINITY,
+    serverAt: typeof serverAt === 'number' ? serverAt : undefined,
     released: released === true,
+    end: isRestoredPoint(end) ? end : undefined,
+    permit: typeof permit === 'string' ? permit : undefined,
+    cutTo: typeof given.cutTo === 'number' ? given.cutTo : undefined,
+    probed: String(probed),
     collectedAt: typeof collectedAt === 'number' ? Math.min(collectedAt, dateNow()) : 0,
   }
 }
@@ -79,10 +111,17 @@ export async function awaitFreeLease(
   const first = await greatestLease(bucket, signal)
   const since = now()
   for (let found = first; found !== undefined; found = await greatestLease(bucket, signal)) {
-    if (found.released || found.directory === own) return found
+    const mayBeOwn = found.directory === own?.directory
+    if (found.released || (mayBeOwn && found.boot === own.boot && found.lock === own.lock))
+      return found
     if (found.id !== first?.id || found.at !== first.at) throw locked(bucket, found.host)
-    if (Math.max(dateNow() - found.at, now() - since) >= times.leaseMs) return found
-    onWait?.(waitingFor(bucket, found.host, times))
+    // The clocks of two machines cannot be compared.
+    const age = (serverTime(bucket) ?? 0) - (found.serverAt ?? Infinity) - TOLERANCE_MS
+    if (Math.max(age, now() - since) >= times.leaseMs) return found
+    await onWait?.(
+      mayBeOwn ? watching(bucket, times) : waitingFor(bucket, found.host, times),
+      mayBeOwn,
+    )
     await unlessAborted(wait(times.pollMs), signal)
   }
   return undefined
@@ -100,19 +139,27 @@ const waitingFor = ({ label }: Bucket, host: string, { leaseMs }: Times): Error 
     `A store on ${host} has the lease of ${label}. This one waits up to ${leaseMs / 1000} seconds for it to expire, and takes over unless that store is still running.`,
   )
 
+const watching = ({ label }: Bucket, { leaseMs }: Times): Error =>
+  bucketError(
+    'locked',
+    `The store was not closed, and its machine has restarted or its volume was copied. Uploads to ${label} wait up to ${leaseMs / 1000} seconds, in case the original is still running.`,
+  )
+
 /** Returns the contents of a released lease. */
-export const releasedLease = (): Buffer =>
-  Buffer.from(stringifyJson({ directory: '', host: '', at: dateNow(), released: true }))
+export const releasedLease = (end: RestoredPoint, cutTo: number | undefined): Buffer =>
+  Buffer.from(stringifyJson({ directory: '', host: '', at: dateNow(), released: true, end, cutTo }))
 
 export class Lease {
   readonly id: string
-  collectedAt: number
+  readonly heritage: Heritage
   readonly #bucket: Bucket
   readonly #holder: Holder
+  #puts = 0
 
-  private constructor(bucket: Bucket, holder: Holder, id: string, collectedAt: number) {
+  private constructor(bucket: Bucket, holder: Holder, id: string, before: BucketLease | undefined) {
     this.id = id
-    this.collectedAt = collectedAt
+    const { collectedAt = 0, end, permit, cutTo } = before ?? {}
+    this.heritage = { collectedAt, end, permit, cutTo }
     this.#bucket = bucket
     this.#holder = holder
   }
@@ -131,10 +178,15 @@ export class Lease {
     // Even if the leases were deleted, the new manifests must sort after the old ones.
     const newest = await new History(bucket, signal).newestKey()
     const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
-    const lease = new Lease(bucket, holder, leaseAfter(greatest, suffix), before?.collectedAt ?? 0)
+    const lease = new Lease(bucket, holder, leaseAfter(greatest, suffix), before)
+    if (before?.probed !== bucket.label) await probe(bucket, lease.id, signal)
     await lease.#put(false, signal)
     await lease.confirm(signal)
     return lease
+  }
+
+  get isWornOut(): boolean {
+    return this.#bucket.server?.keepsVersions === true && this.#puts > MAX_RENEWALS
   }
 
   /** Rejects with 'locked' if another writer has taken over. */
@@ -172,8 +224,10 @@ export class Lease {
   }
 
   #put(released: boolean, signal: AbortSignal | undefined): Promise<void> {
-    const { collectedAt } = this
-    const record: LeaseRecord = { ...this.#holder, at: dateNow(), released, collectedAt }
+    const times = { at: dateNow(), serverAt: serverTime(this.#bucket) }
+    // If the first confirmation fails, the next attempt probes again.
+    const probed = this.#puts++ > 0 ? this.#bucket.label : undefined
+    const record: LeaseRecord = { ...this.#holder, ...this.heritage, ...times, released, probed }
     return this.#bucket.put(leaseKey(this.id), Buffer.from(stringifyJson(record)), signal)
   }
 }

@@ -19,6 +19,8 @@ export interface S3Location {
   readonly prefix: string
   /** Without a trailing slash. Undefined for AWS. */
   readonly endpoint: string | undefined
+  /** Set if the bucket's name goes before the endpoint's host, instead of into the path. */
+  readonly isVirtual?: true
   readonly region: string
   /** With 'aws', AWS's own provider finds and refreshes them. */
   readonly credentials: BucketCredentials | 'aws'
@@ -39,7 +41,7 @@ export type BucketLocation = S3Location | PathLocation
 
 const S3_URL = /^s3:\/\/([^/?]*)([^?]*)(?:\?(.*))?$/is
 const MODULE_ENDING = /\.[cm]?[jt]s$/
-const PARAMETERS = ['endpoint', 'region', 'auth']
+const PARAMETERS = ['endpoint', 'region', 'auth', 'addressing']
 /** S3 allows 1,024 bytes in a key. The remainder is reserved for the names below the prefix. */
 const MAX_PREFIX_BYTES = 800
 const SECRETS_ELSEWHERE =
@@ -133,6 +135,11 @@ function s3Location(parts: RegExpExecArray, credentials: unknown, argument: stri
     setting('endpoint', ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL']),
     ofUrl,
   )
+  const addressing = parameters.get('addressing')
+  if (addressing !== null && addressing !== 'virtual')
+    throw invalidArgument(ofUrl, "has the parameter addressing, whose only value is 'virtual'")
+  if (addressing && endpoint && !URL.canParse(endpoint.replace('://', `://${bucket}.`)))
+    throw invalidArgument(ofUrl, 'has addressing=virtual, which needs an endpoint with a host name')
   const label = ['s3:/', bucket, ...names.map(escapeName)].join('/')
   return {
     kind: 's3',
@@ -140,6 +147,7 @@ function s3Location(parts: RegExpExecArray, credentials: unknown, argument: stri
     bucket,
     prefix: names.map((name) => `${name}/`).join(''),
     endpoint,
+    ...(addressing !== null && { isVirtual: true }),
     region: regionOf(setting('region', ['AWS_REGION', 'AWS_DEFAULT_REGION']), ofUrl),
     credentials: credentialsOf(credentials, parameters.get('auth'), argument),
   }

@@ -1,25 +1,22 @@
 // Chooses the restore point for a time or a position, and fetches its objects.
 import { bucketError, bucketReason, invalidArgument } from '../base/errors.js'
+import { now, wait } from '../base/platform.js'
+import { isDoubtful, timeAt } from './clock.js'
 import {
-  damaged,
   type Increment,
   objectsOf,
   type Point,
-  type Span,
+  type RestoredPoint,
   type StoredRange,
 } from './format.js'
-import type { History, KeyedManifest } from './history.js'
+import { endsBefore, type History, type KeyedManifest } from './history.js'
 import { incrementKey, leaseOf } from './keys.js'
-import { SMALL_AT_ONCE, sha256 } from './work.js'
+import { greatestLease } from './lease.js'
+import type { Times } from './times.js'
+import { SMALL_AT_ONCE, unlessMissing } from './work.js'
 
 /** Selects the newest restore point up to a time or position. Undefined selects the newest of all. */
 export type AsOf = { readonly time: number } | { readonly position: number } | undefined
-
-/** A restore point, and the manifest and increments that lead to it. */
-export interface RestoredPoint {
-  readonly point: Point
-  readonly span: Span
-}
 
 export interface TransferProgress {
   readonly bytes: number
@@ -35,6 +32,9 @@ function excess({ at, log }: Point, asOf: AsOf): number {
   return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
 }
 
+const isInDoubt = ({ bucket }: History, point: Point, asOf: AsOf): boolean =>
+  asOf !== undefined && 'time' in asOf && isDoubtful(point, asOf.time, timeAt(bucket))
+
 const describe = ({ at, log }: Point): string =>
   `${new Date(at).toISOString()}, at position ${log.events - 1}`
 
@@ -43,6 +43,26 @@ export async function newestOrMissing(history: History): Promise<KeyedManifest> 
   if (newest !== undefined) return newest
   const message = `${history.bucket.label} has no backup. Check the bucket's name and the prefix.`
   throw bucketError('missing', message)
+}
+
+/** Rejects if the history ends before what its writer is known to have uploaded. A server gets time to show the rest. */
+export async function awaitWholeHistory(
+  history: History,
+  { renewMs, pollMs }: Times,
+): Promise<void> {
+  const { bucket, signal } = history
+  const end = (await greatestLease(bucket, signal))?.end
+  for (const until = now() + (bucket.server ? renewMs : 0); end !== undefined; await wait(pollMs)) {
+    const newest = await history.newest()
+    const head = newest && (await history.headOf(newest))
+    if (!endsBefore(head, end)) return
+    if (now() < until || (await history.newestKey()) !== newest?.key) continue
+    const rest = head
+      ? ` To do without them, restore with asOf: the last point there is ${describe(head.point)}.`
+      : ''
+    const message = `The newest objects of ${bucket.label} are missing: its store had uploaded up to position ${end.point.log.events - 1}. Try again if the bucket is still replicating, or open the store's own directory.${rest}`
+    throw bucketError('missing', message)
+  }
 }
 
 /** Returns the oldest and the newest restore point. */
@@ -78,10 +98,20 @@ export async function transfer<T>(
   }
 }
 
+/** Such a position is probably a time in seconds, and would silently restore the newest state. */
+async function refuseUnreached(history: History, newest: KeyedManifest, asOf: AsOf): Promise<void> {
+  const head = await history.headOf(newest).catch(unlessMissing)
+  if (head === undefined || excess(head.point, asOf) >= 0) return
+  const problem = `is a position that ${history.bucket.label} has not reached: its newest restore point is ${describe(head.point)}. Pass a time as a date`
+  throw invalidArgument('options.asOf', problem)
+}
+
 /** What a restore has to fetch: a manifest, and the increments that may follow it. */
 export class Plan {
   readonly history: History
   readonly manifest: KeyedManifest
+  /** Whether the next point was left out, because its clock was behind. */
+  isBeforeDoubt = false
   /** The number after that of the manifest's last increment. */
   readonly #end: number
   readonly #asOf: AsOf
@@ -112,25 +142,31 @@ export class Plan {
     asOf: AsOf,
     onProgress: (progress: TransferProgress) => void,
   ): Promise<Plan> {
+    if (asOf !== undefined && 'position' in asOf && excess(newest.point, asOf) < 0)
+      await refuseUnreached(history, newest, asOf)
     let oldest = newest
     for await (const manifest of history.ancestry(newest)) {
-      if (excess(manifest.point, asOf) <= 0)
-        return new Plan(history, manifest, await history.endOf(manifest), asOf, onProgress)
+      if (excess(manifest.point, asOf) <= 0 && !isInDoubt(history, manifest.point, asOf)) {
+        const plan = new Plan(history, manifest, await history.endOf(manifest), asOf, onProgress)
+        plan.isBeforeDoubt = isInDoubt(history, oldest.point, asOf)
+        return plan
+      }
       oldest = manifest
     }
+    if (isInDoubt(history, oldest.point, asOf))
+      throw invalidArgument(
+        'options.asOf',
+        `cannot be found, because ${history.bucket.label} was written with a clock that was behind: pass a position`,
+      )
     throw invalidArgument(
       'options.asOf',
-      `is before the oldest restore point of ${history.bucket.label}, which is ${describe(oldest.point)}. The history reaches back for historyMs, and not beyond the last compact()`,
+      `is before the oldest restore point of ${history.bucket.label}, which is ${describe(oldest.point)}. The history reaches back for historyMs, and not beyond the last purge`,
     )
   }
 
-  /** Downloads an object, and verifies its size and hash. */
-  async fetch({ key, size, sha256: hash }: StoredRange): Promise<Buffer> {
-    const { history } = this
-    const bytes = await history.bucket.get(key, undefined, history.signal)
-    if (bytes === undefined) throw history.missing(key)
-    if (bytes.length !== size || (await sha256(bytes)) !== hash) throw damaged(history.where(key))
-    this.advance(size, size)
+  async fetch(object: StoredRange): Promise<Buffer> {
+    const bytes = await this.history.object(object)
+    this.advance(object.size, object.size)
     return bytes
   }
 
@@ -167,7 +203,11 @@ export class Plan {
         throw history.missing(keyOf(number), advice)
       }
       const { point, ranges } = increment
-      if (point !== undefined && excess(point, this.#asOf) > 0) break
+      const isDoubted = point !== undefined && isInDoubt(history, point, this.#asOf)
+      if (isDoubted || (point !== undefined && excess(point, this.#asOf) > 0)) {
+        this.isBeforeDoubt = isDoubted
+        break
+      }
       parts.push(increment)
       this.advance(
         INCREMENT_WEIGHT,

@@ -1,6 +1,7 @@
 // The backup's view of the store: a consistent set of files at one moment.
 import { dateNow } from '../base/platform.js'
 import type { NativePin, NativeStore } from '../native/binding.js'
+import type { PointTime } from './clock.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'
 
@@ -28,14 +29,18 @@ export class Moment {
     this.point = point
   }
 
-  static async of(engine: Engine, store: string): Promise<Moment> {
+  static async of(
+    engine: Engine,
+    store: string,
+    timeOf = (): PointTime => ({ at: dateNow() }),
+  ): Promise<Moment> {
     const pin = await engine.pin()
     try {
-      const [at, tombstones, { log, state, current }] = [dateNow(), pin.tombstones(), pin.point()]
+      const [time, tombstones, { log, state, current }] = [timeOf(), pin.tombstones(), pin.point()]
       const link = state && (await pin.stateLink(state.events))
       return new Moment(pin, {
         store,
-        at,
+        ...time,
         log: { events: log.events, manifest: hex(log.manifest) },
         ...(state &&
           current && {
@@ -61,15 +66,15 @@ export class Moment {
   }
 
   /**
-   * Returns what this log lacks compared with a restore point, if anything. 'lost' means that a repair has given up
-   * events since.
+   * Returns what this log lacks compared with a restore point, if anything. 'lost' means that it lacks only events which
+   * a repair has given up since.
    */
   async lacks(point: Point): Promise<'events' | 'deletions' | 'lost' | undefined> {
     const tombstones = Math.min(point.tombstones, this.point.tombstones)
     const own = await lineageOf(this.pin, point.log.events, tombstones)
-    if (own !== undefined && own.lost > point.lost) return 'lost'
     if (own === undefined || own.link !== point.link) return 'events'
-    return own.tombstone === point.tombstone ? undefined : 'deletions'
+    if (own.tombstone !== point.tombstone) return 'deletions'
+    return own.lost > point.lost ? 'lost' : undefined
   }
 
   /**
@@ -88,6 +93,14 @@ export class Moment {
     // Either test alone can miss a newer log, because clocks can go back, and a backup renumbers its state logs.
     const isNewer = ours.createdUs > theirs.createdUs || ours.number > theirs.number
     return ours.createdUs > at * 1000 || (wasHolder && isNewer)
+  }
+
+  /** Returns the key of each cold segment's object, or null if its cold file is damaged, which reads will report. */
+  async coldKeys(): Promise<Map<string, string | null>> {
+    const keys = new Map<string, string | null>()
+    for (const { name, isCold } of this.files())
+      if (isCold) keys.set(name, await this.pin.coldKey(name).catch(() => null))
+    return keys
   }
 
   async fingerprint(name: string, offset: number): Promise<string | undefined> {

@@ -1,19 +1,26 @@
 // A tenure is the period in which a writer holds one lease. It starts by taking over the history in the bucket, and
 // then continues that history with manifests and increments.
-import { bucketError, fromNative, hasCode } from '../base/errors.js'
+import { fromNative, hasCode } from '../base/errors.js'
 import { dateNow, now } from '../base/platform.js'
+import { Admission, type Claim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
+import { HistoryClock } from './clock.js'
 import { lostObject } from './cold-reads.js'
-import { StoredFiles, unlistedColdSegment } from './files.js'
-import { encodeManifest, type Span } from './format.js'
-import { collectGarbage } from './garbage.js'
-import { type Head, History, type KeyedManifest } from './history.js'
+import { StoredFiles } from './files.js'
+import { encodeManifest, objectsOf, type Span } from './format.js'
+import { Collector, findGarbage } from './garbage.js'
+import { History, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
-import { leaseOf, manifestKey } from './keys.js'
-import { awaitFreeLease, type Holder, Lease, type LeaseWaitOptions } from './lease.js'
+import { manifestKey } from './keys.js'
+import {
+  awaitFreeLease,
+  type BucketLease,
+  greatestLease,
+  Lease,
+  type LeaseWaitOptions,
+} from './lease.js'
 import { OffloadBatch } from './offloading.js'
 import type { Moment } from './source.js'
-import type { Times } from './times.js'
 
 /** Matches the name of a log segment that a compaction has rewritten. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
@@ -21,62 +28,109 @@ const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
 /** The time that a manifest allows for offloading, unless its own upload took longer. */
 const OFFLOAD_MS = 10_000
 
-/** The part of the history from which a directory was restored, and the lease that it took for the restore. */
-export interface Origin extends Span {
-  readonly lease: string
+/** What a compaction asks of the bucket. See `removalMark()` for the marks. */
+export interface Purge {
+  /** It increases with each purge. */
+  readonly number: number
+  /** Whether to end the earlier restore points even if nothing has been removed. */
+  readonly isForced: boolean
+  /** The store's current mark, or undefined if removed data may stay for `historyMs`. */
+  readonly mark?: string | undefined
+  /** The same mark, if the local files no longer have any of what it stands for. */
+  readonly purgedMark?: string | undefined
 }
 
 /** A store that wants to become the bucket's writer. */
-export interface Candidate extends LeaseWaitOptions {
-  readonly holder: Holder
+export interface Candidate extends LeaseWaitOptions, Claim {
   /** The random part of the lease's id. It stays the same until a tenure has begun. */
   readonly leaseSuffix: string
-  readonly origin: Origin | undefined
-  /** For a node the state log is not compared, since each node has its own and the journal has the values. */
-  readonly isNode: boolean
+  /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
+  readonly historyMs: number
+  /** The `purgedMark` of a history that begins with this store. */
+  readonly firstMark: string | undefined
   pin(): Promise<Moment>
+  warn(message: string): void
+  /** Called after each attempt to delete garbage, with the error if there was one. */
+  onCollection(error: unknown, tenure: Tenure): void
 }
 
 export class Tenure {
   readonly lease: Lease
   readonly increments: Increments
+  readonly clock: HistoryClock
+  readonly collector: Collector
   /** The position of the newest event that the bucket had when the lease was taken. */
   readonly adoptedPosition: number
+  /** Set if the last manifest names a cold segment whose object is gone. */
+  loss: Error | undefined
   readonly #bucket: Bucket
+  readonly #history: History
+  readonly #candidate: Candidate
   readonly #files: StoredFiles
   readonly #ending = new AbortController()
   /** The history that the bucket had before this tenure's first manifest. */
   readonly #adopted: Span | undefined
   #newest: KeyedManifest | undefined
+  /**
+   * The last manifest that the history needs. Those of the next hour only shorten a restore, so each replaces the
+   * previous one. Otherwise their total size would grow with the square of the number of segments.
+   */
+  #base: { readonly key: string; readonly at: number; readonly jumps: number } | undefined
+  readonly #replaced: string[] = []
   #manifests = 0
   #writtenAt = 0
   #comparedAt = 0
-  #lacksObjects = false
+  /** An object that was missing, until a manifest has its replacement. */
+  #missingKey: string | undefined
+  #purgedMark: string | undefined
   /** The number of the latest purge that has ended the earlier restore points. */
   #lastPurge: number | undefined
 
-  private constructor(bucket: Bucket, lease: Lease, head: Head | undefined) {
+  private constructor(
+    bucket: Bucket,
+    lease: Lease,
+    candidate: Candidate,
+    { head, point }: Admission,
+  ) {
+    const { historyMs, times, warn, onCollection, firstMark } = candidate
     this.lease = lease
     this.increments = new Increments(bucket, lease.id, this.signal)
+    this.clock = new HistoryClock(bucket, point, historyMs, warn)
     this.adoptedPosition = (head?.point.log.events ?? 0) - 1
     this.#bucket = bucket
+    this.#history = new History(bucket, this.signal)
+    this.collector = new Collector(this.#history, times, (error) => onCollection(error, this))
+    this.#candidate = candidate
     this.#files = new StoredFiles(bucket, lease.id)
     this.#adopted = head?.span
+    this.#purgedMark = head ? head.manifest.purgedMark : firstMark
   }
 
   /** Takes over the bucket. The order of these steps is what makes that safe: see docs/internals/bucket.md. */
   static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
-    const history = new History(bucket, candidate.signal)
-    const before = await awaitFreeLease(bucket, candidate)
-    const wasHolder = before === undefined || before.directory === candidate.own
-    // Check before taking the lease, so that a stale copy displaces nobody.
-    await withHead(history, candidate, wasHolder, async () => {})
     const { holder, signal, leaseSuffix } = candidate
+    const history = new History(bucket, signal)
+    const check = (lease: BucketLease | undefined) =>
+      ifAdmitted(history, candidate, lease, async () => {})
+    let early: Promise<void> | undefined
+    const before = await awaitFreeLease(bucket, {
+      ...candidate,
+      async onWait(reason, mayBeOwn) {
+        // Such a store accepts writes while it waits, so an outdated snapshot has to be refused now.
+        if (mayBeOwn) early ??= greatestLease(bucket, signal).then(check)
+        await early
+        candidate.onWait?.(reason, mayBeOwn)
+      },
+    })
+    // Check before taking the lease, so that a stale copy displaces nobody.
+    await check(before)
     const lease = await Lease.take(bucket, holder, before, signal, leaseSuffix)
     try {
-      return await withHead(history, candidate, wasHolder, async (head, moment) => {
-        const tenure = new Tenure(bucket, lease, head)
-        await tenure.#files.adopt(head?.manifest.files ?? [], moment)
+      return await ifAdmitted(history, candidate, before, async (admission, moment) => {
+        const tenure = new Tenure(bucket, lease, candidate, admission)
+        await tenure.#files.adopt(admission.head?.manifest.files ?? [], moment)
+        const warning = admission.warning()
+        if (warning !== undefined) candidate.warn(warning)
         return tenure
       })
     } catch (error) {
@@ -92,16 +146,18 @@ export class Tenure {
 
   end(reason: unknown): void {
     this.#ending.abort(reason)
+    this.collector.stop()
   }
 
   /**
-   * Returns whether a manifest is due: objects are missing, the last one is old and has increments, or the files have
-   * changed.
+   * Returns whether a manifest is due: the clock has jumped, the last one is old and has increments or a loss, or the
+   * files have changed.
    */
-  needsManifest(moment: Moment, { sealedMs, manifestMs }: Times): boolean {
-    if (this.#lacksObjects) return true
-    if (now() - this.#writtenAt >= manifestMs && this.increments.next !== this.#newest?.next)
-      return true
+  needsManifest(moment: Moment): boolean {
+    const { sealedMs, manifestMs } = this.#candidate.times
+    if (this.clock.jumps !== this.#base?.jumps) return true
+    const isOutdated = this.increments.next !== this.#newest?.next || this.loss !== undefined
+    if (now() - this.#writtenAt >= manifestMs && isOutdated) return true
     if (now() - this.#comparedAt < sealedMs) return false
     if (this.#files.differFrom(moment)) return true
     this.#comparedAt = now()
@@ -117,18 +173,19 @@ export class Tenure {
   }
 
   /**
-   * Uploads a manifest for a moment, whose increments must all have been sent. The first manifest for a `purge` has no
-   * parent, which ends all earlier restore points. Those of its retries have one, so that later points are kept. Returns
-   * the segments that may leave the disk once the lease is confirmed.
+   * Uploads a manifest for a moment, whose increments must all have been sent. If a `purge` has something to remove, its
+   * first manifest has no parent, which ends all earlier restore points. Returns the segments that may leave the disk
+   * once the lease is confirmed.
    */
   async putManifest(
     moment: Moment,
-    purge: number | undefined,
+    purge: Purge | undefined,
     localBytes: number | undefined,
     signal: AbortSignal,
   ): Promise<OffloadBatch> {
-    const [{ next }, beganAt] = [this.increments, now()]
-    const parent = this.#newest ? { manifest: this.#newest.key, end: next } : this.#adopted
+    const [{ next, areComplete }, { jumps }, beganAt] = [this.increments, this.clock, now()]
+    const parent = this.#base ? { manifest: this.#base.key, end: next } : this.#adopted
+    await this.#findMissing(moment)
     await this.#files.upload(moment, signal)
     const batch = new OffloadBatch(moment)
     // The first manifest does no offloading, because increments are waiting for it. Later ones allow it at least as
@@ -142,60 +199,108 @@ export class Tenure {
         signal,
       )
     const files = this.#files.list()
-    const purges = purge !== undefined && purge !== this.#lastPurge
-    const manifest = { point: moment.point, next, ...(parent && !purges && { parent }), files }
+    const hasRemoved = purge?.mark !== undefined && purge.mark !== this.#purgedMark
+    const purges =
+      purge !== undefined && purge.number !== this.#lastPurge && (purge.isForced || hasRemoved)
+    const purgedMark = purges ? purge.purgedMark : this.#purgedMark
+    const { holder, times, warn } = this.#candidate
+    const manifest = {
+      point: moment.point,
+      next,
+      ...(parent && !purges && { parent }),
+      directory: holder.directory,
+      purgedMark,
+      files,
+    }
     // A failed request may still arrive, so each attempt uses a new key.
     const key = manifestKey(this.lease.id, ++this.#manifests)
     await this.#bucket.put(key, encodeManifest(manifest), signal)
+    const base = this.#base
+    if (this.#newest && this.#newest.key !== base?.key) this.#replaced.push(this.#newest.key)
+    const isShortcut =
+      areComplete &&
+      !purges &&
+      this.#missingKey === undefined &&
+      base?.jumps === jumps &&
+      beganAt - base.at < times.manifestMs
+    if (!isShortcut) this.#base = { key, at: beganAt, jumps }
     this.#newest = { ...manifest, key, end: undefined }
-    this.#lastPurge = purge ?? this.#lastPurge
+    this.#purgedMark = purgedMark
+    if (purges) this.#lastPurge = purge.number
     this.#writtenAt = this.#comparedAt = now()
-    this.#lacksObjects = false
+    if (this.#missingKey !== undefined)
+      warn(
+        this.#history.missing(this.#missingKey, 'The store has uploaded its files again.').message,
+      )
+    this.#missingKey = undefined
     return batch
   }
 
-  /**
-   * Collects garbage. Call it only after a manifest and a confirmation. Rejects with 'missing' if objects of that
-   * manifest are gone.
-   */
-  async collect(historyMs: number, signal: AbortSignal): Promise<void> {
-    const history = new History(this.#bucket, signal)
-    const newest = this.#newest as KeyedManifest
-    const missing = await collectGarbage(history, newest, dateNow() - historyMs)
-    this.lease.collectedAt = dateNow()
-    const [first] = missing
-    if (first === undefined) return
+  /** Checks the objects on which the next manifest builds, so that those which are gone are uploaded again. */
+  async #findMissing(moment: Moment): Promise<void> {
+    const missing = new Set(objectsOf({ files: this.#files.list() }).map(({ key }) => key))
+    if (missing.size > 0)
+      for (const key of await this.#history.keysIn('files/')) missing.delete(key)
+    const cold = moment.files().filter(({ isCold }) => isCold)
+    const coldKeys = new Set(cold.map(({ name }) => this.#files.get(name)?.objects[0]?.key))
+    const lost = [...missing].find((key) => coldKeys.has(key))
+    const replaceable = [...missing].find((key) => !coldKeys.has(key))
+    this.loss = lost === undefined ? undefined : lostObject(this.#bucket, lost)
+    if (replaceable === undefined) return
     this.#files.forget(missing)
-    this.#lacksObjects = true
-    const lost = newest.files
-      .filter(({ cold }) => cold)
-      .flatMap(({ objects }) => objects)
-      .find(({ key }) => missing.has(key))
-    throw lost
-      ? lostObject(this.#bucket, lost.key)
-      : history.missing(first, 'The store uploads its files again.')
+    this.#missingKey = replaceable
+  }
+
+  /** Records for the next put of the lease that the bucket has a moment. */
+  noteUploaded({ point }: Moment): void {
+    const span = { manifest: (this.#newest as KeyedManifest).key, end: this.increments.next }
+    Object.assign(this.lease.heritage, { end: { point, span }, permit: undefined })
+  }
+
+  /** Confirms the lease after a manifest, and drops the manifests that this one has replaced. */
+  async confirmManifest(): Promise<void> {
+    await this.lease.confirm(this.signal)
+    if (this.#replaced.length > 0) void this.collector.delete(this.#replaced.splice(0))
+  }
+
+  /** Whether `periods` times the usual time has passed since the last garbage collection. */
+  isCollectionDue(periods = 1): boolean {
+    const { historyMs, times } = this.#candidate
+    if (historyMs === Number.POSITIVE_INFINITY) return false
+    const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
+    return Math.abs(dateNow() - this.lease.heritage.collectedAt) >= periods * everyMs
+  }
+
+  /** Finds the garbage, and calls `onDone` once it is deleted. Call this only after `confirmManifest()`. */
+  async collect(purge: Purge | undefined, onDone: () => void): Promise<void> {
+    const { historyMs, warn } = this.#candidate
+    const { label, server } = this.#bucket
+    const hasPurged = purge !== undefined && purge.number === this.#lastPurge
+    const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)
+    void this.collector.delete(garbage).then(() => {
+      this.lease.heritage.collectedAt = dateNow()
+      if (hasPurged && server?.keepsVersions)
+        warn(
+          `${label} keeps old versions of deleted objects, so the purged data remains there until those expire. Make sure that a lifecycle rule expires noncurrent versions, or that soft delete is short enough.`,
+        )
+      onDone()
+    })
   }
 }
 
-/** Reads the bucket's newest restore point, rejects unless the store has everything in it, and then runs `work`. */
-async function withHead<T>(
+/** Reads what the prefix holds, rejects unless the directory may have it, and then runs `work`. */
+async function ifAdmitted<T>(
   history: History,
-  { origin, isNode, pin }: Candidate,
-  wasHolder: boolean,
-  work: (head: Head | undefined, moment: Moment) => Promise<T>,
+  candidate: Candidate,
+  lease: BucketLease | undefined,
+  work: (admission: Admission, moment: Moment) => Promise<T>,
 ): Promise<T> {
-  let manifest = await history.newest()
-  // Ignore what the previous writer uploaded after this directory's restore started. It was never confirmed.
-  if (manifest !== undefined && origin !== undefined && leaseOf(manifest.key) < origin.lease)
-    manifest = (await history.manifest(origin.manifest, origin.end)) ?? manifest
-  const head = manifest && (await history.headOf(manifest))
+  const admission = await Admission.read(history, candidate, lease)
   for (;;) {
-    const moment = await pin()
+    const moment = await candidate.pin()
     try {
-      if (head !== undefined)
-        await refuseOtherHistory(history.bucket, head, moment, { isNode, wasHolder })
-      await refuseLostColdSegments(history.bucket, head, moment)
-      return await work(head, moment)
+      await admission.refuse(moment)
+      return await work(admission, moment)
     } catch (error) {
       // Retry if the state log was replaced meanwhile. If the store itself has closed, the next pin fails.
       if (!hasCode(fromNative(error), 'ERR_CLOSED')) throw error
@@ -203,55 +308,4 @@ async function withHead<T>(
       moment.release()
     }
   }
-}
-
-/**
- * Rejects a prefix whose manifest lacks one of the store's cold segments. Garbage collection keeps only what manifests
- * list, and a cold segment cannot be uploaded again.
- */
-async function refuseLostColdSegments(
-  bucket: Bucket,
-  head: Head | undefined,
-  moment: Moment,
-): Promise<void> {
-  const keys = new Map(head?.manifest.files.map(({ name, objects }) => [name, objects[0]?.key]))
-  for (const { name } of moment.files().filter(({ isCold }) => isCold)) {
-    // The key is null if the cold file is damaged, which reads will report.
-    const key = await moment.pin.coldKey(name).catch(() => null)
-    if (key === null ? keys.has(name) : keys.get(name) === key) continue
-    // If the prefix has no backup at all, its disk may only be unmounted, and that must not stop appends.
-    throw unlistedColdSegment(bucket, name, head === undefined ? 'refused' : 'diverged')
-  }
-}
-
-/** Rejects if the bucket has another store's backup, or anything that this copy lacks. */
-async function refuseOtherHistory(
-  { label }: Bucket,
-  { point }: Head,
-  moment: Moment,
-  { isNode, wasHolder }: { readonly isNode: boolean; readonly wasHolder: boolean },
-): Promise<void> {
-  if (point.store !== moment.point.store) {
-    throw bucketError(
-      'diverged',
-      `${label} has the backup of another store, with the id ${point.store}. Use an empty prefix for this store, or open an empty directory to restore that one.`,
-    )
-  }
-  const lack =
-    (await moment.lacks(point)) ??
-    (isNode || (await moment.hasValuesOf(point, wasHolder)) ? undefined : 'values')
-  // Accept this for a store with cold segments. It cannot move to another prefix, and its repair has already fetched
-  // what it could from this one.
-  if (lack === 'lost' && wasHolder && moment.files().some(({ isCold }) => isCold)) return
-  if (lack === undefined) return
-  const what = {
-    events: `events that this copy of the store lacks: it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}`,
-    deletions: 'deletions that this copy of the store lacks',
-    values: 'values, consumer checkpoints or a compaction that this copy of the store lacks',
-    lost: 'events that a repair of this store has given up',
-  }[lack]
-  throw bucketError(
-    'diverged',
-    `${label} has ${what}. To continue with this copy, use an empty prefix. To continue with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions.`,
-  )
 }

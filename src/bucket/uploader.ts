@@ -15,51 +15,35 @@ import {
   isBucketConflict,
 } from '../base/errors.js'
 import { backoffMs, Task } from '../base/loop/task.js'
+import { within } from '../base/loop/time.js'
 import { Waiters } from '../base/loop/waiters.js'
 import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
 import type { NativeProblem } from '../native/binding.js'
+import type { Claim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { randomId } from './keys.js'
-import { type Holder, LeaseVanished } from './lease.js'
+import { LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
 import { type Engine, Moment } from './source.js'
-import { type Origin, Tenure } from './tenure.js'
+import { firstStatus, type UploadStatus } from './status.js'
+import { type Candidate, type Purge, Tenure } from './tenure.js'
 import type { Times } from './times.js'
 
-export interface UploaderSettings {
+export interface UploaderSettings extends Claim, Pick<Candidate, 'historyMs' | 'firstMark'> {
   /** The store's id. */
   readonly store: string
-  readonly holder: Holder
-  readonly origin: Origin | undefined
-  /**
-   * Whether the store is a node. Its writes are safe in the journal, so a conflict over the bucket does not stop them.
-   */
-  readonly isNode: boolean
   readonly intervalMs: number
-  /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
-  readonly historyMs: number
   readonly localBytes: number | undefined
   readonly times: Times
   /** The last status of an earlier uploader of this open store, whose thread has died. */
   readonly previous?: UploadStatus | undefined
 }
 
-export interface UploadStatus {
-  /** The position of the newest event in the bucket. */
-  readonly position: number
-  /** The bucket has all writes before this time. */
-  readonly completeAt: number
-  /** Whether the bucket is known to lack later writes. */
-  readonly isBehind: boolean
-  /** The number of the last completed purge. */
-  readonly purged: number
-  readonly problem: ErrorData | undefined
-}
-
 export interface UploaderHooks {
   report(status: UploadStatus): void
   /** Called repeatedly while the uploader waits for another writer's lease. */
-  onWait(reason: Error): void
+  onWait(reason: Error, mayBeOwn: boolean): void
+  warn(message: string): void
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
   /** Awaited before a moment is pinned. The returned function is called if a manifest of that moment is confirmed. */
@@ -67,8 +51,16 @@ export interface UploaderHooks {
 }
 
 const NOT_FAILED = { count: 0, until: 0 }
+/** How long closing waits for garbage to be deleted. */
+const CLOSING_COLLECTION_MS = 5000
 
-type Work = 'round' | 'manifest' | 'lease'
+type Work = 'round' | 'manifest' | 'lease' | 'garbage' | 'loss'
+
+/** A caller is served by a round with at least this number, or by any that confirms this position. */
+interface UploadRequest {
+  readonly round: number
+  readonly position: number
+}
 
 const nativeProblem = (problem: ErrorData): NativeProblem => ({
   reason: bucketReason(problem) ?? 'refused',
@@ -86,20 +78,21 @@ export class Uploader {
   readonly #problems = new Map<Work, ErrorData>()
   readonly #rounds: Task
   readonly #starting = new Waiters<void>()
-  /** Each wants a round with at least this number. */
-  readonly #uploads = new Waiters<number>()
+  readonly #uploads = new Waiters<UploadRequest>()
   readonly #purges = new Waiters<number>()
   #nextRound = 0
   #isClosing = false
-  #status = { position: -1, completeAt: dateNow(), isBehind: true, purged: 0 }
+  #status = firstStatus()
   #tenure: Tenure | undefined
   #leaseSuffix = randomId()
   #wasDisplaced: boolean
-  /** The running manifest and any garbage collection. A round starts it, since it needs that round's moment. It never rejects. */
+  /** The running manifest and any search for garbage. A round starts it, since it needs that round's moment. It never rejects. */
   #background: Promise<void> | undefined
   /** How often in a row the background work has failed, and when it may be retried. */
   #failed = NOT_FAILED
-  #wantedPurge = 0
+  #purge: Purge | undefined
+  /** The number of the last purge whose garbage the tenure has found. */
+  #collectedPurge = 0
   /** Whether closing waits for a manifest of rewritten segments. */
   #awaitsManifest = false
 
@@ -121,20 +114,19 @@ export class Uploader {
   }
 
   /**
-   * Resolves when the bucket has everything that was synced at the call, and the lease has been confirmed afterwards.
+   * Resolves when the bucket has everything that was synced at the call, or the event at `position`, and the lease has
+   * been confirmed afterwards.
    */
-  upload(): Promise<void> {
-    return this.#await(this.#uploads, this.#nextRound)
+  async upload(position = Infinity): Promise<void> {
+    if (position > this.#status.confirmed)
+      await this.#await(this.#uploads, { round: this.#nextRound, position })
   }
 
-  /**
-   * Removes all earlier restore points. If that fails, it rejects but keeps retrying. `number` must increase with each
-   * purge.
-   */
-  purge(number: number): Promise<void> {
-    this.#wantedPurge = number
+  /** Removes from the bucket what a compaction has purged. If that fails, it rejects but keeps retrying. */
+  purge(purge: Purge): Promise<void> {
+    this.#purge = purge
     this.#failed = NOT_FAILED
-    return this.#await(this.#purges, number)
+    return this.#await(this.#purges, purge.number)
   }
 
   /** Uploads what is left, and releases the lease. It gives up at the first failure. */
@@ -144,7 +136,7 @@ export class Uploader {
     return this.#ended
   }
 
-  #await(waiters: Waiters<number>, want: number): Promise<void> {
+  #await<Want>(waiters: Waiters<Want>, want: Want): Promise<void> {
     if (this.#isClosing) return Promise.reject(closed())
     this.#rounds.wake()
     return waiters.add(want)
@@ -161,31 +153,45 @@ export class Uploader {
     const tenure = this.#tenure
     tenure?.end(closed())
     await this.#background
-    const [problem] = this.#problems.values()
+    const problem = this.#hindrance
     this.#reject(closed())
-    if (bucketReason(problem) !== 'unreachable') await tenure?.lease.release().catch(() => {})
+    if (bucketReason(problem) === 'unreachable') return
+    await tenure?.lease.release().catch(({ message }: Error) => {
+      if (problem === undefined)
+        this.#hooks.warn(
+          `The lease was not released, so another machine has to wait for it. ${message}`,
+        )
+    })
   }
 
   /**
    * Waits for a pending purge, last manifest or overdue garbage collection. Returns false if another round is needed.
    */
-  async #finish(): Promise<boolean> {
+  async #finish(tenure: Tenure): Promise<boolean> {
     // Without this, a program that only ever runs briefly would never collect garbage.
-    const isOverdue = this.#tenure !== undefined && this.#isCollectionDue(this.#tenure, 2)
-    if (!this.#isPurgeWanted && !this.#awaitsManifest && !isOverdue) return true
+    const isOverdue = tenure.isCollectionDue(2)
+    const isPurging = (this.#purge?.number ?? 0) > this.#status.purged
+    if (!isPurging && !this.#awaitsManifest && !isOverdue) return true
     await this.#background
-    return !(this.#isPurgeWanted || this.#awaitsManifest) || this.#problems.size > 0
+    if ((this.#duePurge || this.#awaitsManifest) && this.#hindrance === undefined) return false
+    // The next start deletes the rest.
+    await within(CLOSING_COLLECTION_MS, tenure.collector.settled(), undefined)
+    return true
   }
 
-  get #isPurgeWanted(): boolean {
-    return this.#wantedPurge > this.#status.purged
+  /** The purge that still needs its manifest. */
+  get #duePurge(): Purge | undefined {
+    return (this.#purge?.number ?? 0) > this.#collectedPurge ? this.#purge : undefined
+  }
+
+  /** The problem that keeps uploads or offloading from working. */
+  get #hindrance(): ErrorData | undefined {
+    return [...this.#problems].find(([task]) => task !== 'garbage' && task !== 'loss')?.[1]
   }
 
   /** Whether a task has failed, and must wait for its retry. */
   get #isBackingOff(): boolean {
-    return [...this.#problems.keys()].some(
-      (task) => task !== 'manifest' || now() < this.#failed.until,
-    )
+    return this.#problems.has('round') || this.#problems.has('lease') || now() < this.#failed.until
   }
 
   get #isOffloadingDue(): boolean {
@@ -196,15 +202,23 @@ export class Uploader {
 
   async #step(): Promise<number> {
     const [isLast, beganAt] = [this.#isClosing, now()]
+    if (this.#tenure?.lease.isWornOut && !this.#background && this.#purges.size === 0) {
+      this.#tenure.end(closed())
+      this.#tenure = undefined
+    }
     let tenure = this.#tenure
     let round = Number.POSITIVE_INFINITY
-    const isServed = (wanted: number): boolean => wanted <= round
+    const isServed = (wanted: UploadRequest): boolean =>
+      wanted.round <= round || wanted.position <= this.#status.confirmed
     try {
       tenure ??= await this.#begin()
       round = this.#nextRound++
-      const isAwaited = this.#uploads.size > 0
-      await this.#round(tenure)
-      if (isAwaited || isLast) await tenure.lease.confirm(tenure.signal)
+      const isAwaited = this.#uploads.size > 0 || isLast
+      await this.#round(tenure, isAwaited)
+      if (isAwaited) {
+        await tenure.lease.confirm(tenure.signal)
+        this.#status = { ...this.#status, confirmed: this.#status.position }
+      }
       this.#note('round', undefined, tenure)
       this.#uploads.resolve(isServed)
     } catch (thrown) {
@@ -214,59 +228,61 @@ export class Uploader {
       if (this.#isClosing) this.#rounds.stop()
       throw error
     }
-    if (isLast && (await this.#finish())) this.#rounds.stop()
+    if (isLast && (await this.#finish(tenure))) this.#rounds.stop()
     return isLast ? 0 : Math.max(beganAt + this.#settings.intervalMs - now(), 1)
   }
 
   /** Rejects the purges, and the chosen uploads or all. */
-  #reject(error: unknown, isChosen?: (round: number) => boolean): void {
+  #reject(error: unknown, isChosen?: (request: UploadRequest) => boolean): void {
     this.#uploads.reject(() => error, isChosen)
     this.#purges.reject(() => error)
   }
 
   async #begin(): Promise<Tenure> {
-    const { holder, origin, isNode, times } = this.#settings
+    const { holder, store, times } = this.#settings
     const waiting = new AbortController()
     await this.#background
     const tenure = await Tenure.begin(this.#bucket, {
-      holder,
+      ...this.#settings,
+      hasHeld: this.#status.hasHeld,
       leaseSuffix: this.#leaseSuffix,
-      origin,
-      isNode,
-      times,
-      // After being displaced, wait even for a lease with this directory's id. A disk image has the same id, and the
-      // two would keep taking the lease from each other.
-      own: this.#wasDisplaced ? undefined : holder.directory,
+      // After being displaced, wait even for a lease under this lock. The image of a running machine has the same one,
+      // and the two would keep taking the lease from each other.
+      own: this.#wasDisplaced ? undefined : holder,
       signal: waiting.signal,
-      onWait: (reason) => {
+      onWait: (reason, mayBeOwn) => {
+        this.#hooks.onWait(reason, mayBeOwn)
+        // After a power cut, even closing waits for the lease, or a program that runs briefly would never upload again.
+        if (mayBeOwn && !isBucketConflict(this.#hindrance)) return
         if (this.#isClosing) waiting.abort(closed())
-        // Waiting for the lease can take too long for a caller or a shutdown, so reject them now.
         this.#reject(reason)
-        this.#hooks.onWait(reason)
       },
-      pin: () => this.#pin(),
+      pin: () => Moment.of(this.#engine, store),
+      warn: this.#hooks.warn,
+      onCollection: (thrown, own) => {
+        const error = this.#note('garbage', thrown, own)
+        if (error !== undefined) this.#purges.reject(() => error)
+      },
     })
     this.#tenure = tenure
     this.#leaseSuffix = randomId()
     this.#wasDisplaced = false
+    this.#collectedPurge = this.#status.purged
     this.#engine.fence(undefined)
     this.#problems.clear()
-    this.#update({ position: tenure.adoptedPosition })
+    this.#update({ position: tenure.adoptedPosition, hasHeld: true })
     this.#starting.resolve(() => true)
     void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))
     return tenure
   }
 
-  #pin(): Promise<Moment> {
-    return Moment.of(this.#engine, this.#settings.store)
-  }
-
-  async #round(tenure: Tenure): Promise<void> {
+  async #round(tenure: Tenure, isAwaited: boolean): Promise<void> {
     const { increments } = tenure
     await increments.flush()
-    const [completeAt, purge] = [dateNow(), this.#isPurgeWanted ? this.#wantedPurge : undefined]
+    const [completeAt, purge] = [dateNow(), this.#duePurge]
     const onConfirmed = await this.#hooks.beforePinning()
-    const moment = await this.#pin()
+    const { store, isNode, times } = this.#settings
+    const moment = await Moment.of(this.#engine, store, () => tenure.clock.next())
     const putManifest = (signal: AbortSignal): Promise<OffloadBatch> => {
       const localBytes = this.#isClosing ? undefined : this.#settings.localBytes
       return tenure.putManifest(moment, purge, localBytes, signal)
@@ -275,6 +291,15 @@ export class Uploader {
     let isHandedOver = false
     try {
       const backlog = increments.backlogOf(moment)
+      const isIdle =
+        isNode && !isAwaited && typeof backlog === 'object' && backlog.hasOnlyHeartbeats
+      // The journal is pruned only as far as a backup reaches, so heartbeats are uploaded now and then.
+      if (
+        isIdle &&
+        now() - increments.sentAt < times.manifestMs &&
+        !this.#isManifestDue(tenure, moment, purge)
+      )
+        return this.#update({ completeAt })
       if (backlog !== 'none') {
         this.#update({ isBehind: true })
         await this.#hooks.beforeSending(tenure.signal)
@@ -283,7 +308,9 @@ export class Uploader {
         await this.#background
         batch = await putManifest(tenure.signal)
         increments.startAfter(moment)
+        this.#note('loss', tenure.loss, tenure)
       } else if (backlog !== 'none') await increments.send(moment, backlog)
+      tenure.noteUploaded(moment)
       this.#update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
       this.#awaitsManifest = this.#isClosing && tenure.lacksRewritten(moment)
       if (batch === undefined && !this.#isManifestDue(tenure, moment, purge)) return
@@ -291,15 +318,16 @@ export class Uploader {
       this.#inBackground(tenure, async (signal) => {
         try {
           batch ??= await putManifest(signal)
-          await tenure.lease.confirm(signal)
+          this.#note('loss', tenure.loss, tenure)
+          await tenure.confirmManifest()
           onConfirmed()
           await batch.commit(signal)
         } finally {
           moment.release()
         }
         if (purge !== undefined || this.#isCollectionDue(tenure))
-          await tenure.collect(this.#settings.historyMs, signal)
-        if (purge !== undefined) this.#notePurged(purge)
+          await tenure.collect(purge, () => purge && this.#notePurged(purge.number))
+        this.#collectedPurge = purge?.number ?? this.#collectedPurge
         batch.throwIfFailed()
       })
     } finally {
@@ -307,24 +335,20 @@ export class Uploader {
     }
   }
 
-  #isManifestDue(tenure: Tenure, moment: Moment, purge: number | undefined): boolean {
-    const { times } = this.#settings
+  #isManifestDue(tenure: Tenure, moment: Moment, purge: Purge | undefined): boolean {
     if (this.#background !== undefined || now() < this.#failed.until) return false
-    if (purge !== undefined) return this.#isPurgeWanted
+    if (purge !== undefined) return this.#duePurge !== undefined
     if (this.#isClosing) return this.#awaitsManifest
     return (
       this.#problems.has('manifest') ||
       this.#isCollectionDue(tenure) ||
       this.#isOffloadingDue ||
-      tenure.needsManifest(moment, times)
+      tenure.needsManifest(moment)
     )
   }
 
-  #isCollectionDue({ lease }: Tenure, periods = 1): boolean {
-    const { historyMs, times } = this.#settings
-    if (historyMs === Number.POSITIVE_INFINITY) return false
-    const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
-    return dateNow() - lease.collectedAt >= periods * everyMs
+  #isCollectionDue(tenure: Tenure): boolean {
+    return !tenure.collector.isBusy && tenure.isCollectionDue()
   }
 
   #inBackground(tenure: Tenure, work: (signal: AbortSignal) => Promise<void>): void {
@@ -337,7 +361,7 @@ export class Uploader {
         // Back off, because every attempt adds a manifest to the bucket.
         const { retryMs, sealedMs, manifestMs } = this.#settings.times
         const { count } = this.#failed
-        const isUrgent = this.#isPurgeWanted || this.#settings.localBytes !== undefined
+        const isUrgent = this.#duePurge !== undefined || this.#settings.localBytes !== undefined
         const pause = backoffMs(count + 1, [retryMs, isUrgent ? sealedMs : manifestMs])
         this.#failed = { count: count + 1, until: now() + pause }
         const error = this.#note('manifest', thrown, tenure)
@@ -346,7 +370,7 @@ export class Uploader {
     )
     this.#background = done.then(() => {
       this.#background = undefined
-      if (this.#purges.size > 0) this.#rounds.wake()
+      if (this.#purges.size > 0 && this.#duePurge) this.#rounds.wake()
     })
   }
 
@@ -385,17 +409,19 @@ export class Uploader {
     const problem = toData(error)
     this.#problems.clear()
     this.#problems.set('round', problem)
-    this.#status.isBehind = true
+    this.#status = { ...this.#status, isBehind: true, confirmed: -1 }
+    // A node's writes are safe in the journal, so a conflict over the bucket does not stop them.
     if (isBucketConflict(error) && !this.#settings.isNode)
       this.#engine.fence(nativeProblem(problem))
   }
 
   #update(change: Partial<UploadStatus>): void {
-    const [problem] = this.#problems.values()
+    const hindrance = this.#hindrance
+    const problem = hindrance ?? this.#problems.get('loss') ?? this.#problems.get('garbage')
     this.#status = { ...this.#status, ...change }
     const { localBytes } = this.#settings
     if (localBytes !== undefined)
-      this.#engine.noteOffloading(localBytes, problem && nativeProblem(problem))
+      this.#engine.noteOffloading(localBytes, hindrance && nativeProblem(hindrance))
     this.#hooks.report({ ...this.#status, problem })
   }
 }

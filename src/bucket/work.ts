@@ -1,5 +1,6 @@
 // Helpers for concurrent work with a bucket.
 import { webcrypto } from 'node:crypto'
+import { bucketReason } from '../base/errors.js'
 
 /** How many requests for small objects run concurrently. */
 export const SMALL_AT_ONCE = 8
@@ -28,3 +29,8 @@ export async function sha256(bytes: Uint8Array): Promise<string> {
 }
 
 export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
+
+/** A rejection handler for an object that the caller can do without, if it is missing or damaged. */
+export function unlessMissing(error: unknown): undefined {
+  if (bucketReason(error) !== 'missing') throw error
+}

@@ -26,6 +26,15 @@ export const UPLOADS = {
     value: 'TIME',
     help: 'how far back a restore can go; default: 7d',
   },
+  'defer-purge': {
+    type: 'boolean',
+    help: 'keep the restore points at a compaction; purged data leaves the bucket with --bucket-history',
+  },
+  durability: {
+    type: 'string',
+    value: 'LEVEL',
+    help: "'bucket' makes appends and consumers wait until their events are uploaded; default: 'sync'",
+  },
   'local-bytes': {
     type: 'string',
     value: 'BYTES',
@@ -58,13 +67,21 @@ export function uploadsOf(values: Values<typeof UPLOADS>): BucketOptions | undef
     byteCount(variable('TETRALOG_LOCAL_BYTES'), 'TETRALOG_LOCAL_BYTES')
   if (bucket === undefined && localBytes !== undefined)
     throw new UsageError('--local-bytes needs --bucket or TETRALOG_BUCKET')
-  return bucket && { ...bucket, localBytes }
+  const { 'defer-purge': deferPurge, durability = 'sync' } = values
+  if (durability !== 'sync' && durability !== 'bucket')
+    throw new UsageError(`--durability must be 'sync' or 'bucket', not '${durability}'`)
+  if (bucket === undefined && (deferPurge || durability === 'bucket'))
+    throw new UsageError(
+      `${deferPurge ? '--defer-purge' : '--durability bucket'} needs --bucket or TETRALOG_BUCKET`,
+    )
+  return bucket && { ...bucket, localBytes, deferPurge }
 }
 
 const FLAGS: Readonly<Record<string, string>> = {
   'options.bucket.url': '--bucket',
   'options.bucket.intervalMs': '--bucket-interval',
   'options.bucket.historyMs': '--bucket-history',
+  'options.durability': '--durability',
   'options.asOf': '--as-of',
   'bucket.url': 'URL',
   'target.url': '--to-bucket',
@@ -79,5 +96,6 @@ export const withBucketFlags = (message: string): string =>
       (argument) => (Object.hasOwn(FLAGS, argument) ? FLAGS[argument] : argument) as string,
     )
     .replace('leave out create: false', 'pass --create')
+    .replace('for historyMs', 'for --bucket-history')
     .replace(', or pass the option credentials', '')
     .replace(/\b(with|as) asOf\b/, '$1 --as-of')

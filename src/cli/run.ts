@@ -31,6 +31,7 @@ import { repair } from './commands/repair.js'
 import { restore } from './commands/restore.js'
 import { scavenge } from './commands/scavenge.js'
 import { serve } from './commands/serve.js'
+import { takeover } from './commands/takeover.js'
 import { token } from './commands/token.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
@@ -58,6 +59,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   import: importCommand,
   backup,
   restore,
+  takeover,
   consumers,
   indexes,
   delete: deleteCommand,

@@ -5,8 +5,7 @@ import { join } from 'node:path'
 import { bucketReason, TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
-import { readBucketRecord } from '../log/bucket-record.js'
-import { bucketSettings } from '../open/bucket/options.js'
+import { commandSettings } from '../open/bucket/options.js'
 import { restoreIfVacant, restorePoints } from '../open/bucket/restore.js'
 import { storeOptions } from '../open/options.js'
 import { openForCommand } from '../open/path.js'
@@ -56,15 +55,12 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
   const open = async (directory: string): Promise<Store> => {
     const path = directoryOf(directory)
     const bucket = bucketOf(call.values)
+    const settings = bucket && (await commandSettings(bucket, path))
     const options = {
       ...defaults,
       integrity: await readKeys(call.values, path),
-      // A command does not know how much history the service keeps, so it never expires restore points.
-      bucket: bucket && {
-        ...bucketSettings(bucket, 'options.bucket'),
-        historyMs: Number.POSITIVE_INFINITY,
-        localBytes: (await readBucketRecord(path))?.localBytes,
-      },
+      bucket: settings,
+      segmentMaxBytes: settings?.segmentMaxBytes ?? defaults.segmentMaxBytes,
     }
     if (create && bucket !== undefined && call.values.bucket === undefined)
       await refuseImplicitRestore(path, bucket, signal)

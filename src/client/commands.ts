@@ -45,6 +45,8 @@ interface FoldEnd {
   readonly head?: number
   readonly unless?: AppendCondition
   readonly receipt?: Receipt
+  /** Set for a command if that is the store's default. */
+  readonly durability?: 'bucket'
 }
 
 interface FoldRequest {
@@ -151,11 +153,16 @@ export class Commands {
       const startedAt = Date.now()
       const view = {}
       const loaded = await this.#fold(fold, input, fold.initial(), { ...reading, command, view })
-      if (loaded.receipt) return repeated(receiptOf(loaded.receipt))
+      const { durability = options.durability } = loaded
+      // An empty append waits until the bucket has the events on which the outcome rests.
+      const confirm = async () =>
+        durability === 'bucket' && this.append([], { durability, signal: reading.signal })
+      const earlier = loaded.receipt
+      if (earlier) return confirm().then(() => repeated(receiptOf(earlier)))
       const offset = (loaded.version ?? loaded.head) as number
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
       const events = decision === undefined ? [] : listOf(decision)
-      if (events.length === 0) return result(loaded.state, offset)
+      if (events.length === 0) return confirm().then(() => result(loaded.state, offset))
       reading.signal?.throwIfAborted()
       const path = `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
       const condition = isEntity ? { expect: offset } : { unless: loaded.unless }

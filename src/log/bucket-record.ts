@@ -7,17 +7,37 @@ import { syncFolder } from '../base/folders.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
 
 export const BUCKET_FILE = 'BUCKET'
+/** Marks a directory that `Store.restore()` has made. It has no bucket yet, but may continue the one that it came from. */
+export const RESTORED_FILE = 'RESTORED'
 
 export interface BucketRecord {
   /** The bucket's URL, without secrets. */
   readonly url: string
+  /** Set until that prefix has accepted the directory. */
+  readonly isPending?: true | undefined
   /** Whether a compaction has begun, and the data that it removes has not yet been purged from the bucket. */
   readonly purge: boolean
-  /** The `localBytes` limit with which the store was last opened. The command-line tools respect it. */
+  /** Set if that purge need not end any restore point, unless something has been removed. */
+  readonly isRoutine?: boolean | undefined
+  /** The previous prefix, and the purge that it still needs, in case the store returns to it. */
+  readonly former?: Pick<BucketRecord, 'url' | 'purge' | 'isRoutine'> | undefined
+  /** The options with which the store was last opened. The command-line tools respect them. */
   readonly localBytes?: number | undefined
+  readonly segmentMaxBytes?: number | undefined
+  readonly deferPurge?: true | undefined
   /** The point in the bucket's history from which the directory was restored, and the lease that the restore acquired. */
-  readonly origin?: { readonly lease: string; readonly manifest: string; readonly end: number }
+  readonly origin?:
+    | { readonly lease: string; readonly manifest: string; readonly end: number }
+    | undefined
 }
+
+/** Returns a record with one more pending purge. */
+export const withPurge = (record: BucketRecord, isForced: boolean): BucketRecord => ({
+  ...record,
+  purge: true,
+  isRoutine: !isForced && (!record.purge || record.isRoutine === true),
+  former: record.former && withPurge(record.former, isForced),
+})
 
 export async function readBucketRecord(directory: string): Promise<BucketRecord | undefined> {
   const path = join(directory, BUCKET_FILE)
@@ -47,10 +67,17 @@ export async function writeBucketRecord(directory: string, record: BucketRecord)
   }
 }
 
+/** Returns the names of a directory's cold segments, as manifests have them. */
+export async function coldSegmentsIn(directory: string): Promise<string[]> {
+  const names = await readdir(join(directory, 'segments')).catch(() => [])
+  return names
+    .filter((name) => name.endsWith('.cold'))
+    .map((name) => `segments/${name.replace('.cold', '')}`)
+}
+
 /** Whether the bucket has the only copy of some segments, so that the directory cannot do without it. */
 export async function hasColdSegments(directory: string): Promise<boolean> {
-  const names = await readdir(join(directory, 'segments')).catch(() => [])
-  return names.some((name) => name.endsWith('.cold'))
+  return (await coldSegmentsIn(directory)).length > 0
 }
 
 export const NEEDS_ITS_BUCKET = 'Keep that prefix, which has the only copy of its cold segments.'

@@ -25,6 +25,15 @@ export const UPLOAD: CallDeclaration<undefined, void> = {
   lasts: 'long',
 }
 
+/** See `BucketDurability.confirm()`. */
+export const CONFIRM: CallDeclaration<number | undefined, number> = {
+  name: 'confirm',
+  action: "The durability 'bucket'",
+  right: 'append',
+  lasts: 'long',
+  since: 6,
+}
+
 /** Resolves when the node has applied every entry that its journal had at the time of the call. */
 export const CATCH_UP: CallDeclaration<undefined, void> = {
   name: 'catchUp',

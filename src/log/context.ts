@@ -14,6 +14,7 @@ import type { NativeOptions, NativeStore } from '../native/binding.js'
 import type { Connection } from '../types/index.js'
 import type { AppendQueue } from './append/append-queue.js'
 import type { Submissions } from './append/submissions.js'
+import type { BucketDurability } from './bucket-durability.js'
 import type { CallOrder } from './call-order.js'
 import type { Contention } from './contention.js'
 import type { DecisionLocks } from './decision-locks.js'
@@ -43,6 +44,7 @@ export interface StoreContext {
   readonly session: Session
   readonly queue: AppendQueue
   readonly writer: Writer
+  readonly durability: BucketDurability
   /** Keeps the order of the program's writing calls. */
   readonly order: CallOrder
   readonly info: StoreInfo

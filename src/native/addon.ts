@@ -290,6 +290,8 @@ export interface NativePin {
   point(): NativePoint
   /** Returns the number of tombstones in the log. */
   tombstones(): number
+  /** Returns the number of writes to the state log since opening, without a node's heartbeats and leases. */
+  valueWrites(): number
   /** Returns the files whose names sort at or after `from`, in order. */
   files(from: string): NativeFile[]
   /** Returns the lineage of the log up to a number of events and tombstones, or null if the log has fewer. */
@@ -833,6 +835,8 @@ export interface Addon {
    * its own append outcomes and followers.
    */
   attach(key: string, onOutcomes: (outcomes: Uint8Array) => void): NativeStore | null
+  /** Identifies the current boot of this machine, or returns null if the system cannot. */
+  bootId(): Buffer | null
   /**
    * Returns a marker that identifies the sources and profile that the addon was built from, or `unknown` if
    * Cargo was run directly. `scripts/sources.mjs` searches the file for it to detect an outdated addon.

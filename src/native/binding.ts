@@ -15,6 +15,7 @@ export const {
   restoreRange,
   finishRestore,
   attach,
+  bootId,
   checkRead,
   matchesName,
   canonicalLimits,

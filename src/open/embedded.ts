@@ -14,6 +14,7 @@ import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import { Submissions } from '../log/append/submissions.js'
+import { BucketDurability, type BucketLevel } from '../log/bucket-durability.js'
 import { CallOrder } from '../log/call-order.js'
 import { CATCH_UP } from '../log/calls.js'
 import { closeStore } from '../log/close.js'
@@ -118,9 +119,15 @@ export function openEngine(
 }
 
 /** Creates the members that every kind of context starts with. */
-export function newContext(session: Session, queue: AppendQueue) {
+export function newContext(
+  { session, queue, writer, info }: Pick<StoreContext, 'session' | 'queue' | 'writer' | 'info'>,
+  bucketLevel: () => BucketLevel,
+) {
   const shutdown = new ShutdownSteps()
+  const durability = new BucketDurability({ writer, shutdown, info }, bucketLevel)
+  queue.durability = durability
   return {
+    durability,
     openedAt: dateNow(),
     decisionLocks: new DecisionLocks(),
     contention: new Contention(),
@@ -151,7 +158,10 @@ export async function openOwn(
   const retention = new RetentionRules(session, state, info, time, projections)
   // A new in-memory store has no rules to load.
   if (path !== undefined) retention.begin()
-  const fresh = newContext(session, queue)
+  const writer = ownWriter(() => context)
+  const bucketLevel = (): BucketLevel =>
+    context.bucket && (context.bucket.isDefaultDurability ? 'default' : 'optional')
+  const fresh = newContext({ session, queue, writer, info }, bucketLevel)
   const context: EmbeddedContext = {
     session,
     queue,
@@ -173,7 +183,7 @@ export async function openOwn(
     treeLock: new Mutex(),
     indexLock: new Mutex(),
     deduplication: new Deduplication(state),
-    writer: ownWriter(() => context),
+    writer,
     ...fresh,
   }
   if (path !== undefined && !readOnly) resumeIndexes(context)

@@ -143,7 +143,9 @@ async function attachVault(
   verified: ReadonlySet<string>,
 ): Promise<void> {
   refuseOwnVault(store, vault)
-  const { session, queue, recentStates } = store
+  const { session, queue, recentStates, durability } = store
+  durability.vault = vault.store.durability
+  if (durability.level === 'default' && !store.hasReadToken) durability.refuseIfUnavailable()
   const gate = new VaultGate(store, vault)
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
   const search = new BlindIndexSearch(store, keys)

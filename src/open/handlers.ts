@@ -25,6 +25,7 @@ import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
 import { setValues } from '../features/snapshots/set-values.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
+import { withoutBucket } from '../log/bucket-durability.js'
 import * as logCalls from '../log/calls.js'
 import { appendAsWriter } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
@@ -98,6 +99,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     if (context.bucket === undefined) throw unconfigured()
     await sync(context)
     await context.bucket.upload()
+  }),
+  handle(logCalls.CONFIRM, async ({ bucket, addon }, position) => {
+    if (bucket === undefined) throw withoutBucket()
+    return bucket.confirm(typeof position === 'number' ? position : addon.newest())
   }),
   handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
   handle(

@@ -14,6 +14,7 @@ import { progressListener } from '../base/validate/progress.js'
 import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
 import { durabilityNumber } from '../log/append/durability.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { notOnNodes, withoutBucket } from '../log/bucket-durability.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeOptions } from '../native/binding.js'
 import { DURABILITY } from '../native/layouts.js'
@@ -94,6 +95,10 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
       'is for a node, which writes its copy: leave it out with readOnly, which works beside the node',
     )
   }
+  const isDefaultDurability = fields.durability === 'bucket' && !given.readOnly
+  if (isDefaultDurability && node !== undefined) throw notOnNodes()
+  if (isDefaultDurability && fields.bucket === undefined) throw withoutBucket()
+  const segmentMaxBytes = given.segmentMaxBytes || undefined
   return {
     shared: shared === true,
     signal: optionalSignal(fields.signal),
@@ -102,7 +107,13 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     ...given,
     // A node need not sync each append: the journal makes it durable, and what the disk loses is read from there again.
     ...(node && { node, durability: given.durability || DURABILITY.interval }),
-    ...(fields.bucket !== undefined && { bucket: bucketSettings(fields.bucket, 'options.bucket') }),
+    ...(fields.bucket !== undefined && {
+      bucket: {
+        ...bucketSettings(fields.bucket, 'options.bucket'),
+        segmentMaxBytes,
+        isDefaultDurability,
+      },
+    }),
     ...(lockTimeoutMs !== undefined && {
       lockTimeoutMs: integer(lockTimeoutMs, 'options.lockTimeoutMs', 0, MAX_INTEGER),
     }),

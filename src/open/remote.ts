@@ -59,7 +59,8 @@ export function remoteContext(
     readBacks,
   })
   queue.attach(remote, session.wakeUps)
-  const context = newContext(session, queue)
+  const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
+  const context = newContext({ session, queue, writer, info }, () => rpc.status.bucket)
   rpc.onDiverged = () => remote.clearReceipts()
   // The next writer may have a restored store, or an older release, and the next token may see other events.
   let { peer } = rpc
@@ -69,7 +70,6 @@ export function remoteContext(
   })
   context.contention.ofWriter = () => rpc.peer.marks
   const { onViewChanged } = rpc
-  const info = session.isRemote ? new StoreInfo(session) : new StoreInfo(session, ofWriter(rpc))
   if (info.isNode) session.catchUp = () => writer.call(CATCH_UP, undefined)
   // A shared store that is not a node can read everything without its writer, so losing the writer does not affect its
   // health.

@@ -7,7 +7,7 @@ import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
 import { syncFolder } from '../base/folders.js'
 import { now, pid, platform, wait } from '../base/platform.js'
 import { COPIED } from '../cluster/copy-stream.js'
-import { BUCKET_FILE } from '../log/bucket-record.js'
+import { BUCKET_FILE, RESTORED_FILE } from '../log/bucket-record.js'
 import { lockDirectory } from '../native/binding.js'
 import type { OpenOptions } from './options.js'
 
@@ -21,13 +21,14 @@ const LOCK = 'LOCK'
 /**
  * What is moved out of the stage, in order. `runs` has the declared indexes of cold segments, which a restore brings.
  */
-const INSTALLED = ['runs', ...COPIED]
+const INSTALLED = ['runs', RESTORED_FILE, ...COPIED]
 const STAGE = '.clone'
 /** Together with its inode, this file identifies the directory in a bucket's lease. */
 export const WRITER_FILE = 'WRITER'
 /** A newly formatted volume contains this folder, and still counts as empty. */
 const LOST_AND_FOUND = 'lost+found'
 const LOCK_POLL_MS = 50
+const RENAMING_MS = 10_000
 
 export const isUnfinishedClone = (directory: string): boolean =>
   existsSync(join(directory, STAGE)) && !existsSync(join(directory, 'MANIFEST'))
@@ -128,10 +129,24 @@ export async function install(stage: string, directory: string): Promise<void> {
     if (entry.isDirectory()) await syncFolder(join(entry.parentPath, entry.name))
   }
   for (const name of INSTALLED.filter((one) => existsSync(join(stage, one)))) {
-    await rename(join(stage, name), join(directory, name))
+    await renamePatiently(join(stage, name), join(directory, name))
     await syncFolder(directory)
   }
   await remove(directory, [MARKER, STAGE])
+}
+
+/** Windows refuses to rename a folder while a virus scanner or an indexer has one of its new files open. */
+async function renamePatiently(from: string, to: string): Promise<void> {
+  for (const until = now() + RENAMING_MS; ; await wait(LOCK_POLL_MS)) {
+    try {
+      return await rename(from, to)
+    } catch (error) {
+      const isBusy = ['EPERM', 'EACCES', 'EBUSY'].includes(
+        (error as NodeJS.ErrnoException).code ?? '',
+      )
+      if (platform !== 'win32' || !isBusy || now() >= until) throw error
+    }
+  }
 }
 
 /**

@@ -19,7 +19,7 @@ import { isThenable } from '../base/thenable.js'
 import { type AppendSettings, updateRetryHeaders } from '../log/append/packed.js'
 import { hasError } from '../log/append/receipt.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
-import { APPEND_CALL } from '../log/calls.js'
+import { APPEND_CALL, CONFIRM } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
 import type { CallDeclaration } from '../log/writer.js'
 import { answerChallenge } from './authentication.js'
@@ -120,6 +120,8 @@ export class Connection implements Receiver {
   readonly #status: StatusSender
   /** Whether the client has made a call since the handshake. Until then, it may ignore a status. */
   #hasCalled = false
+  /** Whether the client is new enough to wait for the bucket. */
+  #canConfirm = false
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
   /** The size of the running calls. Long-lived ones are counted separately, because pausing does not make them end. */
@@ -216,6 +218,7 @@ export class Connection implements Receiver {
       }
       this.#send(KIND.result, id, peer)
       this.isEstablished = true
+      this.#canConfirm = peer.version >= (CONFIRM.since as number)
       this.#channel.maxBytes = maxBytes
       if (this.#channel.isOpen && this.#unwatch.length === 0) this.#watch()
     } catch (error) {
@@ -382,6 +385,15 @@ export class Connection implements Receiver {
     call: ServedCall,
   ): Promise<unknown> {
     const { context, settings } = this.#options
+    if (
+      !this.#canConfirm &&
+      declared.right === 'append' &&
+      context.durability.level === 'default'
+    ) {
+      const message =
+        "The store has the durability 'bucket', for which this client would not wait. Upgrade it to Tetralog 0.3.0 or newer."
+      throw fromData({ code: 'ERR_FORMAT', message, path: '' })
+    }
     if (declared.appendsOf !== undefined) {
       const appends = declared.appendsOf(given as never)
       if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')

@@ -3,6 +3,7 @@
 import { type ErrorData, fromData } from '../base/error-data.js'
 import type { Permission } from '../base/permissions.js'
 import type { KeyRing } from '../base/secrets.js'
+import type { BucketLevel } from '../log/bucket-durability.js'
 import { acceptChallenge, type Challenge, newChallenge } from './authentication.js'
 import type { Channel } from './channel.js'
 import { encode, KIND, VERSION } from './messages.js'
@@ -52,6 +53,8 @@ export interface Status {
   readonly epochHash?: number | undefined
   /** Whether the writer checks guards. A server's writer may be another process, and may change. */
   readonly takesGuards?: boolean
+  /** Whether the store has the durability 'bucket'. */
+  readonly bucket?: BucketLevel
   readonly expiries: number
   readonly hasExpired: boolean
   /** Older servers omit this. */

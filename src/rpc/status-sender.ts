@@ -41,6 +41,7 @@ export class StatusSender {
     if (this.#hash !== undefined) status.hash = this.#hash
     if (deletionEpoch > 0 && limits === undefined)
       status.epochHash = session.addon.epochHash(deletionEpoch) ?? undefined
+    if (this.#context.durability.level) status.bucket = this.#context.durability.level
     if (text !== this.#info) status.info = text
     if (problem !== undefined) status.problem = problem
     this.#info = text
@@ -57,6 +58,7 @@ export class StatusSender {
       changes === known?.changes &&
       known.status.problem === session.health.problem &&
       known.status.takesGuards === this.#context.takesGuards() &&
+      known.status.bucket === this.#context.durability.level &&
       (limits === undefined || limits.deletions.epoch === known.status.forgettings) &&
       info.text === this.#info
     if (isSame) return undefined
@@ -75,5 +77,6 @@ const differ = (one: Status, other: Status): boolean =>
   one.expiries !== other.expiries ||
   one.hasExpired !== other.hasExpired ||
   one.takesGuards !== other.takesGuards ||
+  one.bucket !== other.bucket ||
   one.hasLost !== other.hasLost ||
   one.problem !== other.problem

@@ -11,8 +11,17 @@ import type { Match } from './reads.js'
  * - `'interval'` resolves when the events are handed to the operating system. They are synced after `fsyncIntervalMs`
  *   (100 ms) or `fsyncEventCount` (1000 events), whichever comes first.
  * - `'none'` also resolves when they are handed to the operating system. They are synced once 4 MiB is unsynced.
+ *
+ * A store with a bucket also takes `'bucket'`, which resolves when the events are synced and uploaded, so that they
+ * survive the loss of the machine. If the bucket fails, the call rejects with `ERR_BUCKET` and `written: true`.
  */
 export type Durability = 'sync' | 'interval' | 'none'
+
+/**
+ * Which events a consumer or a SQL projection gets. With `'bucket'`, it gets only those that are in the store's bucket,
+ * so that no side effect runs ahead of the backup. With `'sync'`, it does not wait for the bucket.
+ */
+export type DeliveryDurability = 'bucket' | 'sync'
 
 /**
  * A condition that makes an append fail if a matching event exists. It protects a rule that spans several entities,
@@ -51,7 +60,7 @@ export interface AppendOptions {
   /** One or more conditions. If an event matches any of them, the append rejects with `ERR_CONDITION_FAILED`. */
   readonly unless?: OneOrMore<AppendCondition> | undefined
   /** A stricter durability than the store's, for this append only. A weaker one is rejected. */
-  readonly durability?: Durability | undefined
+  readonly durability?: Durability | 'bucket' | undefined
   /**
    * Aborting it rejects the append immediately with `ERR_ABORTED`. If the append had not been sent yet, it never will
    * be, and the error has `written: false`. Otherwise `written` is `'unknown'`, and you should retry with the same

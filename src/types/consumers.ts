@@ -1,5 +1,5 @@
 // Consumers: subscriptions whose checkpoint the store keeps, with retries and dead letters.
-import type { AppendOptions, Receipt } from './appends.js'
+import type { AppendOptions, DeliveryDurability, Receipt } from './appends.js'
 import type {
   AnyEvents,
   EventType,
@@ -101,6 +101,8 @@ export interface ConsumerOptions {
    * one process handles all events, and the others are standbys. Default: `false`.
    */
   readonly distribute?: boolean | undefined
+  /** Whether events are delivered only once they are in the bucket. Default: as the store's `durability` says. */
+  readonly durability?: DeliveryDurability | undefined
   /**
    * How long a worker may be dead, frozen or disconnected before its events go to the other workers, in milliseconds,
    * up to a day. Raise it if handlers block the event loop. Requires `distribute`. Default: 5000.
@@ -161,12 +163,15 @@ export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'd
    * outage uses up its attempts.
    */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
+  /** Whether events are delivered only once they are in the bucket. Default: as the store's `durability` says. */
+  readonly durability?: DeliveryDurability | undefined
   /** Any JSON value of up to 16 KiB, for your own use. `consumers.get()` returns it in `pull`. */
   readonly metadata?: unknown
 }
 
 /** The stored options of a pull consumer. */
-export interface PullSettings extends Pick<PullOptions, 'retryDelayMs' | 'metadata'> {
+export interface PullSettings
+  extends Pick<PullOptions, 'retryDelayMs' | 'durability' | 'metadata'> {
   /** The key within which events are delivered one at a time. */
   readonly order: NonNullable<ConsumerOptions['order']>
   /** The maximum number of attempts for each event. */

@@ -1,4 +1,5 @@
 // Projections into SQL databases.
+import type { DeliveryDurability } from './appends.js'
 import type { EventType, RecordedEvent } from './events.js'
 import type { ProjectOptions } from './folds.js'
 
@@ -37,6 +38,13 @@ export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
    * `ERR_HISTORY_HIDDEN`. Default: `false`.
    */
   readonly partial?: boolean | undefined
+  /** Whether events are delivered only once they are in the bucket. Default: as the store's `durability` says. */
+  readonly durability?: DeliveryDurability | undefined
+  /**
+   * Rebuilds the tables if they have events that the store has lost in a restore. Without this option, the projection
+   * stops with `ERR_CHECKPOINT_DIVERGED`. Default: `false`.
+   */
+  readonly rebuildAfterRestore?: boolean | undefined
   /**
    * Called while the projection catches up with the events that were stored when it started. `events` counts those that
    * this process has applied.

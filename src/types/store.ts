@@ -73,12 +73,12 @@ export interface ManualTime {
  */
 export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> {
   /**
-   * When an append resolves. Default: `'sync'`.
+   * When an append resolves. `'bucket'` is also the default of consumers and SQL projections. Default: `'sync'`.
    *
    * On a cluster node, an acknowledged append is always in the journal. This option then applies only to the local
    * copy, and defaults to `'interval'`.
    */
-  readonly durability?: Durability | undefined
+  readonly durability?: Durability | 'bucket' | undefined
   /**
    * Opens an existing store without taking its lock or writing anything. Any number of read-only instances can run
    * beside the writer, and they see its new events. It cannot be combined with `shared`, `journal` or

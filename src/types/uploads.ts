@@ -29,10 +29,15 @@ export interface BucketOptions extends BucketAddress {
    */
   readonly intervalMs?: number | undefined
   /**
-   * How far back a restore can go, in milliseconds. It can never go back before the last {@link Store.compact}.
-   * Default: 7 days.
+   * How far back a restore can go, in milliseconds. A {@link Store.compact} that purges deleted data ends the earlier
+   * restore points. Default: 7 days.
    */
   readonly historyMs?: number | undefined
+  /**
+   * Keeps the restore points at a compaction. The purged data then stays in the bucket until `historyMs` has passed. It
+   * has no effect on a vault, or on a compaction with `rekey`. Default: `false`.
+   */
+  readonly deferPurge?: boolean | undefined
   /**
    * How many bytes of the newest log files to keep on disk. Older files become *cold*: they exist only in the bucket,
    * and reads fetch their events from there. With 0, every full file becomes cold. Indexes always stay on disk.
@@ -64,7 +69,7 @@ export interface BucketStats {
 export interface RestoreOptions {
   /**
    * Restores the last upload at or before this time or position. A deletion has no position, so pass a time to go back
-   * before one. Default: the newest upload.
+   * before one. A position that the backup has not reached is refused. Default: the newest upload.
    */
   readonly asOf?: Date | number | undefined
   /**

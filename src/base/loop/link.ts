@@ -7,7 +7,7 @@ type Message =
   | { readonly call: string; readonly id?: number; readonly argument: unknown }
   | { readonly answer: number; readonly result?: unknown; readonly error?: ErrorData }
 
-interface Port {
+export interface Port {
   postMessage(message: Message): void
   on(event: 'message', listener: (message: Message) => void): unknown
 }
@@ -74,7 +74,7 @@ export class Link<Other extends Handlers<Other>> {
   ): Promise<void> {
     const handler = (own as Record<string, (argument: unknown) => unknown>)[call]
     try {
-      const result = await handler?.(argument)
+      const result = await handler?.call(own, argument)
       if (id !== undefined) this.#port.postMessage({ answer: id, result })
     } catch (error) {
       if (id !== undefined) this.#port.postMessage({ answer: id, error: toData(error) })

@@ -1,5 +1,5 @@
 // The interface that the S3, folder and module back ends implement. `open.ts` adds the behaviour that they share.
-import type { ByteRange } from './bucket.js'
+import type { ByteRange, ServerTraits } from './bucket.js'
 import type { Operation } from './retries.js'
 
 /** The context of one call to a back end. */
@@ -16,11 +16,12 @@ export interface Backend {
    * work.
    */
   readonly hedges: boolean
+  readonly server?: ServerTraits
   put(key: string, body: Uint8Array, call: Call): Promise<void>
   /** `range` is never empty. */
   get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined>
   /** The keys may come in any order. */
-  list(prefix: string, call: Call): Promise<readonly string[]>
+  list(prefix: string, call: Call, pageKeys?: number): Promise<readonly string[]>
   delete(key: string, call: Call): Promise<void>
   close?(): void
 }

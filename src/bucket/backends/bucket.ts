@@ -5,6 +5,14 @@ export interface ByteRange {
   readonly length: number
 }
 
+/** What a server's responses have shown about it. */
+export interface ServerTraits {
+  /** Its clock minus this thread's monotonic one. */
+  clockOffset?: number
+  /** Whether it keeps replaced and deleted objects, or may do so. */
+  keepsVersions?: boolean
+}
+
 /**
  * The objects below one prefix. Keys are relative to the prefix, and consist of names separated by single slashes.
  *
@@ -15,12 +23,14 @@ export interface ByteRange {
 export interface Bucket {
   /** A URL without secrets. */
   readonly label: string
+  /** Undefined for a folder. */
+  readonly server?: Readonly<ServerTraits> | undefined
   /** Stores an object atomically and durably. `body` is not copied, so never change or transfer it afterwards. */
   put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void>
   /** Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. */
   get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer | undefined>
-  /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. */
-  list(prefix: string, signal?: AbortSignal): Promise<string[]>
+  /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. Only a probe sets `pageKeys`. */
+  list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]>
   /** A missing object is not an error. */
   delete(key: string, signal?: AbortSignal): Promise<void>
   /** Closes the connections. Running and later calls reject as 'unreachable'. */

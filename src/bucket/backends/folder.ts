@@ -64,6 +64,8 @@ export class FolderBackend implements Backend {
   readonly #writing = new Set<string>()
   #hasExisted = false
   #isRootSynced = false
+  /** The device that had the root, to notice if the root is a mount point whose disk has gone. */
+  #device: number | undefined
 
   constructor(root: string) {
     this.#root = root
@@ -170,14 +172,20 @@ export class FolderBackend implements Backend {
     const hadExisted = this.#hasExisted
     const found = await io(() => stat(this.#root)).catch(ignoring('ENOENT'))
     if (found?.isDirectory() === false) throw new Refusal('it is a file: name a folder instead')
-    if (found !== undefined) {
+    if (found !== undefined && !(await this.#isUnmounted(io, found.dev))) {
       this.#hasExisted = true
+      this.#device = found.dev
       return true
     }
     if (hadExisted) throw new Refusal('its folder is gone: mount its disk, or put the folder back')
     const parent = dirname(this.#root)
     if ((await io(() => stat(parent)).catch(ignoring('ENOENT'))) !== undefined) return false
     throw new Refusal(`the folder ${parent} does not exist: mount its disk, or create it`)
+  }
+
+  async #isUnmounted(io: Io, device: number): Promise<boolean> {
+    if (device === (this.#device ?? device)) return false
+    return (await io(() => readdir(this.#root))).length === 0
   }
 
   async #createRoot(io: Io): Promise<void> {

@@ -50,6 +50,7 @@ const safeMessageOf = (error: unknown): string =>
 
 class ModuleBackend implements Backend {
   readonly hedges = false
+  readonly server = {}
   readonly #backend: BucketBackend
 
   constructor(backend: BucketBackend) {

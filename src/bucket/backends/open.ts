@@ -56,12 +56,14 @@ function sortedBytewise(keys: string[]): string[] {
 
 class RetryingBucket implements Bucket {
   readonly label: string
+  readonly server: Bucket['server']
   readonly #backend: Backend
   readonly #silenceMs: number
   readonly #closing = new AbortController()
 
   constructor(label: string, backend: Backend, silenceMs: number) {
     this.label = label
+    this.server = backend.server
     this.#backend = backend
     this.#silenceMs = silenceMs
   }
@@ -85,11 +87,11 @@ class RetryingBucket implements Bucket {
     })
   }
 
-  list(prefix: string, signal?: AbortSignal): Promise<string[]> {
+  list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]> {
     return this.#run(prefix === '' ? 'list' : `list '${prefix}' in`, signal, async (call) => {
       // A prefix is valid if it can be extended to a valid key.
       checked(`${prefix}x`)
-      const keys = await this.#backend.list(prefix, call)
+      const keys = await this.#backend.list(prefix, call, pageKeys)
       // The filter drops the empty objects that S3 consoles create to represent folders.
       return sortedBytewise([...new Set(keys)].filter(isKey))
     })

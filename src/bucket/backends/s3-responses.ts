@@ -30,7 +30,8 @@ export const NOT_S3 = 'check that the endpoint is the S3 API of the server, with
 
 export interface ListPage {
   readonly keys: readonly string[]
-  /** The token for the next page, if there is one. */
+  readonly isTruncated: boolean
+  /** The token for the next page, if the server gives one. */
   readonly next: string | undefined
 }
 
@@ -44,10 +45,8 @@ export function listPageOf({ body }: HttpResponse): ListPage {
   if (keys.length !== xml.split('</Contents>').length - 1) {
     throw new Refusal(`the listing has entries without a readable key: ${NOT_S3}`)
   }
-  if (textsOf(xml, 'IsTruncated')[0]?.trim() !== 'true') return { keys, next: undefined }
-  const [next] = textsOf(xml, 'NextContinuationToken')
-  if (next) return { keys, next }
-  throw new Refusal('the listing is incomplete: use a server that supports ListObjectsV2')
+  const isTruncated = textsOf(xml, 'IsTruncated')[0]?.trim() === 'true'
+  return { keys, isTruncated, next: textsOf(xml, 'NextContinuationToken')[0] }
 }
 
 /** Returns S3's code for an error, such as 'NoSuchKey', or an empty string. */
@@ -81,6 +80,8 @@ export interface FailedRequest {
   readonly region: string
   /** The IAM action that the request needs. */
   readonly permission: string
+  /** Whether the bucket is named in the path below a custom endpoint. */
+  readonly isPathStyle: boolean
   readonly secrets: readonly (string | undefined)[]
 }
 
@@ -94,6 +95,9 @@ export function failureOf(response: HttpResponse, request: FailedRequest): Error
   if (isTransient(response)) return new Error(problem)
   return new Refusal(`${problem}: ${adviceFor(response, request)}`)
 }
+
+const VIRTUAL =
+  'add addressing=virtual to the URL for a server that needs the bucket in the host name'
 
 const MAX_QUOTED = 400
 
@@ -110,7 +114,10 @@ function withoutSecrets(text: string, secrets: FailedRequest['secrets']): string
     .replace(/\.$/, '')
 }
 
-function adviceFor(response: HttpResponse, { region, permission }: FailedRequest): string {
+function adviceFor(
+  response: HttpResponse,
+  { region, permission, isPathStyle }: FailedRequest,
+): string {
   const { status, headers, body } = response
   const code = errorCodeOf(response)
   const actual = String(
@@ -125,7 +132,12 @@ function adviceFor(response: HttpResponse, { region, permission }: FailedRequest
   if (code === 'ExpiredToken') return 'use new credentials, or auth=aws, which refreshes them'
   if (isAboutCredentials(response)) return 'check the access key, its secret and the session token'
   if (isFull(response)) return 'free some space, or raise the quota'
+  if (status === 413)
+    return 'raise the size limit of the server or its proxy, or lower segmentMaxBytes'
+  if (/SecondLevelDomain|PathStyle/i.test(code)) return VIRTUAL
+  if (/ObjectLocked|RetentionPolicy/i.test(code))
+    return "remove the bucket's lock, or exempt this prefix"
   if (status === 403)
-    return `check the credentials, and that they have the permission ${permission}`
+    return `check the credentials, and that they have the permission ${permission}${isPathStyle ? `. If they do, ${VIRTUAL}` : ''}`
   return code === '' ? NOT_S3 : "check the URL and the bucket's settings"
 }

@@ -1,10 +1,10 @@
-// A bucket on S3 or a compatible server. It uses four requests: PutObject, GetObject, ListObjectsV2 and DeleteObject.
+// A bucket on S3 or a compatible server. It uses four requests: PutObject, GetObject, ListObjects and DeleteObject.
 import { createHash } from 'node:crypto'
 import aws4 from 'aws4'
-import { setImmediate } from '../../base/platform.js'
+import { now, setImmediate } from '../../base/platform.js'
 import type { S3Location } from '../location.js'
 import type { Backend, Call } from './backend.js'
-import type { ByteRange } from './bucket.js'
+import type { ByteRange, ServerTraits } from './bucket.js'
 import { HttpClient, type HttpResponse } from './http.js'
 import { Refusal } from './retries.js'
 import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
@@ -19,14 +19,17 @@ import {
 
 /** Hashing this much blocks the thread for a few milliseconds. */
 const HASHED_AT_ONCE = 1024 * 1024
+/** The date of a response that took longer is too old to set a clock by. */
+const PROMPT_MS = 2000
 
 export async function openS3(location: S3Location): Promise<Backend> {
   return new S3Backend(location, await credentialSourceOf(location))
 }
 
 /** Returns the URL of the bucket, without a trailing slash. */
-export function bucketUrlOf({ bucket, endpoint, region }: S3Location): string {
-  if (endpoint !== undefined) return `${endpoint}/${bucket}`
+export function bucketUrlOf({ bucket, endpoint, region, isVirtual }: S3Location): string {
+  if (endpoint !== undefined)
+    return isVirtual ? endpoint.replace('://', `://${bucket}.`) : `${endpoint}/${bucket}`
   const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
   // Use path style for names with a dot, which AWS's certificate does not cover, and for old names with capitals or
   // underscores, which are not valid host names.
@@ -58,6 +61,7 @@ const isNoSuchKey = (response: HttpResponse): boolean =>
 
 class S3Backend implements Backend {
   readonly hedges = true
+  readonly server: ServerTraits = {}
   readonly #location: S3Location
   readonly #credentials: CredentialSource
   readonly #host: string
@@ -103,11 +107,12 @@ class S3Backend implements Backend {
     })
   }
 
-  async list(prefix: string, call: Call): Promise<string[]> {
+  async list(prefix: string, call: Call, pageKeys?: number): Promise<string[]> {
     const whole = this.#location.prefix + prefix
-    const first = `${this.#root || '/'}?list-type=2&prefix=${escaped(whole)}`
+    const query = `prefix=${escaped(whole)}${pageKeys ? `&max-keys=${pageKeys}` : ''}`
+    const first = `${this.#root || '/'}?list-type=2&${query}`
     const keys: string[] = []
-    const tokens = new Set<string>()
+    const paths = new Set<string>()
     for (let path = first; ; ) {
       const request = { method: 'GET', path, permission: 's3:ListBucket', read: listPageOf }
       const page: ListPage = await this.#send(call, request)
@@ -115,10 +120,14 @@ class S3Backend implements Backend {
         if (!key.startsWith(whole)) throw new Refusal(`the listing has other keys: ${NOT_S3}`)
         keys.push(key.slice(this.#location.prefix.length))
       }
-      if (page.next === undefined) return keys
-      if (tokens.has(page.next)) throw new Refusal(`the listing repeats its pages: ${NOT_S3}`)
-      tokens.add(page.next)
-      path = `${first}&continuation-token=${escaped(page.next)}`
+      if (!page.isTruncated) return keys
+      // A server without continuation tokens is asked for the rest with version 1 of the request.
+      path = page.next
+        ? `${first}&continuation-token=${escaped(page.next)}`
+        : `${this.#root || '/'}?${query}&marker=${escaped(page.keys.at(-1) ?? '')}`
+      if (paths.has(path))
+        throw new Refusal(`the listing is incomplete, and repeats its pages: ${NOT_S3}`)
+      paths.add(path)
     }
   }
 
@@ -140,10 +149,22 @@ class S3Backend implements Backend {
     return [this.#root, ...(this.#location.prefix + key).split('/').map(escaped)].join('/')
   }
 
+  #learnFrom({ headers }: HttpResponse, method: string, tookMs: number): void {
+    // The date is rounded down to a second, and that of a response from a cache is old.
+    const date = Date.parse(headers.date ?? '') + 1000
+    if (date > 0 && tookMs < PROMPT_MS && headers.age === undefined)
+      this.server.clockOffset = date - now()
+    const hasVersion = method === 'PUT' && (headers['x-amz-version-id'] ?? 'null') !== 'null'
+    // R2 gives each object a version id, but has no versioning. Google keeps deleted objects without saying so.
+    const isVersioned = hasVersion && !this.#host.endsWith('.r2.cloudflarestorage.com')
+    if (isVersioned || headers['x-amz-delete-marker'] === 'true' || 'x-goog-generation' in headers)
+      this.server.keepsVersions = true
+  }
+
   /** Sends a request with retries. Each attempt is signed again, because signatures and credentials expire. */
   #send<T>(call: Call, request: S3Request<T>): Promise<T> {
     const { method, path, body, permission } = request
-    const { region } = this.#location
+    const { region, endpoint, isVirtual } = this.#location
     let forceRefresh = false
     return call.retry(async (attempt) => {
       const credentials = await this.#credentials({ forceRefresh })
@@ -152,10 +173,13 @@ class S3Backend implements Backend {
         { service: 's3', region, host: this.#host, method, path, headers: { ...request.headers } },
         { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
       )
+      const sentAt = now()
       const response = await this.#client.send({ method, path, headers, body }, attempt)
+      if (response.status < 300) this.#learnFrom(response, method, now() - sentAt)
       if (response.status < 300 || request.accepts?.(response)) return request.read(response)
       const secrets = [secretAccessKey, sessionToken]
-      const failure = failureOf(response, { region, permission, secrets })
+      const isPathStyle = endpoint !== undefined && !isVirtual
+      const failure = failureOf(response, { region, permission, secrets, isPathStyle })
       const mayBeStale = this.#location.credentials === 'aws' && isAboutCredentials(response)
       if (!mayBeStale || forceRefresh) throw failure
       // Keys in a file can be rotated without notice, so look them up again and retry once.

@@ -19,8 +19,8 @@ export const compact = command({
 are the files that recovery and repair kept in 'torn/' and 'damaged/'. A service that has the store
 open can keep running.
 
-What is removed cannot be restored. The store's bucket loses all earlier restore points, even if
-nothing is removed.`,
+What is removed cannot be restored. If anything was deleted, redacted or replaced, the store's bucket
+loses its earlier restore points too, unless the service defers that.`,
   manual: ['docs/concepts/deletion.md', 'docs/operating/disk-space.md'],
   async run(call) {
     const { terminal, signal, values } = call

@@ -1,4 +1,5 @@
 import { resolve } from 'node:path'
+import { bucketReason } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { type BucketRecord, readBucketRecord } from '../../log/bucket-record.js'
 import { WRITER_STATS } from '../../log/calls.js'
@@ -33,8 +34,13 @@ which of the two you see.`,
     await withReader(call, async (store) => {
       const { events, entities, head, bytes, diskBytes, coldBytes, segments, integrity } =
         await store.stats()
-      // The event at the head may be deleted.
-      const [newest] = await store.all({ backwards: true, limit: 1 }).toArray()
+      // The event at the head may be deleted. Null stands for a cold event that cannot be fetched.
+      const newest = await store
+        .all({ backwards: true })
+        .first()
+        .catch((error: unknown) =>
+          bucketReason(error) === undefined ? Promise.reject(error) : null,
+        )
       const location = args[0] as string
       const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
@@ -45,7 +51,7 @@ which of the two you see.`,
       const isUnchecked = integrity !== undefined && keys === undefined && !session.isRemote
       if (!terminal.isTable) {
         if (isUnchecked) await warnWithoutKeys(store, terminal, 'No MAC was checked')
-        const checkpoint = newest?.checkpoint ?? ''
+        const checkpoint = newest === null ? undefined : (newest?.checkpoint ?? '')
         const all = {
           path,
           id,
@@ -69,10 +75,11 @@ which of the two you see.`,
         id,
         events: grouped(events),
         entities: grouped(entities),
-        newest:
-          newest === undefined
-            ? 'none'
-            : `${newest.entity} ${newest.fact}, ${textOf(timeOf(newest.clock))}`,
+        newest: newest
+          ? `${newest.entity} ${newest.fact}, ${textOf(timeOf(newest.clock))}`
+          : newest === null
+            ? 'cold, and not available without the bucket'
+            : 'none',
         size: `${size(bytes)} in ${segments} ${segments === 1 ? 'file' : 'files'}${compressed}`,
         ...(coldBytes > 0 && {
           cold: `${size(coldBytes)}, only in the bucket`,

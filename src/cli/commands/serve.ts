@@ -207,7 +207,9 @@ token has that permission anyway.`,
     } catch (error) {
       if (signal.aborted) throw error
       const message = withoutPasswords(withKeyAdvice(withBucketFlags(messageOf(error)), error))
-      logger.log('error', 'failed', { message })
+      const { code, reason } =
+        error instanceof TetralogError ? (error as { code: string; reason?: string }) : {}
+      logger.log('error', 'failed', { message, code, reason })
       return FAILED
     } finally {
       logger.flush()
@@ -271,6 +273,7 @@ async function storeOptionsOf(
     maxPayloadBytes,
     compressAfterBytes,
     bucket,
+    durability: values.durability as StoreOptions['durability'],
     integrity,
     ...node,
   }

@@ -1,6 +1,14 @@
+import { tmpdir } from 'node:os'
+import { messageOf } from '../../base/describe.js'
+import { bucketReason } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
+import { tryRestore } from '../../open/bucket/inspection.js'
+import { bucketSettings } from '../../open/bucket/options.js'
+import { contextOf, type Store } from '../../store.js'
 import type { Damage, LostEvents, VerifyReport } from '../../types/index.js'
-import { command, DAMAGED, OUTPUT } from '../command.js'
+import { bucketOf, withBucketFlags } from '../buckets.js'
+import { type Call, command, DAMAGED, OUTPUT } from '../command.js'
 import { causeOf, integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
@@ -28,6 +36,9 @@ export const verify = command({
   notes: `The exit code is ${DAMAGED} if something is damaged, forged or without its MAC, or if the log does
 not extend the head in --since.
 
+With the store's bucket, it also restores the backup into a temporary folder, and exits with ${DAMAGED} if
+that fails. The folder needs as much room as DIR. Set TMPDIR to choose its disk.
+
 Without the keys of a protected store, no MAC is checked. A note on stderr says so. Another note
 reminds you to back up the vault, if the store has encrypted events (with --entity: if that entity
 has).`,
@@ -39,18 +50,51 @@ has).`,
     terminal.stopWhenOutputCloses()
     const result = await withReader(call, async (store) => {
       const report = await store.verify({ entity, since, signal, onProgress: terminal.progress })
-      return { report, note: report.ok ? await vaultNote(store, entity) : undefined }
+      const bucket = report.ok && entity === undefined ? await checkBucket(call, store) : undefined
+      return { report, bucket, note: report.ok ? await vaultNote(store, entity) : undefined }
     }).catch((error: unknown) => writeRefusal(terminal, error))
     if (result === undefined) return DAMAGED
-    const { report, note } = result
-    if (!terminal.isTable) await terminal.line(stringifyJson(report))
+    const { report, bucket, note } = result
+    const ok = report.ok && bucket?.problem === undefined
+    if (!terminal.isTable) await terminal.line(stringifyJson({ ...report, ok, bucket }))
     else await writeReport(terminal, report, since !== undefined)
+    if (terminal.isTable && bucket !== undefined)
+      await terminal.text(
+        bucket.problem ?? `${bucket.url} restores everything up to position ${bucket.position}`,
+      )
     if (note !== undefined) terminal.note(note)
     if (report.authenticated === 0 && report.events > 0 && integrityOf(values) === undefined)
       terminal.note("No MAC was checked: that needs the store's keys, in --keys or TETRALOG_KEYS.")
-    return report.ok ? undefined : DAMAGED
+    return ok ? undefined : DAMAGED
   },
 })
+
+/** Tries a restore if --bucket is passed, or if TETRALOG_BUCKET names the prefix to which this directory uploads. */
+async function checkBucket({ values, signal, terminal }: Call<typeof STORE>, store: Store) {
+  const [context, given] = [contextOf(store, 'verify'), bucketOf(values)]
+  if (given === undefined || context.path === undefined) return undefined
+  const { location } = bucketSettings(given, 'options.bucket')
+  const url = location.label
+  const recorded = (await readBucketRecord(context.path))?.url
+  if (values.bucket === undefined && recorded !== url) return undefined
+  const head = await store.head()
+  try {
+    const { position } = await tryRestore(context, location, tmpdir(), {
+      signal,
+      onProgress: terminal.progress,
+    })
+    if (recorded && recorded !== url)
+      terminal.note(`The store uploads to ${recorded}, not to ${url}.`)
+    if (position < head)
+      terminal.note(
+        `The backup is behind: it ends at position ${position}, and the store at ${head}.`,
+      )
+    return { url, position }
+  } catch (error) {
+    if (!['missing', 'diverged'].includes(bucketReason(error) ?? '')) throw error
+    return { url, problem: `The backup cannot be restored. ${withBucketFlags(messageOf(error))}` }
+  }
+}
 
 async function writeReport(terminal: Terminal, report: VerifyReport, hasHead: boolean) {
   const { ok, events, authenticated, damage, lost } = report

@@ -40,7 +40,8 @@ export async function consume(
   const handler = bindAsyncContext(
     tracedHandler(context.path, name, handlerOf<Handler>(rawHandler)),
   )
-  const options = consumerOptions(rawOptions)
+  const given = consumerOptions(rawOptions)
+  const options = { ...given, durability: context.durability.ofDelivery(given.durability) }
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)

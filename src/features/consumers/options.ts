@@ -13,12 +13,13 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import { deliveryDurability } from '../../log/bucket-durability.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import { startOf } from '../../log/subscribe/options.js'
-import type { ConsumerOptions, Failure } from '../../types/index.js'
+import type { ConsumerOptions, DeliveryDurability, Failure } from '../../types/index.js'
 import { type CheckedDue, checkDue } from './due.js'
 
 const KEYS = [
@@ -32,6 +33,7 @@ const KEYS = [
   'retryDelayMs',
   'onExhausted',
   'lineage',
+  'durability',
   'signal',
   'onRetry',
   'onParked',
@@ -63,6 +65,7 @@ export interface CheckedConsumerOptions extends Pick<Selection, 'order' | 'due'>
   readonly retryDelayMs: readonly [first: number, max: number]
   readonly onExhausted: 'park' | 'stop'
   readonly lineage: boolean
+  readonly durability: DeliveryDurability | undefined
   readonly signal: AbortSignal | undefined
   readonly onRetry: Listener | undefined
   readonly onParked: Listener | undefined
@@ -111,6 +114,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
         ? 'park'
         : oneOf(onExhausted, 'options.onExhausted', ['park', 'stop']),
     lineage: boolean(given.lineage ?? false, 'options.lineage'),
+    durability: deliveryDurability(given.durability),
     signal: optionalSignal(given.signal),
     onRetry: listener(given.onRetry, 'options.onRetry'),
     onParked: listener(given.onParked, 'options.onParked'),

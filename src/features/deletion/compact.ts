@@ -12,6 +12,7 @@ import type { StoreContext } from '../../log/context.js'
 import { readStats } from '../../log/info.js'
 import { reportProgress, withProgress } from '../../log/progress-call.js'
 import type { Session } from '../../log/read/session.js'
+import { removalMark } from '../../log/removal-mark.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
 import { runWithProgress } from '../../native/progress.js'
@@ -89,7 +90,7 @@ export async function compactHere(
     })
     return { ...compacted, bytes: compacted.bytes + bytes }
   }
-  const { result, purged } = await withBucketPurge(context, async () => {
+  const { result, purged } = await andPurgeBucket(context, what, async () => {
     for (;;) {
       const deletionEpoch = await purgeStates(context, signal)
       try {
@@ -102,6 +103,25 @@ export async function compactHere(
   })
   await unlessAborted(purged, signal)
   return result
+}
+
+function andPurgeBucket(
+  context: DeletionContext,
+  what: NativeCompaction,
+  compact: () => Promise<Compacted>,
+) {
+  const { session } = context
+  const { deletionEpoch, expiries } = session.native
+  async function purgedMark(): Promise<string | undefined> {
+    // A compaction leaves some events to the next, such as those whose deletion another node may still undo.
+    const rest = await compactFiles(session, 'all', deletionEpoch, { dryRun: true }).catch(
+      () => undefined,
+    )
+    // Events that have expired meanwhile are counted too, but are not part of the mark.
+    const hasExpired = rest !== undefined && what !== 'final' && context.addon.expiries !== expiries
+    return rest?.events === 0 || hasExpired ? removalMark(context, deletionEpoch) : undefined
+  }
+  return withBucketPurge(context, { isForced: what === 'rekey', compact, purgedMark })
 }
 
 const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
@@ -126,7 +146,7 @@ export async function compactFinal(context: DeletionContext): Promise<void> {
   const { deletionEpoch } = session.native
   await projections.renew()
   await traced(channels.compaction, { path: session.path }, () =>
-    withBucketPurge(context, () => compactFiles(session, 'final', deletionEpoch)),
+    andPurgeBucket(context, 'final', () => compactFiles(session, 'final', deletionEpoch)),
   )
   recentStates.clear()
 }

@@ -156,10 +156,15 @@ async function hide(
     session.refuseIfClosed()
     return writer.call(dryRun ? dry : real, removal, { signal })
   }
+  const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> => {
+    const inOrder = () => order.run(work, { signal })
+    return context.durability.level === 'default'
+      ? context.durability.afterDeletion(inOrder)
+      : inOrder()
+  }
   try {
     if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
-    if (archive === undefined)
-      return await order.run(async (slot) => remove(await positionOf(slot)), { signal })
+    if (archive === undefined) return await run(async (slot) => remove(await positionOf(slot)))
     // Archiving may take long, so later calls proceed meanwhile. The fixed position ensures that exactly the archived
     // events are hidden.
     const refuseOtherLog = session.guardLog()
@@ -172,7 +177,7 @@ async function hide(
       refuseOtherLog()
       return remove(asOf, resolved)
     }
-    return await order.run(removeArchived, { signal })
+    return await run(removeArchived)
   } catch (error) {
     if (!mayBeWritten(error)) signal?.throwIfAborted()
     throw fromNative(error)

@@ -6,9 +6,11 @@ import {
   hasColdSegments,
   NEEDS_ITS_BUCKET,
   readBucketRecord,
+  withPurge,
   writeBucketRecord,
 } from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
+import type { PurgingCompaction } from '../../log/upload.js'
 
 export interface CompactionWithPurge<T> {
   readonly result: T
@@ -22,10 +24,10 @@ export interface CompactionWithPurge<T> {
  */
 export async function withBucketPurge<T>(
   { bucket, directory, info }: WriterContext,
-  compact: () => Promise<T>,
+  compaction: PurgingCompaction<T>,
 ): Promise<CompactionWithPurge<T>> {
   if (bucket !== undefined) {
-    const { result, purged } = await bucket.purgeAfter(compact)
+    const { result, purged } = await bucket.purgeAfter(compaction)
     const explained = purged.catch((error: unknown) => explain(directory, error))
     explained.catch(() => {})
     return { result, purged: explained }
@@ -33,7 +35,7 @@ export async function withBucketPurge<T>(
   const record =
     directory === undefined || info.readOnly ? undefined : await readBucketRecord(directory)
   if (directory !== undefined && record !== undefined) {
-    await writeBucketRecord(directory, { ...record, purge: true })
+    await writeBucketRecord(directory, withPurge(record, compaction.isForced))
     const advice = (await hasColdSegments(directory))
       ? NEEDS_ITS_BUCKET
       : `If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`
@@ -42,7 +44,7 @@ export async function withBucketPurge<T>(
       `The compaction does not purge ${record.url}, because the store was opened without its bucket. That happens the next time the store is opened with it. ${advice}`,
     )
   }
-  return { result: await compact(), purged: Promise.resolve() }
+  return { result: await compaction.compact(), purged: Promise.resolve() }
 }
 
 function explain(directory: string | undefined, error: unknown): never {

@@ -35,6 +35,12 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
+/** Whether most events of a store are those of a vault. Nothing else marks one, and other stores may use these facts too. */
+export async function isVault({ session }: StoreContext): Promise<boolean> {
+  const own = await new LogQuery(session, [{ fact: [KEY, ERASED, REWRAPPED] }], {}).count()
+  return own > 0 && 2 * own >= (await new LogQuery(session, [{}], {}).count())
+}
+
 /** The newest rotation of the master key that this process has seen. */
 interface KnownRotation {
   readonly rotation: Rotation

@@ -14,7 +14,11 @@ export function diverged(name: string, saved: TargetState, store: string): Tetra
     saved.store === store
       ? `contain events up to position ${position} that the log does not have, as after a restore`
       : `were built from the store ${saved.store}, but this is the store ${store}`
-  const message = `The tables of '${name}' ${problem}. Use the right store, or raise the revision to rebuild them.`
+  const remedy =
+    saved.store === store
+      ? 'pass rebuildAfterRestore: true or raise the revision'
+      : 'raise the revision'
+  const message = `The tables of '${name}' ${problem}. Use the right store, or ${remedy} to rebuild them.`
   return coded('ERR_CHECKPOINT_DIVERGED', message, { position })
 }
 

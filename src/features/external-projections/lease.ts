@@ -27,6 +27,8 @@ export interface Status {
 
 export interface LeaseHolder {
   readonly filters: readonly CheckedFilter[]
+  /** What it is waiting for, other than its database. */
+  problem(): string | undefined
   status(): Status
   /** Replaces the message of the newest failure, and of the attempt that is under way. */
   replaceMessage(substitute: string): void
@@ -104,7 +106,7 @@ export class ProjectionLease {
       ending.abort()
       return stopped
     }
-    const problem = () => this.#task.status
+    const problem = () => this.#task.status ?? this.#holder.problem()
     return () => ({ stopped, end, problem, answer: (request) => this.#answer(request) })
   }
 

@@ -8,6 +8,7 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
+import { deliveryDurability } from '../../log/bucket-durability.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { SqlProjectionOptions } from '../../types/index.js'
@@ -20,6 +21,8 @@ const KEYS = [
   'reset',
   'apply',
   'partial',
+  'durability',
+  'rebuildAfterRestore',
   'onProgress',
   'onRetry',
   'signal',
@@ -46,6 +49,8 @@ export function definitionOf(options: unknown): Definition {
     reset: given.reset as Definition['reset'],
     apply: given.apply as Definition['apply'],
     partial: boolean(given.partial ?? false, 'options.partial'),
+    durability: deliveryDurability(given.durability),
+    rebuildAfterRestore: boolean(given.rebuildAfterRestore ?? false, 'options.rebuildAfterRestore'),
     onProgress: optionalFunction(given.onProgress, 'options.onProgress'),
     onRetry: optionalFunction(given.onRetry, 'options.onRetry'),
     signal: optionalSignal(given.signal),

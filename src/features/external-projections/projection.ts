@@ -55,6 +55,8 @@ export async function projectInto(
     const message = `${CALL} needs a lease from the store's writer, but the store is read-only: open it with shared: true instead.`
     throw coded('ERR_READ_ONLY', message, {})
   }
+  if (context.durability.appliesToDelivery(definition.durability))
+    context.durability.refuseIfUnavailable()
   definition.signal?.throwIfAborted()
   return ExternalProjection.begin(context, definition, openTarget)
 }

@@ -2,9 +2,12 @@
 // otherwise watches the checkpoint. No other code queries the database, so the projection's queries never overlap.
 import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
+import { onAbort } from '../../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { clearInterval, now, setInterval } from '../../base/platform.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
+import { warn } from '../../base/warnings.js'
+import { confirmingTask, mayConfirmLater } from '../../log/bucket-durability.js'
 import { SYNC } from '../../log/calls.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
@@ -38,6 +41,8 @@ export class Runner implements LeaseHolder {
   /** The name of the lease, under which the projection is listed among the consumers. */
   consumer = ''
   readonly task: Task
+  readonly #confirming: Task
+  #refuseOtherLog = (): void => {}
   readonly #context: StoreContext
   readonly #definition: Definition
   readonly #tables: Tables
@@ -55,6 +60,8 @@ export class Runner implements LeaseHolder {
   /** The events up to this position are known to be on disk. */
   #synced = -1
   #pollMs = POLL_MS
+  /** Whether the checkpoint has yet to be compared with the log. */
+  #mustCheck = true
 
   constructor(context: StoreContext, definition: Definition, tables: Tables) {
     this.filters = definition.filters
@@ -68,6 +75,8 @@ export class Runner implements LeaseHolder {
       warning: longWait(`The projection '${definition.name}' is waiting for the store.`),
       onFailure: ({ error }) => (isTemporary(error) ? undefined : Promise.reject(error)),
     })
+    this.#confirming = confirmingTask(`The projection '${definition.name}'`)
+    onAbort(this.task.signal, () => this.#confirming.stop())
     this.begun = new Promise((resolve) => {
       this.#noteBegun = resolve
     })
@@ -84,6 +93,10 @@ export class Runner implements LeaseHolder {
   status(): Status {
     const position = Math.max(this.#tables.position, this.#passed)
     return { position, failure: this.#failures.newest }
+  }
+
+  problem(): string | undefined {
+    return this.#confirming.status ?? this.task.status
   }
 
   replaceMessage(substitute: string): void {
@@ -126,7 +139,7 @@ export class Runner implements LeaseHolder {
   async #round(): Promise<number> {
     this.#passed = -1
     const { id, checkpoint } = await this.#tables.refresh()
-    if (this.#noteBegun !== undefined) await checkStart(this.#context, checkpoint || -1)
+    if (this.#mustCheck && !(await this.#checkOrRebuild(checkpoint))) return 0
     const lease = await this.#leaseOn(`${this.#definition.name}@${id}`)
     if (lease === undefined) return 0
     this.#noteBegun?.()
@@ -136,6 +149,23 @@ export class Runner implements LeaseHolder {
     const delayMs = this.#pollMs
     if (delayMs < POLL_MS) this.#pollMs = Math.min(2 * delayMs, WAITING_POLL_MS.longest)
     return delayMs
+  }
+
+  /** Returns whether the log has the tables' checkpoint. Otherwise it resets them if it may, and throws if not. */
+  async #checkOrRebuild(checkpoint: Checkpoint): Promise<boolean> {
+    try {
+      await checkStart(this.#context, checkpoint || -1)
+      this.#mustCheck = false
+    } catch (error) {
+      const { name, rebuildAfterRestore } = this.#definition
+      if (!rebuildAfterRestore || !hasCode(error, 'ERR_CHECKPOINT_DIVERGED')) throw error
+      await this.#tables.rebuild()
+      warn(
+        'TETRALOG_PROJECTION_REBUILT',
+        `The tables of '${name}' had events that the store has lost in a restore, so they are rebuilt.`,
+      )
+    }
+    return !this.#mustCheck
   }
 
   /**
@@ -170,6 +200,7 @@ export class Runner implements LeaseHolder {
     const tables = this.#tables
     const start = { after: tables.state.checkpoint }
     this.#failures.beginAttempt()
+    this.#refuseOtherLog = this.#context.session.guardLog()
     const events = subscribe(this.#context.session, this.filters, start, 1).unref()
     const batches = events.batches()[Symbol.asyncIterator]()
     const missedBefore = start.after === '' ? 0 : lease.missed
@@ -217,8 +248,11 @@ export class Runner implements LeaseHolder {
    */
   async #poll(): Promise<boolean> {
     const tables = this.#tables
-    if (this.#passed > tables.position) {
-      const passed = await checkpointAt(this.#context.session, this.#passed)
+    // A checkpoint alone asks for no upload.
+    const isLimited = this.#awaitsBucket && this.#passed > tables.position
+    const position = Math.min(this.#passed, isLimited ? await this.#confirm(-1) : Infinity)
+    if (position > tables.position) {
+      const passed = await checkpointAt(this.#context.session, position)
       if (typeof passed === 'string') return this.#commit([], passed)
     }
     const { id, checkpoint } = tables.state
@@ -227,8 +261,23 @@ export class Runner implements LeaseHolder {
   }
 
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
-    await this.#syncUpTo(positionOf(checkpoint || -1))
+    const position = positionOf(checkpoint || -1)
+    await (this.#awaitsBucket ? this.#confirm(position) : this.#syncUpTo(position))
     return this.#tables.commit(events, checkpoint)
+  }
+
+  get #awaitsBucket(): boolean {
+    return this.#context.durability.appliesToDelivery(this.#definition.durability)
+  }
+
+  async #confirm(position: number): Promise<number> {
+    const confirmed = await this.#confirming.retry(
+      () => this.#context.durability.confirm(position),
+      mayConfirmLater,
+    )
+    // A restored server has confirmed other events than those that were read.
+    this.#refuseOtherLog()
+    return confirmed
   }
 
   #advance(position: number, applied: number): void {
@@ -258,8 +307,16 @@ export class Runner implements LeaseHolder {
     const { state, isClosing } = this.#tables
     // The owner may be failing for the same reason, so a standby restarts its wait before stepping in.
     this.#backlog = undefined
-    if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && state.revision >= 0)
-      throw diverged(this.#definition.name, state, this.#context.info.id)
+    if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && state.revision >= 0) {
+      // Only a server can go back while it is in use. Otherwise the tables were changed by another copy of the store,
+      // and the two would rebuild them in turn.
+      const mayBeRestored = this.#context.session.isRemote && !this.#mustCheck
+      if (!mayBeRestored || !this.#definition.rebuildAfterRestore)
+        throw diverged(this.#definition.name, state, this.#context.info.id)
+      this.#mustCheck = true
+      this.#synced = -1
+      return 0
+    }
     if (isClosing || !(error instanceof TargetFailure)) throw error
     // During the start, errors such as a wrong password or a bug in `reset` reject the call of `projectInto()`.
     if (this.#noteBegun !== undefined && !error.isOutage) throw error.error

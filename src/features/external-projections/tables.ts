@@ -106,6 +106,11 @@ export class Tables {
     }
   }
 
+  /** Resets the tables, unless another process has moved their checkpoint since it was read. */
+  rebuild(): Promise<void> {
+    return this.#reset(this.state)
+  }
+
   close(): void {
     this.#target.close()
   }
@@ -117,8 +122,9 @@ export class Tables {
     await session.catchUp?.()
     await session.native.head()
     if (!partial && (await countMissed(session, filters, {})) > 0) throw eventsExpired(name)
-    // Do not compare the checkpoint, because a busy process of the old revision would always have moved it.
-    const expected = { id: saved.id, revision: saved.revision }
+    // Do not compare the checkpoint of an old revision, because a busy process would always have moved it.
+    const expected =
+      saved.revision === revision ? saved : { id: saved.id, revision: saved.revision }
     await this.#transaction(
       expected,
       { ...saved, store: info.id, revision, checkpoint: '' },

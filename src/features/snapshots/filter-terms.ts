@@ -9,6 +9,7 @@ import { warn } from '../../base/warnings.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
+import { removalNote } from '../../log/removal-mark.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { JsonMatch, Pattern } from '../../types/index.js'
@@ -176,9 +177,12 @@ export class FilterTerms {
     this.#before ??= await this.#readProgress()
     const value = encodeRecord({ epoch, kept: [...this.#kept].sort() } satisfies ErasureRecord)
     if (Buffer.compare(value, encodeRecord(this.#before)) === 0) return
+    const hasErased = this.#before.kept.some((key) => !this.#kept.has(key))
     // Without this record the next compaction merely treats more terms as erased, so a full disk need not fail this
     // one.
-    await this.#state.set('node', PROGRESS, value, -1).catch(() => {})
+    await this.#state
+      .set('node', PROGRESS, value, -1, undefined, hasErased ? [removalNote()] : [])
+      .catch(() => {})
   }
 
   async #readProgress(): Promise<ErasureRecord> {

@@ -13,6 +13,7 @@ import type { StoreContext, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
+import { removalNote } from '../../log/removal-mark.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../log/state/calls.js'
 import { correctionFor } from '../../log/state/corrections.js'
 import {
@@ -195,7 +196,11 @@ async function deleteUnlessNeeded(
     (name) => ({ kind: 'snapshot', name, value: undefined, restsOn: -1 }) as const,
   )
   if (removals.length > 0)
-    await effect.commit([...removals, ...correctionFor(keys)], deleted.size, fencingTokens)
+    await effect.commit(
+      [...removals, ...correctionFor(keys), removalNote()],
+      deleted.size,
+      fencingTokens,
+    )
   return deleted.size
 }
 

@@ -12,8 +12,9 @@ import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { nextTick, perProcess, queueMicrotask, type Weak, weakRef } from '../../base/platform.js'
 import { channels, traced, tracedSync } from '../../base/telemetry.js'
 import type { NativeStore } from '../../native/binding.js'
-import type { AppendTrace, Receipt } from '../../types/index.js'
+import type { AppendOptions, AppendTrace, Receipt } from '../../types/index.js'
 import type { WakeUps } from '../read/wake-ups.js'
+import type { BucketWait } from './durability.js'
 import type { Encryption } from './envelope-packer.js'
 import { UNSET } from './guard.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
@@ -55,6 +56,8 @@ export class AppendQueue {
   readonly schemas: PayloadSchemas | undefined
   /** Keyed by the append's sequence number. The caller of `append()` removes its own entry. */
   readonly readBacks = new Map<number, ReadBack>()
+  /** Set with the store's context. */
+  durability: BucketWait | undefined
   #encryption: Encryption | undefined
   #submission: Submission
   #native: HeldAppends | undefined
@@ -196,6 +199,30 @@ export class AppendQueue {
     options: unknown,
     idempotencyKey?: Uint8Array,
     command?: CommandAppend,
+  ): Promise<Receipt> {
+    const { durability } = this
+    // A command waits for the bucket after its turn.
+    if (command !== undefined || !durability?.appliesToAppend(options))
+      return this.#traced(events, options, idempotencyKey, command)
+    return this.#appendToBucket(durability, events, options, idempotencyKey)
+  }
+
+  #appendToBucket(
+    durability: BucketWait,
+    events: unknown,
+    options: unknown,
+    idempotencyKey: Uint8Array | undefined,
+  ): Promise<Receipt> {
+    durability.refuseIfUnavailable()
+    const append = () => this.#traced(events, options, idempotencyKey, undefined)
+    return durability.after(append, (options as AppendOptions | undefined)?.signal)
+  }
+
+  #traced(
+    events: unknown,
+    options: unknown,
+    idempotencyKey: Uint8Array | undefined,
+    command: CommandAppend | undefined,
   ): Promise<Receipt> {
     if (!channels.append.hasSubscribers)
       return this.#check(events, options, idempotencyKey, command)
@@ -365,6 +392,11 @@ export class AppendQueue {
 
   /** Appends, and blocks the thread until the append is durable. Earlier appends are handed over first. */
   appendSync(events: unknown, options: unknown): Receipt {
+    if (this.durability?.appliesToAppend(options))
+      throw invalidArgument(
+        'appendSync()',
+        "would block the program until the bucket answers: with the durability 'bucket', use await append()",
+      )
     if (!channels.append.hasSubscribers) return this.#appendSync(events, options)
     return tracedSync(channels.append, this.#trace(events), () => this.#appendSync(events, options))
   }

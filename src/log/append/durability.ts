@@ -1,11 +1,19 @@
 import { oneOf } from '../../base/validate/options.js'
 import { DURABILITY } from '../../native/layouts.js'
-import type { Durability } from '../../types/index.js'
+import type { Durability, Receipt } from '../../types/index.js'
 
-const DURABILITIES: readonly Durability[] = ['sync', 'interval', 'none']
+const DURABILITIES: readonly (Durability | 'bucket')[] = ['sync', 'interval', 'none', 'bucket']
 
 /** Returns the engine's code for a durability. Undefined becomes 0, which selects the store's setting. */
 export function durabilityNumber(value: unknown, argument: string): number {
   if (value === undefined) return DURABILITY.notGiven
-  return DURABILITY[oneOf(value, argument, DURABILITIES)]
+  const level = oneOf(value, argument, DURABILITIES)
+  return DURABILITY[level === 'bucket' ? 'sync' : level]
+}
+
+/** What appends need of `BucketDurability`. */
+export interface BucketWait {
+  appliesToAppend(options: unknown): boolean
+  refuseIfUnavailable(): void
+  after(append: () => Receipt | Promise<Receipt>, signal?: AbortSignal): Promise<Receipt>
 }

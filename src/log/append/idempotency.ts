@@ -48,7 +48,8 @@ export async function appendOnce(
   // An empty append has no ids by which the engine could find the original, so look it up here.
   const isEmpty = Array.isArray(events) && events.length === 0
   const first = isEmpty ? await receiptFor(session, idempotencyKey) : undefined
-  if (first !== undefined) return first
+  if (first !== undefined)
+    return queue.durability?.appliesToAppend(options) ? queue.durability.after(() => first) : first
   const receipt = await queue.append(events, options, idempotencyKey)
   return receipt.duplicate ? originalReceipt(session, idempotencyKey, receipt) : receipt
 }

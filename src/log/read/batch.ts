@@ -24,6 +24,9 @@ import type { Gap } from './missed.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
+/** The offset of a record's flags, and one of them. docs/format.md fixes both. */
+const [RECORD_FLAGS, SUPPLIED_ID] = [44, 0x02]
+
 const LINK_BYTES = 32
 const UUID_BYTES = 16
 const ENCRYPTED = 0x100
@@ -302,6 +305,10 @@ export class EventBatch {
 
   link(row: number): Bytes {
     return this.slice(this.#u32(row + ROW.record) + RECORD.link, LINK_BYTES)
+  }
+
+  hasGeneratedId(row: number): boolean {
+    return (this.view.getUint8(this.#u32(row + ROW.record) + RECORD_FLAGS) & SUPPLIED_ID) === 0
   }
 
   previousLink(row: number): Bytes {

@@ -48,6 +48,9 @@ export let isStoredEvent: (value: object) => value is RecordedEvent
  */
 export let asStored: (event: RecordedEvent) => RecordedEvent
 
+/** Whether the store has generated an event's id. A purge frees such an id. */
+export let hasGeneratedId: (event: RecordedEvent) => boolean
+
 /** Returns the data key that an encrypted event was read with. */
 export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
@@ -308,6 +311,10 @@ class LogEvent implements EventView<string, unknown, unknown> {
     asStored = (given) => {
       const event = given as unknown as LogEvent
       return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent
+    }
+    hasGeneratedId = (given) => {
+      const event = given as unknown as LogEvent
+      return event.#intact().hasGeneratedId(event.#row)
     }
     keyOfEvent = (given) => {
       const event = given as unknown as LogEvent

@@ -1,4 +1,4 @@
-// Connects a store to its bucket. The uploading itself is in src/bucket/, and runs in a worker thread (thread.ts) so
+// Connects a store to its bucket. The uploading itself is in src/bucket/, and runs in a worker thread (service.ts) so
 // that it never blocks the program. This module is the writer's side: it keeps that thread running, maintains the
 // file BUCKET, and turns problems into warnings. Its neighbours use such threads for cold reads, restores and repairs.
 import { existsSync } from 'node:fs'
@@ -10,32 +10,29 @@ import { FOREVER_MS } from '../../base/loop/alive.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
 import { within } from '../../base/loop/time.js'
-import { dateNow, hostname } from '../../base/platform.js'
+import { dateNow, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
-import type { Holder } from '../../bucket/lease.js'
-import type { UploadStatus } from '../../bucket/uploader.js'
-import { directoryIdOf } from '../../cluster/node-id.js'
+import { firstStatus, type UploadStatus } from '../../bucket/status.js'
+import type { Purge } from '../../bucket/tenure.js'
+import { isVault } from '../../features/encryption/vault.js'
 import {
   BUCKET_FILE,
   type BucketRecord,
   hasColdSegments,
   NEEDS_ITS_BUCKET,
   readBucketRecord,
+  withPurge,
   writeBucketRecord,
 } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
-import type { BucketBackup, UploadStats } from '../../log/upload.js'
+import { removalMark } from '../../log/removal-mark.js'
+import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/upload.js'
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
-import { WRITER_FILE } from '../staging.js'
+import { claimOf } from './claim.js'
 import type { BucketSettings } from './options.js'
-import type { UploadSettings } from './thread.js'
+import type { UploadSettings } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
-
-export const leaseHolderOf = async (directory: string): Promise<Holder> => ({
-  directory: await directoryIdOf(directory, WRITER_FILE),
-  host: hostname(),
-})
 
 /** Starts the backup of a store that was opened for writing. Closes the store if that fails. */
 export async function beginBackup(
@@ -64,7 +61,23 @@ async function warnWithoutBucket(directory: string): Promise<void> {
   )
 }
 
+/** Returns the record of a store that is opened with a URL. It keeps its own URL until the new prefix has accepted it. */
+function recordFor(url: string, found: BucketRecord | undefined): BucketRecord {
+  if (!found?.url || found.isPending) return { purge: false, ...found, url, isPending: true }
+  const { former } = found
+  const owed = former?.url === url && found.url !== url && former.purge
+  return owed ? withPurge(found, !former.isRoutine) : found
+}
+
+/** Returns a record after a prefix has accepted its store. */
+function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
+  const { url, purge, isRoutine } = record
+  const moved = url !== accepted && { origin: undefined, former: { url, purge, isRoutine } }
+  return { ...record, ...moved, url: accepted, isPending: undefined }
+}
+
 class ThreadBackup implements BucketBackup {
+  readonly isDefaultDurability: boolean
   readonly #context: EmbeddedContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
@@ -75,13 +88,7 @@ class ThreadBackup implements BucketBackup {
   #worker: BucketWorker
   readonly #recording = new Mutex()
   #record: BucketRecord
-  #status: UploadStatus = {
-    position: -1,
-    completeAt: dateNow(),
-    isBehind: true,
-    purged: 0,
-    problem: undefined,
-  }
+  #status = firstStatus()
   #isStarted = false
   /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
@@ -95,19 +102,34 @@ class ThreadBackup implements BucketBackup {
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
     const directory = context.directory as string
-    const [found, holder] = [await readBucketRecord(directory), await leaseHolderOf(directory)]
-    const url = location.label
-    // The same prefix may be reached through another endpoint, so a pending purge is kept.
-    const moved: BucketRecord = { url, purge: found?.purge === true }
-    // Keep the old record if there are cold segments, so that a mistyped prefix cannot erase where they are.
-    const known = found && (found.url === url || (await hasColdSegments(directory))) ? found : moved
-    const { localBytes } = settings
-    const record = known.localBytes === localBytes ? known : { ...known, localBytes }
+    const [found, url] = [await readBucketRecord(directory), location.label]
+    const claim = await claimOf(directory, found, url)
+    const {
+      vaultChannel,
+      intervalMs,
+      historyMs,
+      localBytes,
+      segmentMaxBytes,
+      deferPurge,
+      isCommand = false,
+    } = settings
+    const record = { ...recordFor(url, found), localBytes, segmentMaxBytes, deferPurge }
     const { id: store, isNode } = context.info
-    const { vaultChannel, intervalMs, historyMs } = settings
-    const own = { key: context.addon.key(), store, isNode, holder, origin: record.origin }
-    const start = { ...own, vaultChannel, intervalMs, historyMs, localBytes }
-    const backup = new ThreadBackup(context, location, start, record)
+    const own = {
+      key: context.addon.key(),
+      store,
+      isNode,
+      isCommand,
+      firstMark: await removalMark(context, 0),
+    }
+    const start = { ...own, ...claim, vaultChannel, intervalMs, historyMs, localBytes }
+    const backup = new ThreadBackup(
+      context,
+      location,
+      start,
+      record,
+      settings.isDefaultDurability === true,
+    )
     const worker = backup.#worker
     // A crash is like any other outage of the bucket. The supervisor reports it, and starts a new thread.
     const started = worker.link
@@ -121,12 +143,14 @@ class ThreadBackup implements BucketBackup {
       throw error
     }
     // Errors are ignored, because a store on a full disk must still open. A compaction writes the file again.
-    if (record !== found) await writeBucketRecord(directory, record).catch(() => {})
-    if (found !== undefined && known !== found && found.purge) warnOfOtherPrefix(found.url)
+    if (stringifyJson(record) !== stringifyJson(found))
+      await writeBucketRecord(directory, record).catch(() => {})
+    if (record.url !== url) warnOfOtherPrefix(record, url)
     if (record.purge) void backup.#purge()
     backup.#isStarted = true
     backup.#report(backup.#status)
     void backup.#supervisor.run(() => backup.#supervise())
+    await backup.#recording.run(() => {})
     return backup
   }
 
@@ -135,7 +159,9 @@ class ThreadBackup implements BucketBackup {
     location: BucketSettings['location'],
     settings: UploadSettings,
     record: BucketRecord,
+    isDefaultDurability: boolean,
   ) {
+    this.isDefaultDurability = isDefaultDurability
     this.#context = context
     this.#location = location
     this.#settings = settings
@@ -194,22 +220,46 @@ class ThreadBackup implements BucketBackup {
     return this.#worker.link.call('upload', undefined)
   }
 
-  async purgeAfter<T>(compact: () => Promise<T>): Promise<{ result: T; purged: Promise<void> }> {
+  async confirm(position: number): Promise<number> {
+    if (position > this.#status.confirmed) await this.#worker.link.call('upload', position)
+    return this.#status.confirmed
+  }
+
+  async purgeAfter<T>({
+    isForced,
+    compact,
+    purgedMark,
+  }: PurgingCompaction<T>): Promise<{ result: T; purged: Promise<void> }> {
     this.#compactions++
     try {
-      await this.#recording.run(() => this.#write({ purge: true }))
+      await this.#recording.run(() => this.#write(withPurge(this.#record, isForced)))
       const result = await compact().catch((error: unknown) => {
         void this.#purge()
         throw error
       })
-      return { result, purged: this.#purge() }
+      return { result, purged: this.#purge(await purgedMark()) }
     } finally {
       this.#compactions--
     }
   }
 
-  #purge(): Promise<void> {
-    const purged = this.#worker.link.call('purge', ++this.#purges)
+  #purge(purgedMark?: string): Promise<void> {
+    const number = ++this.#purges
+    const describe = async (): Promise<Purge> => {
+      const { isRoutine, deferPurge } = this.#record
+      const mark = await removalMark(this.#context)
+      // An erased key has to go at once.
+      const isDeferred = deferPurge && !(await isVault(this.#context).catch(() => true))
+      return {
+        number,
+        isForced: !isRoutine || mark === undefined,
+        mark: isDeferred ? undefined : mark,
+        purgedMark,
+      }
+    }
+    const purged = this.#recording
+      .run(describe)
+      .then((purge) => this.#worker.link.call('purge', purge))
     purged.catch(() => {})
     return purged
   }
@@ -231,17 +281,22 @@ class ThreadBackup implements BucketBackup {
     // If this write fails, the bucket is purged again when the store is next opened.
     if (this.#isPurged)
       this.#recording
-        .run(() => (this.#isPurged ? this.#write({ purge: false }) : undefined))
+        .run(() =>
+          this.#isPurged ? this.#write({ purge: false, isRoutine: undefined }) : undefined,
+        )
         .catch(() => {})
-    // The uploader has accepted the new prefix, so that prefix holds the cold segments.
-    if (this.#isStarted && status.position >= 0 && this.#record.url !== this.#location.label)
-      this.#recording.run(() => this.#write({ url: this.#location.label })).catch(() => {})
+    const { label: url } = this.#location
+    if (this.#isStarted && status.hasHeld && (this.#record.isPending || this.#record.url !== url))
+      this.#recording.run(() => this.#write(acceptedBy(url, this.#record))).catch(() => {})
     const { problem } = status
     const reason = problem && reasonOf(problem)
     if (!this.#isStarted || reason === this.#warnedOf) return
     this.#warnedOf = reason
     if (problem !== undefined)
-      warn('TETRALOG_BUCKET', `The backup is falling behind. ${problem.message}`)
+      warn(
+        'TETRALOG_BUCKET',
+        `The backup ${status.isBehind ? 'is falling behind' : 'has a problem'}. ${problem.message}`,
+      )
   }
 
   limitClosing(ms: number): void {
@@ -252,6 +307,7 @@ class ThreadBackup implements BucketBackup {
     this.#supervisor.stop()
     // If the sync fails, the store is poisoned and has nothing more to upload.
     await this.#context.addon.sync().catch(() => {})
+    await this.#recording.run(() => {})
     const close = (isClean: boolean) => this.#worker.link.call('close', isClean).catch(() => {})
     if ((await within(this.#closingMs, close(true), 'late')) === 'late') await close(false)
     await this.#worker.end()
@@ -267,9 +323,12 @@ class ThreadBackup implements BucketBackup {
 
 const reasonOf = (problem: ErrorData): BucketReason | 'local' => bucketReason(problem) ?? 'local'
 
-function warnOfOtherPrefix(url: string): void {
+function warnOfOtherPrefix({ url, purge }: BucketRecord, label: string): void {
+  const rest = purge
+    ? 'still holds the data that a compaction has purged'
+    : 'gets no more writes or purges'
   warn(
     'TETRALOG_BUCKET',
-    `The store was compacted since it last used ${url}, which still holds the purged data. Delete that prefix if the store has moved to another one.`,
+    `The store is opened with ${label}, but has uploaded to ${url} so far, which ${rest}. Correct the URL, unless the store has moved. Keep the old prefix until 'tetralog verify' finds the new one whole and up to date.`,
   )
 }

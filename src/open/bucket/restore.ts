@@ -1,4 +1,5 @@
 // Store.restore(), and the automatic restore when an empty directory is opened with a bucket.
+import { writeFile } from 'node:fs/promises'
 import { join, resolve, sep } from 'node:path'
 import { isRecord } from '../../base/describe.js'
 import { fromData } from '../../base/error-data.js'
@@ -9,10 +10,10 @@ import { directoryOf, isUrl } from '../../base/validate/directory.js'
 import { optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import type { Selection } from '../../bucket/download.js'
-import type { Point } from '../../bucket/format.js'
+import type { Point, RestoredPoint } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import type { AsOf, RestoredPoint } from '../../bucket/plan.js'
-import { writeBucketRecord } from '../../log/bucket-record.js'
+import type { AsOf } from '../../bucket/plan.js'
+import { RESTORED_FILE, writeBucketRecord } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import type { StoreContext } from '../../log/context.js'
 import { compareSince } from '../../log/proofs/since.js'
@@ -22,25 +23,22 @@ import type { OpenProgress, RestorePoint } from '../../types/index.js'
 import { openDirectory } from '../embedded.js'
 import { type OpenOptions, settings } from '../options.js'
 import { abandon, fillForOpening, fillVacant, install, isVacant, newStage } from '../staging.js'
-import { leaseHolderOf } from './backup.js'
+import { leaseHolderOf } from './claim.js'
 import { bucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
 /** The share of a restore's progress that stands for the download. The rest is verification. */
 const DOWNLOAD_SHARE = 0.8
-/**
- * An `asOf` this large is a timestamp that was passed by mistake. As a position, it would silently restore the newest
- * state.
- */
+/** An `asOf` this large is a timestamp that was passed by mistake. */
 const MIN_TIMESTAMP_MS = 1e12
 const OCCUPIED = 'a restore never replaces files. Use a new directory, or move this one away'
 
-interface RestoreControls {
+export interface RestoreControls {
   readonly signal: AbortSignal | undefined
   readonly onProgress: ((progress: OpenProgress) => void) | undefined
 }
 
-const publicPoint = ({ log, at }: Point): RestorePoint => ({
+export const publicPoint = ({ log, at }: Point): RestorePoint => ({
   position: log.events - 1,
   at: new Date(at),
 })
@@ -69,6 +67,7 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
   const fill = async (job: RestoreJob): Promise<Point> => {
     const stage = await newStage(directory)
     const { point } = await job.download(stage, { asOf, keepsCold: false }, integrity, check)
+    await writeFile(join(stage, RESTORED_FILE), '', { flush: true })
     await install(stage, directory)
     return point
   }
@@ -115,10 +114,14 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
   if (!(await isVacant(path))) return
   const fill = async (job: RestoreJob): Promise<void> => {
     // Check before writing anything here, because another process may be about to create the store.
-    if (!(await job.worker.link.call('hasBackup', undefined))) {
+    if (!(await job.worker.link.call('hasBackup', options.create))) {
       if (options.create) return abandon(directory)
       const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. To make a new store, leave out create: false.`
       throw fromData({ code: 'ERR_FORMAT', message, path: directory })
+    }
+    if (bucket.isCommand && (await job.worker.link.call('hasColdSegments', undefined))) {
+      const message = `${location.label} has the only copy of another directory's cold events. To change a copy of that store, make one with 'tetralog restore', and leave out --bucket. If the store has moved here, start its service first.`
+      throw bucketError('diverged', message)
     }
     const stage = await newStage(directory)
     const lease = await job.worker.link.call('takeLease', await leaseHolderOf(directory))
@@ -144,7 +147,7 @@ function asOfIn(given: unknown): AsOf {
   return typeof asOf === 'number' ? { position: asOf } : { time: asOf.getTime() }
 }
 
-async function withThread<T>(
+export async function withThread<T>(
   location: BucketLocation,
   controls: RestoreControls,
   run: (job: RestoreJob) => Promise<T>,

@@ -5,32 +5,14 @@ import { Link } from '../../base/loop/link.js'
 import { within } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import type { TransferProgress } from '../../bucket/plan.js'
-import type { UploadStatus } from '../../bucket/uploader.js'
-import type { EntryId } from '../../log/calls.js'
 import { loadingThreads, startThread } from '../threads.js'
-import type { BucketThread } from './thread.js'
+import type { BucketParent, BucketService } from './service.js'
 
 /** How long the end of the thread waits for a user's module to load, since it may never finish. */
 const LOADING_MS = 2000
 
-/** The calls that the bucket's thread can make to its parent. */
-export interface BucketParent {
-  /** The thread has loaded its own modules. */
-  started(nothing: undefined): void
-  /** It has also loaded the bucket's backend, or failed to. */
-  loaded(nothing: undefined): void
-  /** The backend has not loaded. Node.js never loads a module twice in one thread, so only a new one can try again. */
-  unusable(nothing: undefined): void
-  report(status: UploadStatus): void
-  savedIndex(nothing: undefined): EntryId | undefined
-  noteBackup(index: EntryId): Promise<void>
-  progress(progress: TransferProgress): void
-  warn(message: string): void
-}
-
 export interface BucketWorker {
-  readonly link: Link<BucketThread>
+  readonly link: Link<BucketService>
   /** Resolves if the thread dies, for example of a rejection that a library has left unhandled. */
   readonly failure: Promise<Error>
   /** Whether it has died after loading its own modules, so that a new thread may fare better. */
@@ -56,7 +38,7 @@ export function startBucketThread(
   const worker = startThread('bucket', location)
   const [started, loaded] = [milestoneOf(worker), milestoneOf(worker)]
   let [hasStarted, hasCrashed] = [false, false]
-  const link = new Link<BucketThread>(worker, {
+  const link = new Link<BucketService>(worker, {
     ...parent,
     started() {
       hasStarted = true

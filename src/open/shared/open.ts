@@ -5,9 +5,11 @@
 
 import { resolve } from 'node:path'
 import { parseJson } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { withoutJournal } from '../../cluster/errors.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import type { AppendSettings } from '../../log/append/packed.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Info } from '../../log/info.js'
 import { Session } from '../../log/read/session.js'
@@ -34,6 +36,16 @@ export function appendSettingsOf({
   }
 }
 
+/** Only the writer's bucket is used, so this process's would not be noticed until it becomes the writer. */
+async function warnOfOtherPrefix(directory: string, own: string): Promise<void> {
+  const url = (await readBucketRecord(directory))?.url
+  if (url && url !== own)
+    warn(
+      'TETRALOG_BUCKET',
+      `This process has the bucket ${own}, but the shared store has uploaded to ${url} so far. Give all its processes the same bucket.`,
+    )
+}
+
 /** With `joinsAny`, this also joins a writer that was not opened as shared. Commands do that. */
 export async function openShared(
   path: string,
@@ -53,6 +65,8 @@ export async function openShared(
   try {
     const { isNode } = parseJson(rpc.info) as Info
     if (node !== undefined && !isNode) throw withoutJournal(directory)
+    if (options.bucket !== undefined && !options.bucket.isCommand)
+      await warnOfOtherPrefix(directory, options.bucket.location.label)
     const queue = new AppendQueue(options.maxPayloadBytes, path, schemas)
     const reading = { ...options, readOnly: true }
     const reader = await openEngine({ signal, onProgress }, (opening) =>
@@ -80,6 +94,7 @@ export async function openShared(
       maxInFlightBytes: options.maxInFlightBytes || DEFAULT_IN_FLIGHT_BYTES,
       appendSync: (submission) => blocking.append(submission),
     })
+    context.durability.isOwnDefault = options.bucket?.isDefaultDurability === true
     const { integrity } = options
     return { ...context, integrity, shared: { ...options, ...waiting, directory, node } }
   } catch (error) {

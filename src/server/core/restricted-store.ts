@@ -1,6 +1,6 @@
 // The store as a limited token sees it. Every protocol uses it in place of the whole store. It attaches the token's restriction
 // to reads and appends, where the engine enforces it, and denies every call that is not explicitly allowed.
-import { forbiddenIfLimited, overloaded } from '../../base/errors.js'
+import { bucketError, bucketReason, forbiddenIfLimited, overloaded } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
 import { type Weak, weakRef } from '../../base/platform.js'
 import { withAuthor } from '../../features/deletion/authors.js'
@@ -13,7 +13,7 @@ import {
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
-import { APPEND_CALL, CATCH_UP, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
+import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
 import { Packer } from '../../log/codec/packer.js'
 import { OwnContention } from '../../log/contention.js'
 import type { StoreContext } from '../../log/context.js'
@@ -108,7 +108,7 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
   })
   return {
     ...{ session, queue, writer, info, time: whole.time, path: undefined },
-    ...newContext(session, queue),
+    ...newContext({ session, queue, writer, info }, () => whole.durability.level),
     contention: new OwnContention(whole.contention, (key) => ownKey(restriction, key)),
     state: new StateLog(session, overRpc(writer)),
     takesGuards: whole.takesGuards,
@@ -128,6 +128,12 @@ const MAX_ADDED_BYTES = 64 << 20
 interface Entries {
   readonly plain: Uint8Array
   readonly keyed: Uint8Array
+}
+
+/** The messages of a bucket name its URL, and the hosts that use it. */
+function withoutDetails(error: unknown): never {
+  const reason = bucketReason(error)
+  throw reason ? bucketError(reason, "The server's bucket is not working. Try again later.") : error
 }
 
 function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
@@ -158,6 +164,7 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
     [LOCK, (key, call) => whole.call(LOCK, ownKey(restriction, key), call)],
     [JOIN_LOCK, (key, call) => whole.call(JOIN_LOCK, ownKey(restriction, key), call)],
     [SYNC, (_, call) => whole.call(SYNC, undefined, call)],
+    [CONFIRM, (position, call) => whole.call(CONFIRM, position, call).catch(withoutDetails)],
     [CATCH_UP, (_, call) => whole.call(CATCH_UP, undefined, call)],
     [READ_BINDING, bindingTo],
     [

@@ -68,7 +68,10 @@ export async function sendFoldEvents(call: Call): Promise<void> {
     // Look for the receipt after the read. If the events include those of an earlier attempt of this command, the caller
     // then gets its receipt, and does not decide again.
     const receipt = key && (await receiptFor(context.session, key, entity))
+    const awaitsBucket = key !== undefined && context.durability.level === 'default'
+    if (awaitsBucket && receipt) await context.durability.after(() => receipt)
     return {
+      ...(awaitsBucket && { durability: 'bucket' }),
       ...(entity === undefined
         ? { head: offset, ...input.condition(offset) }
         : { version: offset }),
@@ -132,7 +135,9 @@ export async function showCommand(call: Call): Promise<void> {
   const { key, entity } = commandOf(call)
   await endOfRead(call, undefined, -1)
   call.exchange.session?.refuseIfStale(true)
-  const receipt = await receiptFor(contextOf(call.store, 'execute').session, key, entity)
+  const { session, durability } = contextOf(call.store, 'execute')
+  const receipt = await receiptFor(session, key, entity)
+  if (receipt && durability.level === 'default') await durability.after(() => receipt)
   if (receipt !== undefined) return call.exchange.json(200, receipt)
   const detail =
     'No command with this id has appended events. A command on an entity is found only with ?entity=.'

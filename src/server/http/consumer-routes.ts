@@ -127,6 +127,10 @@ export const CONSUMER_ROUTES: readonly Route[] = [
           { ...listOf(COUNT), minItems: 2, maxItems: 2 },
           'The first and the longest wait before a retry. Default: none.',
         ),
+        'durability?': optional(
+          { type: 'string', enum: ['bucket', 'sync', null] },
+          "With 'bucket', only uploaded events are delivered. Default: the store's.",
+        ),
         'metadata?': { description: 'Any JSON of up to 16 KiB.' },
       }),
       false,

@@ -168,6 +168,7 @@ export const QUERY_ROUTES: readonly Route[] = [
           'head?': POSITION,
           'unless?': { type: 'object' },
           'receipt?': ref('Receipt'),
+          'durability?': { const: 'bucket' },
         }),
       ),
     },

@@ -141,7 +141,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     },
     'unless?': { anyOf: [ref('Condition'), listOf(ref('Condition')), NULL] },
     'durability?': about(
-      orNull({ ...TEXT, enum: ['sync', 'interval', 'none', null] }),
+      orNull({ ...TEXT, enum: ['bucket', 'sync', 'interval', 'none', null] }),
       "A stricter durability than the store's.",
     ),
   }),
@@ -256,6 +256,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       attempts: COUNT,
       leaseMs: COUNT,
       'retryDelayMs?': listOf(COUNT),
+      'durability?': TEXT,
       'metadata?': {},
     }),
   }),

@@ -9,19 +9,15 @@ import { refuseExtraArguments } from '../../../base/validate/arity.js'
 import { refuseUnknownKeys } from '../../../base/validate/options.js'
 import { APPEND_OPTIONS } from '../../../log/append/append-options.js'
 import { appendOnce } from '../../../log/append/idempotency.js'
-import type { StoreContext } from '../../../log/context.js'
 import { asStored } from '../../../log/read/event.js'
 import { type InspectArguments, shown } from '../../../log/read/inspection.js'
 import type { Delivery, Execute, Fold, RecordedEvent } from '../../../types/index.js'
 import { executeOn } from '../../folds/commands/execute.js'
 import { asEffects } from '../../lineage/members.js'
+import { type StepOwner, withStepKey } from '../step-keys.js'
 
 /** The consumer on whose behalf a delivery appends. */
-export interface Origin {
-  readonly context: StoreContext
-  readonly name: string
-  /** How often it was reset with `again`. Appends are deduplicated only within one generation. */
-  readonly generation: number
+export interface Origin extends StepOwner {
   /** The option `lineage`: appended events name the handled event as their cause. */
   readonly lineage: boolean
 }
@@ -43,7 +39,7 @@ export class EventDelivery implements Delivery {
    */
   #controller: AbortController | undefined
   #reason: unknown
-  /** The idempotency keys of the steps that this attempt has started. */
+  /** The steps that this attempt has started. */
   #steps: Set<string> | undefined
 
   constructor(origin: Origin, event: RecordedEvent, attempt: number) {
@@ -151,28 +147,19 @@ export class EventDelivery implements Delivery {
     step: unknown,
     act: (idempotencyKey: Uint8Array) => Promise<T>,
   ): Promise<T> {
-    const { context, name, generation } = this.#origin
-    const link = Buffer.from(this.#event.link).toString('hex')
-    const idempotencyKey = stringifyJson([
-      'consumer',
-      context.info.id,
-      generation,
-      name,
-      link,
-      step,
-    ])
+    const name = stringifyJson(step)
     this.#steps ??= new Set()
-    if (this.#steps.has(idempotencyKey)) {
+    if (this.#steps.has(name)) {
       throw invalidArgument(
         argument,
         'is the same as in an earlier call of this handler, or missing in both: pass a different one to each call',
       )
     }
-    this.#steps.add(idempotencyKey)
+    this.#steps.add(name)
     try {
-      return await act(Buffer.from(idempotencyKey))
+      return await withStepKey(this.#origin, this.#event, step, act)
     } catch (error) {
-      this.#steps.delete(idempotencyKey)
+      this.#steps.delete(name)
       throw error
     }
   }

@@ -3,6 +3,7 @@
 
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../../log/writer.js'
+import type { DeliveryDurability } from '../../../types/index.js'
 import type { Selection } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
 import type { PullRecord } from '../state/records.js'
@@ -77,6 +78,7 @@ export interface ReceiveReply extends PullStatus {
   readonly generation: number
   /** Missing if the dispatcher belongs to a release without `RetryLater`. */
   readonly canDefer?: true
+  readonly durability?: DeliveryDurability | undefined
   /** In a cluster, the id of the lease under which the granting node runs the consumer. */
   readonly nodeLease?: string | undefined
 }

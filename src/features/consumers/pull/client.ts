@@ -47,10 +47,12 @@ export async function createConsumer(
   session.personal?.refuseSearch(filters, 'filter', 'a consumer')
   if (info.readOnly) throw readOnly()
   if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
+  const durability = context.durability.ofDelivery(options.pull.durability)
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
   const create = async (): Promise<void> => {
     await writer.call(options.due ? CREATE_TIMED : CREATE_CONSUMER, {
       ...options,
+      pull: { ...options.pull, durability },
       name,
       filters,
       start: await start,
@@ -115,10 +117,10 @@ export async function receiveEvents(
 async function leasesOf(
   context: StoreContext,
   name: string,
-  { grants }: ReceiveReply,
+  received: ReceiveReply,
   signal?: AbortSignal,
 ): Promise<Lease[]> {
-  const events = await readLeased(context, name, grants, signal)
+  const events = await readLeased(context, name, received, signal)
   return [...events].map(([[position, attempt, id], event]) => ({
     event,
     attempt,
@@ -131,9 +133,9 @@ async function leasesOf(
  * error.
  */
 export async function readLeased(
-  { session, writer }: StoreContext,
+  { session, writer, durability }: StoreContext,
   name: string,
-  grants: readonly Grant[],
+  { grants, durability: wanted }: ReceiveReply,
   signal?: AbortSignal,
 ): Promise<Map<Grant, RecordedEvent>> {
   let unread = grants
@@ -144,6 +146,13 @@ export async function readLeased(
       session,
       grants.map(([position]) => position),
     )
+    // The writer has waited for the events, but it knows nothing of a client's vault.
+    if (
+      writer.isOverRpc &&
+      durability.appliesToDelivery(wanted) &&
+      events.some((event) => event?.subject !== undefined)
+    )
+      await unlessAborted(durability.confirmKeys(), signal)
     signal?.throwIfAborted()
     unread = grants.filter((_, index) => events[index] === undefined)
     return new Map(

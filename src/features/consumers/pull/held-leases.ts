@@ -7,6 +7,7 @@ import type { Timer } from '../../../base/loop/time.js'
 import { nextTick } from '../../../base/platform.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { EventDelivery } from '../handler/delivery.js'
+import { stepsStarted } from '../step-keys.js'
 import {
   type EntryResult,
   type Grant,
@@ -47,6 +48,8 @@ export async function settleAfterWrites(
   const { queue, order, writer } = context
   const has = (wanted: SettlementEntry['action']): boolean =>
     settle.entries.some(({ action }) => action === wanted)
+  const steps = has('done') && stepsStarted(context)
+  if (steps) await steps
   if (has('done')) await Promise.all([queue.settledBefore(queue.sequence), order.settled()])
   return writer.call(has('defer') ? SETTLE_DEFERRING : SETTLE, settle)
 }

@@ -8,6 +8,7 @@ import { parseJson, stringifyJson } from '../../../base/platform.js'
 import { isDateValue } from '../../../base/validate/clock.js'
 import { integer, oneOf, readFields } from '../../../base/validate/options.js'
 import { dateOfTime, readTime } from '../../../base/validate/time.js'
+import { deliveryDurability } from '../../../log/bucket-durability.js'
 import { checkFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import { startOf } from '../../../log/subscribe/options.js'
@@ -40,6 +41,7 @@ export const PULL_OPTIONS = [
   'attempts',
   'leaseMs',
   'retryDelayMs',
+  'durability',
   'metadata',
 ] as const
 export const SETTLEMENT_LISTS = ['done', 'retry', 'park', 'release', 'renew'] as const
@@ -57,6 +59,7 @@ export function pullOptions(
     attempts: attemptsOf(given.attempts),
     leaseMs: leaseMsOf(given.leaseMs ?? 30_000),
     retryDelayMs: retryDelayMs === undefined ? undefined : delaysOf(retryDelayMs),
+    ...(given.durability !== undefined && { durability: deliveryDurability(given.durability) }),
     metadata: metadata === undefined ? undefined : metadataText(metadata),
   }
   return { start: startOf(given), ...orderingOf(given), pull }

@@ -28,7 +28,10 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'canDefer' | 'nodeLease'>
+  readonly #terms: Pick<
+    ReceiveReply,
+    'leaseMs' | 'generation' | 'canDefer' | 'durability' | 'nodeLease'
+  >
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
@@ -87,7 +90,8 @@ export class PullRun {
   ) {
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
-    this.#terms = { ...run, leaseMs: definition.pull.leaseMs, canDefer: true }
+    const { leaseMs, durability } = definition.pull
+    this.#terms = { ...run, leaseMs, durability, canDefer: true }
     consumer.keepAlive(false)
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()

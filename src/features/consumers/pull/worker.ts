@@ -11,6 +11,7 @@ import { within } from '../../../base/loop/time.js'
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { nextTick, wait } from '../../../base/platform.js'
 import { strictMethods } from '../../../base/validate/arity.js'
+import { mayConfirmLater } from '../../../log/bucket-durability.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
 import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
@@ -130,8 +131,8 @@ export class Worker implements Consumer {
    */
   async #join(): Promise<void> {
     const { context, name, filters, options, start } = this.#job
-    const { order, due, attempts, leaseMs, retryDelayMs } = options
-    const pull = { attempts, leaseMs, retryDelayMs }
+    const { order, due, attempts, leaseMs, retryDelayMs, durability } = options
+    const pull = { attempts, leaseMs, retryDelayMs, durability }
     try {
       await context.writer.call(due ? CREATE_TIMED : CREATE_CONSUMER, {
         name,
@@ -167,10 +168,15 @@ export class Worker implements Consumer {
       } catch (error) {
         if (signal.aborted) return
         if (await this.#isDisplaced(error)) await this.#standBy()
-        else if (isTemporary(error)) await this.#task.backOff(error)
+        else if (isTemporary(error) || (this.#waitsForBucket && mayConfirmLater(error)))
+          await this.#task.backOff(error)
         else throw error
       }
     }
+  }
+
+  get #waitsForBucket(): boolean {
+    return this.#job.context.durability.appliesToDelivery(this.#job.options.durability)
   }
 
   async #rejoin(): Promise<void> {
@@ -207,7 +213,7 @@ export class Worker implements Consumer {
     this.#status = received
     this.#leases.add(received)
     try {
-      const events = await readLeased(context, name, received.grants)
+      const events = await readLeased(context, name, received)
       for (const grant of await this.#leases.confirm([...events.keys()], askedAt)) {
         if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
         if (!signal.aborted) void this.#handle(events.get(grant) as RecordedEvent, grant, received)

@@ -18,7 +18,9 @@ import { CLOSING_MS } from '../options.js'
 import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/protocol.js'
 import { type ParkedSelection, passDeleted, retryParked, skipParked } from '../parked.js'
 import { type Progress, progressOf } from '../progress.js'
+import type { PullRecord } from '../state/records.js'
 import type { ConsumerState } from '../state/state.js'
+import { stepsStarted } from '../step-keys.js'
 import { Alarms } from './alarms.js'
 import { Autosave } from './autosave.js'
 import { LogReader } from './log-reader.js'
@@ -64,7 +66,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   constructor(
     state: ConsumerState,
-    options: RetryOptions,
+    options: RetryOptions & Pick<PullRecord, 'durability'>,
     createDelivery: (consumer: LogConsumer) => D,
   ) {
     const { context, record, name } = state
@@ -75,7 +77,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.#stopStepping = record.due && context.time.stepThrough?.()
     this.#autosave = new Autosave(this)
     this.#wakeBy = this.alarms.earliest(this.onChange)
-    this.#reader = new LogReader(this)
+    this.#reader = new LogReader(this, options.durability)
     this.delivery = createDelivery(this)
     const { outage } = this.retries
     state.hooks = {
@@ -90,6 +92,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
       // receivers of a pull consumer wait for theirs before they settle.
       async sync() {
         if (record.pull !== undefined) return
+        await stepsStarted(context)
         await context.order.settled()
         if (context.queue.size > 0) await syncStore(context)
       },
@@ -110,7 +113,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   }
 
   problem(): string | undefined {
-    return this.#autosave.problem
+    return this.#autosave.problem ?? this.#reader.problem
   }
 
   get live(): boolean {
@@ -165,7 +168,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   /**
    * Resolves when the log has been read up to a position and the due events are loaded. It resolves earlier if the
-   * window is full or the run ends.
+   * window is full, the bucket fails or the run ends.
    */
   async catchUp(position: number): Promise<void> {
     await this.#readTo(position)
@@ -175,7 +178,9 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   async #readTo(position: number): Promise<void> {
     const { schedule, waiting } = this.state
     const isRead = (): boolean =>
-      !schedule.hasRoom || (waiting.logReadTo >= position && !this.timers?.isBehind)
+      !schedule.hasRoom ||
+      this.#reader.problem !== undefined ||
+      (waiting.logReadTo >= position && !this.timers?.isBehind)
     if (this.#ending === undefined && !isRead()) await this.#until(isRead).catch(() => {})
   }
 
@@ -282,7 +287,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   async #end(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const { state } = this
     const { name, context } = state
-    this.#reader.follower.close()
+    this.#reader.close()
     this.alarms.cancel()
     this.#stopStepping?.()
     await this.delivery.stop(limitMs, consumerClosed(name))

@@ -1,10 +1,12 @@
 // Reads the log for a running consumer, and adds each event to the schedule, or to the timer queue if the consumer has
 // `due`. It pauses while the window is full, or while an urgent save is pending.
 
+import type { Task } from '../../../base/loop/task.js'
 import { nextTick } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
+import { confirmingTask, mayConfirmLater } from '../../../log/bucket-durability.js'
 import { type FollowedBatch, Follower } from '../../../log/subscribe/follower.js'
-import type { EventType, RecordedEvent } from '../../../types/index.js'
+import type { DeliveryDurability, EventType, RecordedEvent } from '../../../types/index.js'
 import { deliverable, keyOf } from '../state/key.js'
 import type { RunParts } from './parts.js'
 import { scheduleTimer } from './timers.js'
@@ -14,6 +16,8 @@ export class LogReader {
   /** Whether any run of the consumer has reached the end of the log. */
   hasCaughtUp: boolean
   readonly #consumer: RunParts
+  readonly #durability: DeliveryDurability | undefined
+  readonly #confirming: Task
   #isLive = false
   /** The consumer warns when its count of missed events exceeds this. */
   #missedWithoutWarning: number
@@ -21,8 +25,10 @@ export class LogReader {
   #catchUpTo: number | undefined
   #onRoom: (() => void) | undefined
 
-  constructor(consumer: RunParts) {
-    const { context, record, missed } = consumer.state
+  constructor(consumer: RunParts, durability: DeliveryDurability | undefined) {
+    const { context, record, missed, name } = consumer.state
+    this.#durability = durability
+    this.#confirming = confirmingTask(`The consumer '${name}'`, () => consumer.onChange())
     // Timers and leased events are read again at delivery, so they need not be decrypted here.
     const decrypt = record.due || record.pull ? false : undefined
     this.follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
@@ -34,6 +40,16 @@ export class LogReader {
   /** Whether it has reached the end of the log. */
   get isLive(): boolean {
     return this.#isLive && this.follower.isConnected
+  }
+
+  /** Why it is waiting for the bucket. */
+  get problem(): string | undefined {
+    return this.#confirming.status
+  }
+
+  close(): void {
+    this.follower.close()
+    this.#confirming.stop()
   }
 
   get #hasRoom(): boolean {
@@ -63,6 +79,14 @@ export class LogReader {
       }
       if (this.#isLive && schedule.windowKeys.size === 0) consumer.retries.noteEpoch()
       const batch = await this.follower.next()
+      const last = batch?.events.at(-1)
+      if (last !== undefined && context.durability.appliesToDelivery(this.#durability)) {
+        this.#isLive = false
+        await this.#confirming.retry(
+          () => context.durability.confirm(last.position),
+          mayConfirmLater,
+        )
+      }
       if (batch === undefined || consumer.alarms.isCancelled) return void consumer.end()
       const events = deliverable(name, record.filters, batch.events)
       if (waiting.hasEvicted) {

@@ -9,7 +9,7 @@ import { suggest } from '../../../base/validate/suggestion.js'
 import type { SavedQueue } from '../../../log/state/due-queue.js'
 import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
-import type { Checkpoint, WorkerInfo } from '../../../types/index.js'
+import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../../types/index.js'
 import type { RunMarker } from '../handler/crashes.js'
 import type { Selection } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
@@ -75,6 +75,7 @@ export interface PullRecord {
   readonly attempts: number
   readonly leaseMs: number
   readonly retryDelayMs?: readonly [first: number, max: number] | undefined
+  readonly durability?: DeliveryDurability | undefined
   /** The option `metadata`, as JSON text. */
   readonly metadata?: string | undefined
 }

@@ -49,6 +49,7 @@ export class Command<S> implements Candidate<S> {
   readonly ticket: number
   readonly mustCatchUp: boolean
   hasCaughtUp: boolean
+  onStored: ((receipt: Receipt) => void) | undefined
   invitation: Candidate<S>['invitation']
   readonly #decide: Decide<S>
   readonly #within = currentDecision()

@@ -36,12 +36,28 @@ export function executeOn<Events extends EventType>(
       const input = inputOf(context, over, checked, 'execute')
       checkFunction(decide, 'decide')
       const given = executeOptions(options, input.entity, idempotencyKeyOf)
-      return new Command(context, checked, input, decide, given).run()
+      const command = new Command(context, checked, input, decide, given)
+      return context.durability.appliesToAppend(given.append) ? runToBucket(command) : command.run()
     } catch (error) {
       return Promise.reject(error)
     }
   }
   return call as Execute<Events>
+}
+
+/** Waits for the bucket outside the command's turn, so that the commands on one entity share uploads. */
+async function runToBucket(command: Command<unknown>): Promise<unknown> {
+  const { durability } = command.context
+  const { signal } = command.options
+  let confirmed: Promise<unknown> | undefined
+  durability.refuseIfUnavailable()
+  command.onStored = (receipt) => {
+    confirmed = durability.after(() => receipt, signal)
+    confirmed.catch(() => {})
+  }
+  const executed = await command.run()
+  await (confirmed ?? durability.after(() => executed.receipt, signal))
+  return executed
 }
 
 const KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const

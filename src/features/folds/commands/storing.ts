@@ -68,6 +68,7 @@ export async function storeDecision<S>(
       turn.invite(basis, pending, { token, isStored })
     }
     receipt = await appending
+    request.onStored?.(receipt)
     // Another caller stored the same command first.
     if (receipt.duplicate) {
       if (idempotencyKey) receipt = await originalReceipt(session, idempotencyKey, receipt)

@@ -1,0 +1,88 @@
+// Leases and restore points under wrong clocks.
+
+import { setTimeout } from 'node:timers/promises'
+import threads, { type WorkerOptions } from 'node:worker_threads'
+import { expect, test, vi } from 'vitest'
+import { Store, type StoreOptions } from '../../index.js'
+import { EVENT } from '../cluster/nodes.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { FolderBucket } from './backups.js'
+import { moduleWith } from './buckets.js'
+import { startProvider } from './provider.js'
+
+vi.setConfig({ testTimeout: 120_000 })
+allowWarnings('TETRALOG_BUCKET')
+
+const DAY_MS = 86_400_000
+
+/** Opens a store whose bucket's thread has a clock that is ahead. */
+async function openWithClock(
+  aheadMs: number,
+  folder: string,
+  options: StoreOptions,
+): Promise<Store> {
+  const shift = moduleWith(`const { now } = Date; Date.now = () => now() + ${aheadMs}`, 'clock.cjs')
+  const { Worker } = threads
+  threads.Worker = class extends Worker {
+    constructor(file: string | URL, given?: WorkerOptions) {
+      super(file, { ...given, execArgv: ['--require', shift] })
+    }
+  }
+  try {
+    return await openStore(folder, options)
+  } finally {
+    threads.Worker = Worker
+  }
+}
+
+/** Starts a store once with each clock, and appends one event. Returns the true time after each run. */
+async function runWith(bucket: FolderBucket, clocks: readonly number[]): Promise<Date[]> {
+  const [folder, times] = [temporaryFolder(), [] as Date[]]
+  for (const aheadMs of clocks) {
+    const store = await openWithClock(aheadMs, folder, { bucket: bucket.quiet })
+    await store.append(EVENT, { durability: 'bucket' })
+    await store.compact().then(() => store.close())
+    times.push(new Date())
+    await setTimeout(5)
+  }
+  return times
+}
+
+test.each([-3_600_000, -400 * DAY_MS, 400 * DAY_MS])(
+  'one start with a clock that is %i ms ahead spoils no other restore',
+  async (aheadMs) => {
+    const [bucket, times, positions] = [new FolderBucket(), [] as Date[], [] as number[]]
+    const warnings = await warningsOf('TETRALOG_BUCKET', async () =>
+      times.push(...(await runWith(bucket, [0, aheadMs, 0, 0]))),
+    )
+    expect(`${warnings}`).toContain("This machine's clock")
+    for (const asOf of [...times, 1, new Date(Date.now() + DAY_MS)])
+      positions.push((await Store.restore(bucket.quiet, temporaryFolder(), { asOf })).position)
+    expect(positions).toEqual([0, 0, 2, 3, 1, 3])
+  },
+)
+
+test('a fast clock does not take a lease', async () => {
+  const bucket = new FolderBucket()
+  const store = await bucket.open()
+  await store.upload()
+  const options = { bucket: bucket.quiet, signal: AbortSignal.timeout(3000) }
+  await expect(openWithClock(DAY_MS, temporaryFolder(), options)).rejects.toMatchObject({
+    name: 'TimeoutError',
+  })
+  await store.append(EVENT, { durability: 'bucket' })
+})
+
+test("the server's clock dates the restore points, and shows that a lease has expired", async () => {
+  const provider = await startProvider({ aheadMs: 600_000 })
+  const { bucket } = provider
+  await (await openStore(temporaryFolder(), { bucket })).append(EVENT, { durability: 'bucket' })
+  expect((await Store.restore(bucket, temporaryFolder())).at.getTime()).toBeGreaterThan(
+    Date.now() + 300_000,
+  )
+  provider.quirks.aheadMs = 800_000
+  expect(
+    await warningsOf('TETRALOG_BUCKET', () => openStore(temporaryFolder(), { bucket })),
+  ).toEqual([])
+})

@@ -1,0 +1,94 @@
+// A store works with what a server offers, or refuses it on the first day. It also spares the server needless requests.
+import { setTimeout } from 'node:timers/promises'
+import { expect, test, vi } from 'vitest'
+import { Store } from '../../index.js'
+import { bucketUrlOf } from '../../src/bucket/backends/s3.js'
+import { checkLocation, type S3Location } from '../../src/bucket/location.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { clusterOf, EVENT, gate, nodeOf } from '../cluster/nodes.js'
+import { fillSegments, offloading, SMALL } from '../helpers/compression.js'
+import { refusedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { eventually } from '../server/servers.js'
+import { failsAs } from './buckets.js'
+import { startProvider } from './provider.js'
+
+vi.setConfig({ testTimeout: 120_000 })
+
+test('a new machine pages without tokens, and waits for the last upload to reach its region', async () => {
+  const { bucket, quirks, keys } = await startProvider()
+  const store = await openStore(temporaryFolder(), { bucket, durability: 'bucket' })
+  for (let n = 0; n < 12; n++) await store.append(EVENT)
+  await store.close()
+  expect(keys('probes/')).toEqual([])
+  quirks.hides = new RegExp(keys('increments/').at(-1) as string)
+  const opening = openStore(temporaryFolder(), { bucket })
+  await setTimeout(2000)
+  quirks.hides = undefined
+  expect(await (await opening).head()).toBe(11)
+})
+
+test.each([
+  [{ isLocked: true }, 'be replaced'],
+  [{ ignoresMarker: true }, 'repeats its pages'],
+  [{ hides: /./ }, 'strong consistency'],
+])('a server with %o is refused, and gets no lease', async (quirks, text) => {
+  allowWarnings('TETRALOG_BUCKET')
+  const [{ bucket, keys }, folder] = [await startProvider(quirks), temporaryFolder()]
+  expect((await failsAs('refused', () => Store.open(folder, { bucket }))).message).toContain(text)
+  await (await Store.open(folder)).close()
+  await failsAs('refused', async () => (await openStore(folder, { bucket })).upload())
+  expect(keys('leases/')).toEqual([])
+})
+
+test('a purge warns that old versions remain', async () => {
+  const { bucket } = await startProvider({ isVersioned: true })
+  const store = await openStore(temporaryFolder(), { bucket })
+  await store.append(EVENT)
+  expect(await warningsOf('TETRALOG_BUCKET', () => store.compact())).toEqual([])
+  await store.delete('e')
+  expect(`${await warningsOf('TETRALOG_BUCKET', () => store.compact())}`).toContain('old versions')
+})
+
+test('addressing=virtual puts the bucket into the host name', () => {
+  const at = (host: string) =>
+    checkLocation(
+      `s3://acme/shop?endpoint=https://${host}&addressing=virtual`,
+      { accessKeyId: 'a', secretAccessKey: 'b' },
+      'bucket',
+    )
+  expect(bucketUrlOf(at('s3.invalid') as S3Location)).toBe('https://acme.s3.invalid')
+  refusedArgument(() => at('127.0.0.1'), 'bucket.url')
+})
+
+test('offloading goes on while garbage is deleted, and its manifests do not pile up', async () => {
+  allowWarnings('TETRALOG_BUCKET')
+  const [deleting, folder] = [gate(), temporaryFolder()]
+  const { bucket, keys } = await startProvider({ deleting: deleting.promise })
+  const store = await openStore(folder, { ...SMALL, bucket: { ...bucket, localBytes: 0 } })
+  await store.upload()
+  await store.meta.set('value', 1).then(() => store.meta.set('value', undefined))
+  await store.upload()
+  const [first] = keys('manifests/')
+  const compacting = store.compact().catch(() => {})
+  await eventually(() => expect(keys('manifests/')).not.toContain(first))
+  for (const segments of [3, 6]) await fillSegments(store).then(() => offloading(folder, segments))
+  deleting.resolve()
+  await compacting
+  await eventually(() => expect(keys('manifests/')).toHaveLength(2))
+})
+
+test("a node's heartbeats cause no upload, but its values do", async () => {
+  const { bucket, keys } = await startProvider()
+  const { store } = await nodeOf(new MemoryJournal(), { bucket: { ...bucket, intervalMs: 20 } })
+  await store.upload()
+  const before = keys('increments/')
+  for (let n = 0; n < 5; n++)
+    await clusterOf(store)
+      .report()
+      .then(() => setTimeout(100))
+  expect(keys('increments/')).toEqual(before)
+  await store.meta.set('value', 1)
+  await eventually(() => expect(keys('increments/')).not.toEqual(before))
+})

@@ -1,0 +1,301 @@
+// Decides whether a directory may become the writer of a prefix. A writer's garbage collection deletes whatever its own
+// history does not name, so admitting the wrong directory destroys data. See docs/internals/bucket.md.
+import { bucketError } from '../base/errors.js'
+import { dateNow } from '../base/platform.js'
+import type { BucketReason } from '../types/index.js'
+import { timeAt } from './clock.js'
+import { unlistedColdSegment } from './files.js'
+import { isOfStateLog, type Point, type Span, type StoredFile } from './format.js'
+import { endsBefore, type Head, type History } from './history.js'
+import { leaseOf } from './keys.js'
+import type { BucketLease, Holder } from './lease.js'
+import type { Moment } from './source.js'
+import { unlessMissing } from './work.js'
+
+/** The part of the history from which a directory was restored, and the lease that it took for the restore. */
+export interface Origin extends Span {
+  readonly lease: string
+}
+
+/** What is known of a directory that wants a prefix. */
+export interface Claim {
+  readonly holder: Holder
+  /** The URL of the last prefix that has accepted it or its original. */
+  readonly recorded: string | undefined
+  readonly origin: Origin | undefined
+  /** Whether `Store.restore()` has made it. */
+  readonly isRestored: boolean
+  /** Whether a maintenance command has opened it, and not its service. */
+  readonly isCommand: boolean
+  /** A node's state log is not compared, since each node has its own and the journal has the values. */
+  readonly isNode: boolean
+  /** Whether it has held the lease since it was opened. */
+  readonly hasHeld?: boolean
+}
+
+/** A refusal that `tetralog takeover` can override. */
+export interface Objection {
+  readonly reason: BucketReason
+  /** A sentence that says what is at stake. */
+  readonly problem: string
+  readonly advice: string
+}
+
+const CHOOSE =
+  "To continue with this copy, use an empty prefix. To continue with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions."
+
+const diverged = (problem: string, advice = CHOOSE): Objection => ({
+  reason: 'diverged',
+  problem,
+  advice,
+})
+
+/** What a prefix holds, as seen for one directory. */
+export class Admission {
+  /** The last restore point that can be read. */
+  readonly head: Head | undefined
+  /** Allows this directory to override all objections, until anyone puts a manifest. */
+  readonly permit: string
+  readonly #history: History
+  readonly #claim: Claim
+  readonly #lease: BucketLease | undefined
+  readonly #hasManifest: boolean
+  /** Whether damaged objects follow the head. */
+  #isDamaged = false
+
+  private constructor(
+    history: History,
+    claim: Claim,
+    lease: BucketLease | undefined,
+    newest: string | undefined,
+    head: Head | undefined,
+  ) {
+    this.head = head
+    this.permit = `${claim.holder.directory} ${newest}`
+    this.#history = history
+    this.#claim = claim
+    this.#lease = lease
+    this.#hasManifest = newest !== undefined
+  }
+
+  /** `lease` is the greatest one before the directory has taken its own. */
+  static async read(
+    history: History,
+    claim: Claim,
+    lease: BucketLease | undefined,
+  ): Promise<Admission> {
+    const { origin } = claim
+    try {
+      const newest = await history.newest()
+      // Ignore what the previous writer uploaded after this directory's restore started. It was never confirmed.
+      const isLate = newest && origin && leaseOf(newest.key) < origin.lease
+      const manifest = (isLate && (await history.manifest(origin.manifest, origin.end))) || newest
+      return new Admission(
+        history,
+        claim,
+        lease,
+        newest?.key,
+        manifest && (await history.headOf(manifest)),
+      )
+    } catch (error) {
+      unlessMissing(error)
+      const intact = await history.newestIntact()
+      const head = intact && (await history.headOf(intact, unlessMissing))
+      const admission = new Admission(history, claim, lease, await history.newestKey(), head)
+      admission.#isDamaged = true
+      return admission
+    }
+  }
+
+  /** Whether the directory has held the last lease, or put the last manifest. */
+  get #wasWriter(): boolean {
+    return [this.#lease?.directory, this.head?.manifest.directory].includes(
+      this.#claim.holder.directory,
+    )
+  }
+
+  get #coldFiles(): StoredFile[] {
+    return this.head?.manifest.files.filter(({ cold }) => cold) ?? []
+  }
+
+  /** The newest point that is known to have been uploaded, even if its objects are lost or not visible yet. */
+  get point(): Point | undefined {
+    const end = this.#lease?.end
+    return (end && endsBefore(this.head, end) ? end : this.head)?.point
+  }
+
+  get #label(): string {
+    return this.#history.bucket.label
+  }
+
+  get #isRecorded(): boolean {
+    return this.#claim.recorded === this.#label || this.#claim.hasHeld === true
+  }
+
+  /** Returns what the operator of an admitted directory should know. */
+  warning(): string | undefined {
+    const { head, point } = this
+    if (this.#isDamaged || (head?.point !== point && (head || this.#isRecorded)))
+      return `The newest objects in ${this.#label} are missing or damaged, so the store uploads its files again. Make sure that no lifecycle rule deletes objects there.`
+    if (
+      this.#wasWriter ||
+      this.#coldFiles.length === 0 ||
+      this.#claim.isRestored ||
+      !this.#lease?.host
+    )
+      return undefined
+    return `This directory takes over ${this.#label} from another one on ${this.#lease.host}. If it is only a copy, stop it now: that prefix has the only copy of the original's cold events.`
+  }
+
+  async refuse(moment: Moment): Promise<void> {
+    const [objection] = await this.objections(moment)
+    if (objection === undefined || this.#lease?.permit === this.permit) return
+    const { reason, problem, advice } = objection
+    throw bucketError(
+      reason,
+      `${problem} ${advice} If this directory is meant to have the prefix anyway, run 'tetralog takeover DIR --bucket URL'.`,
+    )
+  }
+
+  /** Rejects if not even a takeover could make the directory the writer. */
+  async objections(moment: Moment): Promise<Objection[]> {
+    const { point } = this
+    if (point !== undefined && point.store !== moment.point.store) {
+      const message = `${this.#label} has the backup of another store, with the id ${point.store}. Use an empty prefix for this store, or open an empty directory to restore that one.`
+      throw bucketError('diverged', message)
+    }
+    const isEmpty = !this.#hasManifest && !(await this.#history.hasData())
+    const lack = point && (await this.#ofLack(point, moment))
+    await this.#refuseLostColdSegments(moment, lack)
+    const unreadable = isEmpty ? this.#ofVanished() : this.#ofUnreadable()
+    return [
+      this.#ofCommand(isEmpty),
+      lack ?? this.#ofRollback(moment),
+      unreadable,
+      this.#ofCold(moment),
+    ].filter((one) => one !== undefined)
+  }
+
+  /** A command is often run on a copy, or with a variable that was set for the service. */
+  #ofCommand(isEmpty: boolean): Objection | undefined {
+    const { isCommand, holder, recorded = this.#label } = this.#claim
+    if (!isCommand) return undefined
+    if (recorded !== this.#label) {
+      const advice =
+        'Correct the URL. If the store has moved, start its service with the new prefix first.'
+      return diverged(`The store uploads to ${recorded}, not to ${this.#label}.`, advice)
+    }
+    const { directory, boot, lock } = this.#lease ?? {}
+    const isSnapshot =
+      directory === holder.directory && boot === holder.boot && lock !== holder.lock
+    if (isEmpty || (this.#wasWriter && !isSnapshot)) return undefined
+    const cold =
+      this.#coldFiles.length > 0 ? " It has the only copy of that directory's cold events." : ''
+    return diverged(
+      `${this.#label} is the backup of another directory, which would lose it to this one.${cold}`,
+      'To change only this copy, leave out --bucket and unset TETRALOG_BUCKET. If the store has moved here, start its service first.',
+    )
+  }
+
+  async #ofLack(point: Point, moment: Moment): Promise<Objection | undefined> {
+    let lack: Awaited<ReturnType<Moment['lacks']>> | 'values' = await moment.lacks(point)
+    if (lack === 'lost' && (await this.#hasLostTheSame(moment))) lack = undefined
+    // State logs are dated by this machine's clock.
+    const at = point.at + dateNow() - timeAt(this.#history.bucket)
+    const wasHolder = this.#lease === undefined || this.#wasWriter
+    if (
+      lack === undefined &&
+      (this.#claim.isNode || (await moment.hasValuesOf({ ...point, at }, wasHolder)))
+    )
+      return undefined
+    const what = {
+      events: `events that this copy of the store lacks: ${point.log.events > moment.point.log.events ? `it ends at position ${point.log.events - 1}, and this copy at ${moment.point.log.events - 1}` : 'their histories differ'}`,
+      deletions: 'deletions that this copy of the store lacks',
+      values: 'values, consumer checkpoints or a compaction that this copy of the store lacks',
+      lost: 'events that a repair of this store has given up',
+    }[lack ?? 'values']
+    return diverged(`${this.#label} has ${what}.`)
+  }
+
+  /** Until the next append, the directory that was rolled back looks like one that is ahead of its backup. */
+  #ofRollback(moment: Moment): Objection | undefined {
+    const cutTo = this.#lease?.cutTo
+    if (cutTo === undefined || cutTo !== this.point?.log.events) return undefined
+    if (moment.point.log.events <= cutTo || this.#wasWriter || this.#claim.isNode) return undefined
+    return diverged(
+      `${this.#label} was rolled back to position ${cutTo - 1}, and this directory would upload the later events again.`,
+      'Start with an empty directory, or with the one that has used the prefix since.',
+    )
+  }
+
+  /** Whether the bucket has no intact copy of any segment that the directory has replaced. */
+  async #hasLostTheSame(moment: Moment): Promise<boolean> {
+    const replaced = unknownTo(moment, this.head?.manifest.files ?? []).filter(
+      ({ name }) => !isOfStateLog(name),
+    )
+    for (const object of replaced.flatMap(({ objects }) => objects))
+      if (await this.#history.object(object).catch(unlessMissing)) return false
+    return replaced.length > 0 && replaced.every(({ sealed }) => sealed)
+  }
+
+  /** Without its disk, a mount point is an empty folder. A backup made there would be hidden by the next mount. */
+  #ofVanished(): Objection | undefined {
+    const isFolder = this.#history.bucket.server === undefined
+    if (!isFolder || this.#lease !== undefined || !this.#isRecorded || this.#claim.hasHeld)
+      return undefined
+    const problem = `The store has uploaded to ${this.#label} before, but that folder is now missing or empty.`
+    return { reason: 'refused', problem, advice: 'Mount its disk, or put the folder back.' }
+  }
+
+  /** Objects without a readable history may be anyone's, and may be the only copy of cold segments. */
+  #ofUnreadable(): Objection | undefined {
+    const isKnown = this.#isRecorded && this.#lease?.end !== undefined
+    if ((this.head && !this.#isDamaged) || this.#wasWriter || isKnown) return undefined
+    if (this.#claim.hasHeld && this.#lease === undefined) return undefined
+    return diverged(
+      `${this.#label} has the files of a store, but its history is incomplete, and this directory is not known to have written them.`,
+      "Finish the copy to that prefix, open that store's own directory, or use an empty prefix.",
+    )
+  }
+
+  #ofCold(moment: Moment): Objection | undefined {
+    const { isNode, isRestored, holder } = this.#claim
+    const coldFiles = this.#coldFiles
+    const isHeir =
+      moment.files().some(({ isCold }) => isCold) ||
+      this.head?.manifest.directory === holder.directory ||
+      // A node of 0.2.0 has recorded a prefix even if it was refused.
+      (this.#isRecorded && (!isNode || this.#wasWriter)) ||
+      (isRestored && unknownTo(moment, coldFiles).length === 0)
+    if (coldFiles.length === 0 || isHeir) return undefined
+    return diverged(
+      `${this.#label} has the only copy of cold segments of another directory, which could no longer read them.`,
+      'Give each copy of a store, and each node, a prefix of its own.',
+    )
+  }
+
+  /** A cold segment cannot be uploaded again. The prefix must have its object, or a manifest that says it once had. */
+  async #refuseLostColdSegments(moment: Moment, lack: Objection | undefined): Promise<void> {
+    const listed = new Map(
+      this.head?.manifest.files.map(({ name, objects }) => [name, objects[0]?.key]),
+    )
+    let stored: Set<string | null> | undefined
+    for (const [name, key] of await moment.coldKeys()) {
+      if (key === null ? listed.has(name) : listed.get(name) === key) continue
+      stored ??= new Set(await this.#history.keysIn('files/'))
+      if (stored.has(key)) continue
+      if (lack !== undefined)
+        throw bucketError(
+          'diverged',
+          `${lack.problem} It no longer has this copy's cold segment ${name}. Open an empty directory to continue with the bucket's history.`,
+        )
+      // If the prefix has no backup at all, its disk may only be unmounted, and that must not stop appends.
+      throw unlistedColdSegment(this.#history.bucket, name, this.head ? 'diverged' : 'refused')
+    }
+  }
+}
+
+function unknownTo(moment: Moment, files: readonly StoredFile[]): StoredFile[] {
+  const salts = new Map(moment.files().map(({ name, salt }) => [name, salt]))
+  return files.filter(({ name, salt }) => salts.get(name) !== salt)
+}

@@ -1,0 +1,86 @@
+// The times of restore points. They come from the server's clock if it shows one. Otherwise nobody knows which of two
+// clocks was right, so each point records the jumps that were noticed. See docs/internals/bucket.md.
+import { dateNow, now } from '../base/platform.js'
+import type { Bucket } from './backends/bucket.js'
+import { MAX_PEAKS, type Point } from './format.js'
+
+const DAY_MS = 86_400_000
+/** Clocks that differ by less than this count as equal. */
+export const TOLERANCE_MS = 5000
+
+export type PointTime = Pick<Point, 'at' | 'skipped' | 'peaks'>
+
+export const serverTime = ({ server }: Bucket): number | undefined =>
+  server?.clockOffset === undefined ? undefined : Math.round(now() + server.clockOffset)
+
+/** Prefers this machine's clock while the server agrees with it, because the server shows only seconds. */
+export function timeAt(bucket: Bucket): number {
+  const [own, server = own] = [dateNow(), serverTime(bucket)]
+  return Math.abs(server - own) < TOLERANCE_MS ? own : server
+}
+
+/** The time by which restore points expire. It never goes back, and no jump moves it by more than a day. */
+export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skipped
+
+/**
+ * Whether a point may be later than `time` although its `at` is not, because its clock was behind an earlier point's. If
+ * that earlier time still lies in the future, it was the wrong one of the two.
+ */
+export function isDoubtful({ at, peaks = [] }: PointTime, time: number, present: number): boolean {
+  const isPastAll = time >= present && peaks.every((peak) => peak <= time)
+  return at <= time && !isPastAll && peaks.some((peak) => peak <= Math.max(present, time))
+}
+
+export class HistoryClock {
+  /** Grows with each jump. A restore finds its way past one only if a manifest follows it. */
+  jumps = 0
+  readonly #bucket: Bucket
+  readonly #historyMs: number
+  readonly #warn: (message: string) => void
+  #last: PointTime | undefined
+  #readAt: number | undefined
+
+  constructor(
+    bucket: Bucket,
+    last: PointTime | undefined,
+    historyMs: number,
+    warn: (message: string) => void,
+  ) {
+    this.#bucket = bucket
+    this.#last = last
+    this.#historyMs = historyMs
+    this.#warn = warn
+  }
+
+  /** Returns the time of a new restore point. */
+  next(): PointTime {
+    const [time, readAt] = [timeAt(this.#bucket), now()]
+    const { at: before = time, skipped: earlier = 0, peaks: known = [] } = this.#last ?? {}
+    const jump = time - before - Math.round(readAt - (this.#readAt ?? readAt))
+    const isTrusted = serverTime(this.#bucket) !== undefined
+    const isBack = time <= before - TOLERANCE_MS
+    const isAhead = jump > DAY_MS && !isTrusted
+    const at = isBack ? time : Math.max(time, before)
+    const skipped = earlier + (isBack ? jump : isAhead ? jump - DAY_MS : 0)
+    const peaks = isTrusted ? [] : [...known, before].filter((peak) => peak > at).slice(-MAX_PEAKS)
+    if (isBack || peaks.length !== known.length) this.jumps++
+    if (isBack && !isTrusted)
+      this.#warnOf(
+        time,
+        before,
+        'If it is slow, correct it: a restore by time leaves out the points made meanwhile.',
+      )
+    if (isAhead && jump >= this.#historyMs)
+      this.#warnOf(time, before, 'In case it is wrong, the restore points have aged by only a day.')
+    this.#readAt = readAt
+    this.#last = { at, ...(skipped !== 0 && { skipped }), ...(peaks.length > 0 && { peaks }) }
+    return this.#last
+  }
+
+  #warnOf(time: number, before: number, advice: string): void {
+    const [shown, last] = [time, before].map((one) => new Date(one).toISOString())
+    this.#warn(
+      `This machine's clock shows ${shown}, but the last restore point in ${this.#bucket.label} is of ${last}. ${advice}`,
+    )
+  }
+}

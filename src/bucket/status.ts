@@ -1,0 +1,29 @@
+// What the uploader reports to the store's thread.
+import type { ErrorData } from '../base/error-data.js'
+import { dateNow } from '../base/platform.js'
+
+export interface UploadStatus {
+  /** The position of the newest event in the bucket. */
+  readonly position: number
+  /** The same as of the last confirmation of the lease. Every later writer has these events. */
+  readonly confirmed: number
+  /** Whether the prefix has accepted this store. */
+  readonly hasHeld: boolean
+  /** The bucket has all writes before this time. */
+  readonly completeAt: number
+  /** Whether the bucket is known to lack later writes. */
+  readonly isBehind: boolean
+  /** The number of the last completed purge. */
+  readonly purged: number
+  readonly problem: ErrorData | undefined
+}
+
+export const firstStatus = (): UploadStatus => ({
+  position: -1,
+  confirmed: -1,
+  hasHeld: false,
+  completeAt: dateNow(),
+  isBehind: true,
+  purged: 0,
+  problem: undefined,
+})

@@ -1,0 +1,174 @@
+// `durability: 'bucket'`. The engine syncs such an append like any other. Its caller then asks the writer to confirm the
+// position, so the wait for the bucket holds up no other append. Consumers ask the same before they deliver.
+import { messageOf } from '../base/describe.js'
+import {
+  afterAppend,
+  appendAborted,
+  bucketError,
+  bucketReason,
+  CodedError,
+  hasCode,
+  invalidArgument,
+} from '../base/errors.js'
+import { unlessAborted } from '../base/loop/abort.js'
+import { isTemporary, longWait, Task } from '../base/loop/task.js'
+import { within } from '../base/loop/time.js'
+import { TIMEOUTS } from '../base/timeouts.js'
+import { oneOf } from '../base/validate/options.js'
+import type { AppendOptions, DeliveryDurability, Receipt } from '../types/index.js'
+import { CONFIRM } from './calls.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
+import type { Writer } from './writer.js'
+
+/** Whether a store has this durability by default, only on request, or not at all. */
+export type BucketLevel = 'default' | 'optional' | undefined
+
+const ARGUMENT = 'options.durability'
+
+export const notOnNodes = (): Error =>
+  invalidArgument(
+    ARGUMENT,
+    "cannot be 'bucket' on a node, whose journal already has every acknowledged write: leave it out",
+  )
+
+export const withoutBucket = (): Error =>
+  bucketError(
+    'unconfigured',
+    "The durability 'bucket' needs a writer with a bucket, and with Tetralog 0.3.0 or newer: set the option bucket, or --bucket, in the process that writes the store.",
+  )
+
+export const deliveryDurability = (given: unknown): DeliveryDurability | undefined =>
+  given === undefined ? undefined : oneOf(given, ARGUMENT, ['bucket', 'sync'] as const)
+
+/** Whether a consumer should keep asking. An operator can fix any problem of the bucket while it runs. */
+export const mayConfirmLater = (error: unknown): boolean =>
+  isTemporary(error) || bucketReason(error) !== undefined
+
+/** Returns the task with which a consumer or a projection waits for the bucket. */
+export const confirmingTask = (who: string, onFailure?: () => void): Task =>
+  new Task({
+    keeps: 'process',
+    backoff: [250, 2000],
+    warning: longWait(`${who} is waiting until its events are in the bucket.`),
+    onFailure: () => void onFailure?.(),
+  })
+
+interface Parts {
+  readonly writer: Writer
+  readonly shutdown: ShutdownSteps
+  readonly info: { readonly isNode: boolean }
+}
+
+export class BucketDurability {
+  /** Set if a shared store has this default, whatever the process that writes it has. */
+  isOwnDefault = false
+  /** The durability of the store's vault. An encrypted event is safe only together with its key. */
+  vault: BucketDurability | undefined
+  readonly #parts: Parts
+  readonly #writerLevel: () => BucketLevel
+
+  constructor(parts: Parts, writerLevel: () => BucketLevel) {
+    this.#parts = parts
+    this.#writerLevel = writerLevel
+  }
+
+  get level(): BucketLevel {
+    return this.isOwnDefault ? 'default' : this.#writerLevel()
+  }
+
+  /** An append can only be stricter than its store. */
+  appliesToAppend(options: unknown): boolean {
+    return (
+      this.level === 'default' || (options as AppendOptions | undefined)?.durability === 'bucket'
+    )
+  }
+
+  appliesToDelivery(given: DeliveryDurability | undefined): boolean {
+    return given === undefined ? this.level === 'default' : given === 'bucket'
+  }
+
+  /** Checks a consumer's option. Returns it in a form that means the same to the writer. */
+  ofDelivery(given: DeliveryDurability | undefined): DeliveryDurability | undefined {
+    if (this.appliesToDelivery(given)) this.refuseIfUnavailable()
+    return given ?? (this.isOwnDefault ? 'bucket' : undefined)
+  }
+
+  refuseIfUnavailable(): void {
+    const { vault } = this
+    if (this.#parts.info.isNode) throw notOnNodes()
+    if (this.#writerLevel() === undefined) throw withoutBucket()
+    if (vault === undefined || vault.#parts.info.isNode || vault.#writerLevel() !== undefined)
+      return
+    const message =
+      "The durability 'bucket' needs a vault with a bucket or a journal, because no encrypted event can be read without its key: set the option bucket for the vault too, with another prefix."
+    throw bucketError('unconfigured', message)
+  }
+
+  /** Resolves when the bucket has the event at a position, by default the newest. Returns the newest one that it has. */
+  async confirm(position?: number): Promise<number> {
+    const confirming = this.#parts.writer.call(CONFIRM, position)
+    const both = await within(
+      TIMEOUTS.confirmation,
+      Promise.all([confirming, this.confirmKeys()]),
+      undefined,
+    )
+    if (both !== undefined) return both[0]
+    const message = `The upload has not finished within ${TIMEOUTS.confirmation / 1000} seconds. stats().bucket shows how far it is.`
+    throw bucketError('unreachable', message)
+  }
+
+  /** Resolves when the vault's bucket has all its keys. */
+  async confirmKeys(): Promise<void> {
+    if (this.vault === undefined || this.vault.#parts.info.isNode) return
+    // A client that may not upload the vault cannot create keys in it either.
+    await this.vault
+      .confirm()
+      .catch((error: unknown) => hasCode(error, 'ERR_FORBIDDEN') || Promise.reject(error))
+  }
+
+  /**
+   * Waits for an append, and then for the bucket. A closing store waits for both. Without events, it waits for all
+   * earlier ones, because a command that does nothing may rely on them.
+   */
+  async after<R extends Pick<Receipt, 'count' | 'lastPosition'> | undefined>(
+    append: () => R | Promise<R>,
+    signal?: AbortSignal,
+  ): Promise<R> {
+    const end = this.#parts.shutdown.begin('projections')
+    try {
+      const receipt = await append()
+      const position = receipt?.count ? receipt.lastPosition : undefined
+      await Promise.resolve(unlessAborted(this.confirm(position), signal)).catch(
+        (error: unknown) => {
+          if (position === undefined) throw error
+          throw signal?.aborted ? appendAborted(signal.reason, 'unknown') : storedLocally(error)
+        },
+      )
+      return receipt
+    } finally {
+      end()
+    }
+  }
+
+  /** Like `after()`, for a deletion. That has no position, so only a new upload can confirm it. */
+  async afterDeletion<T>(remove: () => Promise<T>): Promise<T> {
+    let result!: T
+    await this.after(async () => {
+      result = await remove()
+      return { count: 1, lastPosition: Number.MAX_SAFE_INTEGER }
+    })
+    return result
+  }
+}
+
+/** It is not retryable, because an append without ids would then be stored twice. */
+function storedLocally(cause: unknown): unknown {
+  // The server was restored meanwhile, and may lack the events.
+  if (hasCode(cause, 'ERR_CHECKPOINT_DIVERGED'))
+    return Object.assign(cause as Error, { written: 'unknown' })
+  const message = `The events are stored locally, but the bucket has not confirmed them. To wait again, call upload(), or repeat the call with the same id. ${messageOf(cause)}`
+  const reason = bucketReason(cause) ?? 'unreachable'
+  return afterAppend(
+    new CodedError({ code: 'ERR_BUCKET', message, retryable: false }, { reason }, { cause }),
+  )
+}

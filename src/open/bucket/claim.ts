@@ -1,0 +1,34 @@
+// Gathers what a prefix needs to know of a directory, to tell it from its copies.
+import { existsSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { hostname } from '../../base/platform.js'
+import type { Claim } from '../../bucket/admission.js'
+import type { Holder } from '../../bucket/lease.js'
+import { hashOf } from '../../cluster/items.js'
+import { directoryIdOf } from '../../cluster/node-id.js'
+import { type BucketRecord, RESTORED_FILE } from '../../log/bucket-record.js'
+import { bootId } from '../../native/binding.js'
+import { WRITER_FILE } from '../staging.js'
+
+export async function leaseHolderOf(path: string): Promise<Holder> {
+  const directory = await directoryIdOf(path, WRITER_FILE)
+  const { dev, ino } = await stat(path, { bigint: true })
+  const boot = hashOf(bootId() ?? Buffer.from(hostname())).slice(0, 32)
+  return { directory, boot, lock: `${dev}:${ino}`, host: hostname() }
+}
+
+/** `record` is the directory's own, and `url` the prefix that it wants. */
+export async function claimOf(
+  path: string,
+  record: BucketRecord | undefined,
+  url: string,
+): Promise<Omit<Claim, 'isNode' | 'isCommand'>> {
+  const recorded = (!record?.isPending && record?.url) || undefined
+  return {
+    holder: await leaseHolderOf(path),
+    recorded,
+    origin: recorded === url ? record?.origin : undefined,
+    isRestored: recorded === undefined && existsSync(join(path, RESTORED_FILE)),
+  }
+}

@@ -1,0 +1,64 @@
+// What `tetralog verify` and `tetralog takeover` do with the bucket of a store that is open for reading.
+import { mkdtemp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { bucketError, fromSystem } from '../../base/errors.js'
+import type { BucketLocation } from '../../bucket/location.js'
+import { coldSegmentsIn, readBucketRecord } from '../../log/bucket-record.js'
+import type { StoreContext } from '../../log/context.js'
+import type { RestorePoint } from '../../types/index.js'
+import { claimOf } from './claim.js'
+import { publicPoint, type RestoreControls, withThread } from './restore.js'
+
+/**
+ * Restores the newest point as a new machine would, below the folder `scratch`, and removes the copy. The caller has
+ * verified the store, and so has read its own cold segments.
+ */
+export async function tryRestore(
+  { path, info, integrity }: StoreContext,
+  location: BucketLocation,
+  scratch: string,
+  controls: RestoreControls,
+): Promise<RestorePoint> {
+  const folder = await mkdtemp(join(scratch, 'tetralog-verify-')).catch((error: unknown) =>
+    Promise.reject(fromSystem(scratch, error)),
+  )
+  return withThread(location, controls, async (job) => {
+    const [, { store }] = await job.worker.link.call('points', undefined)
+    if (store !== info.id)
+      throw bucketError(
+        'diverged',
+        `${location.label} has the backup of another store, with the id ${store}. Check the prefix.`,
+      )
+    const { point } = await job.download(folder, { asOf: undefined, keepsCold: true }, integrity)
+    await job.worker.link.call('checkCold', await coldSegmentsIn(path as string))
+    return publicPoint(point)
+  }).finally(() => rm(folder, { recursive: true, force: true }))
+}
+
+/** Returns why a prefix would refuse the store. Without `dryRun`, it then accepts the store at its next start. */
+export async function takeOverPrefix(
+  { path, info, session }: StoreContext,
+  location: BucketLocation,
+  {
+    dryRun,
+    isNode,
+    signal,
+  }: { readonly dryRun: boolean; readonly isNode: boolean; readonly signal?: AbortSignal },
+): Promise<string[]> {
+  const claim = await claimOf(
+    path as string,
+    await readBucketRecord(path as string),
+    location.label,
+  )
+  const takeover = {
+    ...claim,
+    isNode,
+    isCommand: true,
+    key: session.addon.key(),
+    store: info.id,
+    dryRun,
+  }
+  return withThread(location, { signal, onProgress: undefined }, ({ worker }) =>
+    worker.link.call('takeOver', takeover),
+  )
+}

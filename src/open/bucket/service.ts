@@ -1,0 +1,276 @@
+// What a bucket's thread does for its parent. It uploads an open store, reads its cold segments, or restores a store.
+import { bucketError, closed, isBucketConflict } from '../../base/errors.js'
+import { Link, type Port } from '../../base/loop/link.js'
+import { now, wait } from '../../base/platform.js'
+import type { Claim } from '../../bucket/admission.js'
+import type { Bucket } from '../../bucket/backends/bucket.js'
+import { openBucket } from '../../bucket/backends/open.js'
+import { serveColdReads } from '../../bucket/cold-reads.js'
+import { copyTo } from '../../bucket/copy.js'
+import { Download, type Selection } from '../../bucket/download.js'
+import type { RestoredPoint } from '../../bucket/format.js'
+import { History } from '../../bucket/history.js'
+import { leaseAfter, randomId } from '../../bucket/keys.js'
+import { awaitFreeLease, type Holder, Lease } from '../../bucket/lease.js'
+import type { BucketLocation } from '../../bucket/location.js'
+import {
+  type AsOf,
+  availablePoints,
+  awaitWholeHistory,
+  type Plan,
+  type TransferProgress,
+  transfer,
+} from '../../bucket/plan.js'
+import { probe } from '../../bucket/probe.js'
+import { Moment } from '../../bucket/source.js'
+import type { UploadStatus } from '../../bucket/status.js'
+import { takeOver } from '../../bucket/takeover.js'
+import type { Purge } from '../../bucket/tenure.js'
+import { TIMES } from '../../bucket/times.js'
+import { Uploader, type UploaderHooks, type UploaderSettings } from '../../bucket/uploader.js'
+import type { EntryId } from '../../log/calls.js'
+import { attach, type NativeStore } from '../../native/binding.js'
+import { askVault } from './vault-channel.js'
+
+/** An existing store waits this long for its bucket, and then opens without a reply. */
+const OPENING_MS = 2000
+const PROGRESS_MS = 100
+
+/** The calls that the bucket's thread can make to its parent. */
+export interface BucketParent {
+  /** The thread has loaded its own modules. */
+  started(nothing: undefined): void
+  /** It has also loaded the bucket's backend, or failed to. */
+  loaded(nothing: undefined): void
+  /** The backend has not loaded. Node.js never loads a module twice in one thread, so only a new one can try again. */
+  unusable(nothing: undefined): void
+  report(status: UploadStatus): void
+  savedIndex(nothing: undefined): EntryId | undefined
+  noteBackup(index: EntryId): Promise<void>
+  progress(progress: TransferProgress): void
+  warn(message: string): void
+}
+
+export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
+  /** The key with which this thread attaches to the engine. */
+  readonly key: string
+  readonly vaultChannel: string | undefined
+}
+
+interface Takeover extends Claim, Pick<UploadSettings, 'key' | 'store'> {
+  readonly dryRun: boolean
+}
+
+export class BucketService {
+  readonly #link: Link<BucketParent>
+  readonly #opening: Promise<Bucket>
+  readonly #stop = new AbortController()
+  readonly #warned = new Set<string>()
+  #engine: NativeStore | undefined
+  /** Calls may arrive while the bucket is still opening, and must not be answered without the uploader. */
+  #uploading: Promise<Uploader> | undefined
+  #lease: Lease | undefined
+
+  constructor(parent: Port, location: BucketLocation) {
+    this.#link = new Link<BucketParent>(parent, this)
+    this.#link.notify('started', undefined)
+    this.#opening = openBucket(location)
+    // Each call that needs the bucket reports this error.
+    void this.#opening.catch(() => {}).then(() => this.#link.notify('loaded', undefined))
+  }
+
+  /**
+   * Resolves when the store may open. Except on a node, it rejects if the bucket belongs to another writer or history.
+   */
+  async start({ key, vaultChannel, ...settings }: UploadSettings): Promise<void> {
+    const link = this.#link
+    // A command does its work at once, so it has to know first whether it is refused.
+    let mustWait = settings.isCommand
+    const hooks: UploaderHooks = {
+      report: (status) => link.notify('report', status),
+      warn: this.#warn,
+      onWait: (reason, mayBeOwn) => {
+        mustWait ||= !mayBeOwn
+        this.#warn(reason.message)
+      },
+      beforeSending: async (signal) => vaultChannel === undefined || askVault(vaultChannel, signal),
+      async beforePinning() {
+        const index = settings.isNode ? await link.call('savedIndex', undefined) : undefined
+        return () => index && link.notify('noteBackup', index)
+      },
+    }
+    this.#uploading = this.#opening.then(
+      (bucket) => new Uploader(bucket, this.#attach(key), { ...settings, times: TIMES }, hooks),
+    )
+    const started = (await this.#uploading).started.catch((error: unknown) => {
+      if (isBucketConflict(error) && !settings.isNode) throw error
+    })
+    if (settings.isNode) return
+    await Promise.race([started, wait(OPENING_MS).then(() => (mustWait ? started : undefined))])
+  }
+
+  serveColdReads(id: number): void {
+    serveColdReads(id, this.#opening, () => this.#link.notify('unusable', undefined))
+  }
+
+  async upload(position: number | undefined): Promise<void> {
+    await (await this.#uploading)?.upload(position)
+  }
+
+  async purge(purge: Purge): Promise<void> {
+    await (await this.#uploading)?.purge(purge)
+  }
+
+  /** With `isClean`, first uploads what remains, and releases the lease. */
+  async close(isClean: boolean): Promise<void> {
+    if (isClean) await this.#uploading?.then((uploader) => uploader.close())
+    this.#stop.abort(closed())
+    if (isClean) await this.#lease?.release().catch(() => {})
+    this.#engine?.detach()
+  }
+
+  abort(_: undefined): void {
+    this.#stop.abort(closed())
+  }
+
+  /** Whether there is anything to restore. If another store holds the lease, this waits for its first upload. */
+  async hasBackup(mayCreate: boolean): Promise<boolean> {
+    const history = await this.#history()
+    const { bucket, signal } = history
+    const hasManifest = async () => (await history.newestKey()) !== undefined
+    if (await hasManifest()) return true
+    const lease = await this.#awaitFreeLease(undefined)
+    const hasData = await history.hasData()
+    if ((await hasManifest()) || (lease?.end && !hasData)) return true
+    if (hasData) {
+      const message = `${bucket.label} has a backup whose manifests are missing, or an unfinished copy, so it cannot be restored. Open the store's own directory, which uploads its files again, or use an empty prefix for a new store. Make sure that no lifecycle rule deletes objects there.`
+      throw bucketError('missing', message)
+    }
+    if (mayCreate) await probe(bucket, leaseAfter(lease?.id, randomId()), signal)
+    return false
+  }
+
+  async hasColdSegments(_: undefined): Promise<boolean> {
+    const newest = await (await this.#history()).newest()
+    return newest?.files.some(({ cold }) => cold) === true
+  }
+
+  /** Takes the lease for an empty directory, keeps renewing it, and returns its id. */
+  async takeLease(holder: Holder): Promise<string> {
+    const { signal } = this.#stop
+    this.#lease = await Lease.take(
+      await this.#opening,
+      holder,
+      await this.#awaitFreeLease(holder),
+      signal,
+    )
+    // If the lease is lost during the restore, opening the store detects that.
+    void this.#lease.keep(TIMES, signal, () => {})
+    return this.#lease.id
+  }
+
+  async takeOver({ key, store, dryRun, ...claim }: Takeover): Promise<string[]> {
+    const engine = this.#attach(key)
+    try {
+      const lease = await this.#awaitFreeLease(
+        undefined,
+        `The prefix's last writer was not closed. Checking for up to ${TIMES.leaseMs / 1000} seconds whether it is still running.`,
+      )
+      const moment = await Moment.of(engine, store)
+      return await takeOver(await this.#history(), claim, lease, moment, dryRun).finally(() =>
+        moment.release(),
+      )
+    } finally {
+      engine.detach()
+    }
+  }
+
+  download({
+    folder,
+    asOf,
+    keepsCold,
+  }: {
+    readonly folder: string
+    readonly asOf: AsOf
+    readonly keepsCold: boolean
+  }): Promise<RestoredPoint> {
+    const download = new Download(folder, { keepsCold })
+    return this.#restore(asOf, (plan) => download.restore(plan))
+  }
+
+  async fetch({ folder, selection }: { readonly folder: string; readonly selection: Selection }) {
+    const download = new Download(folder, { selection })
+    await this.#transfer(undefined, (plan) => download.fetch(plan))
+    return download.names
+  }
+
+  async copy({
+    to,
+    asOf,
+  }: {
+    readonly to: BucketLocation
+    readonly asOf: AsOf
+  }): Promise<RestoredPoint> {
+    const target = await openBucket(to)
+    return this.#restore(asOf, (plan) => copyTo(target, plan, asOf !== undefined))
+  }
+
+  /** Verifies the objects of all cold segments but the named ones. */
+  async checkCold(skipped: readonly string[]): Promise<void> {
+    await this.#transfer(undefined, async (plan) => {
+      const cold = plan.manifest.files.filter(({ name, cold }) => cold && !skipped.includes(name))
+      for (const object of cold.flatMap(({ objects }) => objects)) await plan.fetch(object)
+    })
+  }
+
+  async points(_: undefined) {
+    return availablePoints(await this.#history())
+  }
+
+  readonly #warn = (message: string): void => {
+    if (!this.#warned.has(message)) this.#link.notify('warn', message)
+    this.#warned.add(message)
+  }
+
+  #attach(key: string): NativeStore {
+    this.#engine = attach(key, () => {}) as NativeStore
+    return this.#engine
+  }
+
+  async #history(): Promise<History> {
+    return new History(await this.#opening, this.#stop.signal)
+  }
+
+  /** Warns about the reason for a wait, which would otherwise look like a hang. */
+  async #awaitFreeLease(own: Holder | undefined, warning?: string) {
+    const onWait = ({ message }: Error): void => this.#warn(warning ?? message)
+    return awaitFreeLease(await this.#opening, {
+      own,
+      times: TIMES,
+      signal: this.#stop.signal,
+      onWait,
+    })
+  }
+
+  async #restore(asOf: AsOf, run: (plan: Plan) => Promise<RestoredPoint>): Promise<RestoredPoint> {
+    if (asOf === undefined) await awaitWholeHistory(await this.#history(), TIMES)
+    return this.#transfer(asOf, async (plan) => {
+      const reached = await run(plan)
+      if (plan.isBeforeDoubt)
+        this.#warn(
+          `The restore ends at position ${reached.point.log.events - 1}. The next points were made with a clock that was behind, so they may be later than asOf. Pass a position to get one of them.`,
+        )
+      return reached
+    })
+  }
+
+  async #transfer<T>(asOf: AsOf, run: (plan: Plan) => Promise<T>): Promise<T> {
+    let reportedAt = 0
+    const report = (progress: TransferProgress): void => {
+      if (now() - reportedAt < PROGRESS_MS) return
+      reportedAt = now()
+      this.#link.notify('progress', progress)
+    }
+    return transfer(await this.#history(), asOf, report, run)
+  }
+}
