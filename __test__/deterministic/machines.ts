@@ -15,7 +15,7 @@ export const MODES = ['embedded', 'connected', 'nodes'] as const
 export type Mode = (typeof MODES)[number]
 
 /** The parent process creates and removes this folder. */
-const folder = process.argv[2] as string
+export const folder = process.argv[2] as string
 hooks.beforeRun.push(() => rmSync(join(folder, 'run'), { recursive: true, force: true }))
 
 const MASTER_KEY = Buffer.alloc(32, 1).toString('base64')

@@ -7,6 +7,7 @@ import { commands } from './workloads/commands.js'
 import { consumers } from './workloads/consumers.js'
 import { contention } from './workloads/contention.js'
 import { encryption } from './workloads/encryption.js'
+import { operator } from './workloads/operator.js'
 import { resets } from './workloads/resets.js'
 
 /** The number of workloads has no factor in common with that of the modes, so consecutive seeds cover all pairs. */
@@ -18,6 +19,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   encryption,
   resets,
   contention,
+  operator,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib'
 import { Heap } from '../../src/base/heap.js'
 import { chance, pick, random, seedRandom, spread } from './random.js'
 
-const EPOCH_MS = Date.UTC(2030, 0, 1)
+export const EPOCH_MS = Date.UTC(2030, 0, 1)
 /** No run that ends needs nearly this many steps. */
 const MAX_STEPS = 400_000
 
@@ -51,6 +51,7 @@ export class Process {
 export interface Step {
   at: number
   serial: number
+  isPostponed?: boolean
   readonly process: Process
   readonly label: string
   /** Clearing this cancels the step. */
@@ -183,7 +184,9 @@ function nextStep(): Step | undefined {
   for (let step = queue.shift(); step !== undefined; step = queue.shift()) {
     if (step.run === undefined || !step.process.isAlive) continue
     if (step.at >= step.process.frozenUntil) return step
-    queue.push(Object.assign(step, { at: step.process.frozenUntil, serial: serial++ }))
+    // If the freeze was extended, the step must stay ahead of those that were postponed after it.
+    if (!step.isPostponed) step.serial = serial++
+    queue.push(Object.assign(step, { at: step.process.frozenUntil, isPostponed: true }))
   }
   return undefined
 }

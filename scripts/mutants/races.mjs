@@ -99,7 +99,7 @@ export const races = [
   {
     name: 'command-decides-on-deleted-events',
     workload: 'contention',
-    mode: 'nodes',
+    mode: 'connected',
     edits: [[STORING, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
   },
   {

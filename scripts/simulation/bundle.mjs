@@ -14,6 +14,8 @@ const SEAMS = [
   [/^node:fs\/promises$/, 'files'],
   [/\/platform\.js$/, 'platform'],
   [/\/web-socket-client\.js$/, 'network'],
+  [/^\.\.\/threads\.js$/, 'workers'],
+  [/\/s3\.js$/, 'bucket'],
 ]
 
 /**

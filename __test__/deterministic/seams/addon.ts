@@ -7,13 +7,15 @@ import type {
 } from '../../../src/native/addon.js'
 import { chance, pick } from '../random.js'
 import { hooks, Lane, latency, note, type Process, schedule, sim, sleep } from '../scheduler.js'
-import { addon, inSteps, type Job, Jobs } from './jobs.js'
+import { addon, awaitKilled, closeKilled, inSteps, type Job, Jobs } from './jobs.js'
 
 type Method = (this: unknown, ...args: unknown[]) => unknown
 type OnOutcomes = NativeOpenOptions['onOutcomes']
 
 /** The engine runs these after the appends that it has been given. */
-const AFTER_APPENDS = new Set('sync close delete undelete hide compact treeHead backup'.split(' '))
+const AFTER_APPENDS = new Set(
+  'pin offload sync close delete undelete hide compact treeHead backup'.split(' '),
+)
 /** What each synchronous shortcut returns if it would have to wait. */
 const WOULD_WAIT: Record<string, unknown> = {
   ...{ countNow: Number.NaN, versionNow: Number.NaN, isUnusedNow: false },
@@ -92,7 +94,7 @@ class Engine {
       realNode.stop.call(node)
     }
     for (const store of this.stores.keys())
-      (realStore.close.call(store) as unknown as Job).run(true)
+      closeKilled(realStore.close.call(store) as unknown as Job)
     this.jobs.settle()
   }
 }
@@ -194,7 +196,7 @@ function open(options: NativeOpenOptions): Promise<unknown> {
     nodeStores.add(store)
     nodeKeys.add(realStore.key.call(store))
   }
-  return own.jobs.add('open', job, { wakesThreads: () => true, onValue })
+  return own.jobs.add('open', job, { wakesThreads: () => true, before: awaitKilled, onValue })
 }
 
 function attach(key: string, callback: OnOutcomes): NativeStore | null {
@@ -211,5 +213,50 @@ function pointReads(): unknown {
   return Object.fromEntries(names.map((name) => [name, scheduled(name, reads[name] as Method)]))
 }
 
+/** The process of each engine that reads cold segments, by the id of its `NativeObjects`. */
+const readers = new Map<number, Engine>()
+hooks.beforeRun.push(() => readers.clear())
+
+function NativeObjects(onDemand: (isNeeded: boolean) => void) {
+  const objects = new addon.NativeObjects(inSteps('demand', onDemand))
+  const own = engine()
+  readers.set(objects.id as number, own)
+  // Nobody will answer the reads that are waiting, and the engine cannot close before they have ended.
+  sim.current.onKill(() => {
+    objects.close()
+    own.jobs.settle()
+  })
+  return objects
+}
+
+function serveObjects(id: number, onRequest: (...request: unknown[]) => void): void {
+  const deliver = inSteps<unknown[]>('cold read', (request) => onRequest(...request))
+  addon.serveObjects(id, (...request) => deliver(request))
+}
+
+const replying =
+  <A extends unknown[]>(reply: (id: number, ...rest: A) => void) =>
+  (id: number, ...rest: A): void => {
+    reply(id, ...rest)
+    readers.get(id)?.jobs.settle()
+  }
+
+/** A workload changes this to restart the machine. */
+export const boot = { number: 0 }
+
+const ofBuckets = {
+  ...Object.fromEntries(
+    (['restoreRange', 'finishRestore', 'lockDirectory', 'repair'] as const).map((name) => [
+      name,
+      scheduled(name, addon[name] as Method),
+    ]),
+  ),
+  NativeObjects,
+  serveObjects,
+  answerRequest: replying(addon.answerRequest),
+  failRequest: replying(addon.failRequest),
+  bootId: () => Buffer.from(`${boot.number}`),
+}
+
 // biome-ignore lint/style/noDefaultExport: binding.mjs has one.
-export default { ...addon, NativeStore: { open }, attach, pointReads }
+export default { ...addon, ...ofBuckets, NativeStore: { open }, attach, pointReads }

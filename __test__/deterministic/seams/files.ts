@@ -21,6 +21,7 @@ export const rename = inStep('rename', fs.renameSync)
 export const rm = inStep('rm', fs.rmSync)
 export const rmdir = inStep('rmdir', fs.rmdirSync)
 export const stat = inStep('stat', fs.statSync)
+export const unlink = inStep('unlink', fs.unlinkSync)
 export const writeFile = inStep('writeFile', fs.writeFileSync)
 
 /** The result holds no descriptor, which a killed process would never close. */

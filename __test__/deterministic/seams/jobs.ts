@@ -45,6 +45,21 @@ export interface JobOptions {
   readonly onValue?: (value: unknown) => void
 }
 
+/** The jobs that close the stores of killed processes. */
+const closing: Job[] = []
+hooks.beforeRun.push(() => void closing.splice(0))
+
+export function closeKilled(job: Job): void {
+  job.run(true)
+  closing.push(job)
+}
+
+/** A real kill releases the locks at once, so no store may open before these are closed. */
+export function awaitKilled(): void {
+  const jobs = closing.splice(0)
+  if (jobs.length > 0) settle(() => jobs.every((job) => job.isDone))
+}
+
 /** The jobs of one process. */
 export class Jobs {
   readonly #process: Process
@@ -102,7 +117,7 @@ export class Jobs {
   /** Drops the jobs that have not run. One that closes a store has already taken it from its object, so it runs. */
   dropQueued(): void {
     for (const [job, name] of this.#queued) {
-      if (name === 'close') job.run(true)
+      if (name === 'close') closeKilled(job)
       else job.discard()
     }
     this.#queued.clear()
