@@ -189,7 +189,7 @@ const STORES: Record<string, () => Promise<Store>> = {
 describe.each(Object.entries(STORES))('on %s', (_, open) => {
   test('every RPC call is narrowed or denied', async () => {
     const names = [...WRITER_CALLS.keys(), ...Object.keys({ ...READING_CALLS, ...FOLD_CALLS })]
-    expect([...RPC_DENIED, ...Object.keys(RPC_ALLOWED)].sort()).toEqual(names.sort())
+    expect([...RPC_DENIED, ...Object.keys(RPC_ALLOWED), 'confirm'].sort()).toEqual(names.sort())
     const { url, token } = await tenants(await open())
     const client = await rawClient(url, token)
     let received = ''
@@ -208,6 +208,11 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
       const answer = await client.call(name, args)
       expect([name, answer?.value, answer?.kind === KIND.error]).toEqual([name, result, false])
     }
+    // It is allowed, but these stores have no bucket.
+    expect((await client.call('confirm', 0))?.value).toMatchObject({
+      code: 'ERR_BUCKET',
+      message: "The server's bucket is not working. Try again later.",
+    })
     for (const spec of [
       theirStream,
       copy(latestSpec([OTHER, OWN])),

@@ -15,7 +15,8 @@ import { isTemporary, longWait, Task } from '../base/loop/task.js'
 import { within } from '../base/loop/time.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { oneOf } from '../base/validate/options.js'
-import type { AppendOptions, DeliveryDurability, Receipt } from '../types/index.js'
+import type { DeliveryDurability, Receipt } from '../types/index.js'
+import { peek } from './append/durability.js'
 import { CONFIRM } from './calls.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 import type { Writer } from './writer.js'
@@ -78,9 +79,7 @@ export class BucketDurability {
 
   /** An append can only be stricter than its store. */
   appliesToAppend(options: unknown): boolean {
-    return (
-      this.level === 'default' || (options as AppendOptions | undefined)?.durability === 'bucket'
-    )
+    return this.level === 'default' || peek(options, 'durability') === 'bucket'
   }
 
   appliesToDelivery(given: DeliveryDurability | undefined): boolean {

@@ -12,9 +12,9 @@ import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { nextTick, perProcess, queueMicrotask, type Weak, weakRef } from '../../base/platform.js'
 import { channels, traced, tracedSync } from '../../base/telemetry.js'
 import type { NativeStore } from '../../native/binding.js'
-import type { AppendOptions, AppendTrace, Receipt } from '../../types/index.js'
+import type { AppendTrace, Receipt } from '../../types/index.js'
 import type { WakeUps } from '../read/wake-ups.js'
-import type { BucketWait } from './durability.js'
+import { type BucketWait, peek } from './durability.js'
 import type { Encryption } from './envelope-packer.js'
 import { UNSET } from './guard.js'
 import { type Barrier, HeldAppends } from './held-appends.js'
@@ -215,7 +215,7 @@ export class AppendQueue {
   ): Promise<Receipt> {
     durability.refuseIfUnavailable()
     const append = () => this.#traced(events, options, idempotencyKey, undefined)
-    return durability.after(append, (options as AppendOptions | undefined)?.signal)
+    return durability.after(append, peek(options, 'signal'))
   }
 
   #traced(

@@ -1,6 +1,6 @@
 import { oneOf } from '../../base/validate/options.js'
 import { DURABILITY } from '../../native/layouts.js'
-import type { Durability, Receipt } from '../../types/index.js'
+import type { AppendOptions, Durability, Receipt } from '../../types/index.js'
 
 const DURABILITIES: readonly (Durability | 'bucket')[] = ['sync', 'interval', 'none', 'bucket']
 
@@ -9,6 +9,18 @@ export function durabilityNumber(value: unknown, argument: string): number {
   if (value === undefined) return DURABILITY.notGiven
   const level = oneOf(value, argument, DURABILITIES)
   return DURABILITY[level === 'bucket' ? 'sync' : level]
+}
+
+/** Reads an option before the append is packed. If it cannot be read, packing refuses the append. */
+export function peek<K extends 'durability' | 'signal'>(
+  options: unknown,
+  name: K,
+): AppendOptions[K] {
+  try {
+    return (options as AppendOptions | undefined)?.[name]
+  } catch {
+    return undefined
+  }
 }
 
 /** What appends need of `BucketDurability`. */
