@@ -27,17 +27,21 @@ pub(super) fn check_is_older(
     let path = directory_of(&target.directory, current.number);
     // A backup replaces a damaged copy.
     let Ok(Some(theirs)) = Manifest::read(&**fs, &path) else { return Ok(()) };
+    let is_copy = |of: &Manifest| of.segments.iter().any(|(_, own)| *own >= PARTIAL);
     let is_newer = match pinned {
         None => !store.had_state_log()?,
         Some(PinnedState { store: from, log, .. }) if log.manifest.store_id == theirs.store_id => {
             let inner = Target::open_inner(from.store().shared(), fs, &path)?;
             match inner.check_is_older(&parts(log, &inner)?) {
-                Err(Error::Format { .. }) => true,
+                // A repair makes a state log diverge from its backup. It may replace one that is no longer than itself.
+                Err(Error::Format { .. }) => {
+                    let is_to_backup = is_copy(&theirs) && !is_copy(&log.manifest);
+                    !is_to_backup || inner.reaches(log.end.next_position + 1)?
+                }
                 checked => checked.map(|()| false)?,
             }
         }
         Some(PinnedState { log, .. }) => {
-            let is_copy = |of: &Manifest| of.segments.iter().any(|(_, own)| *own >= PARTIAL);
             // Clocks can be wrong, so they decide only if both state logs are copies, or neither is.
             if is_copy(&theirs) == is_copy(&log.manifest) {
                 theirs.created_us > log.manifest.created_us
