@@ -1,5 +1,5 @@
-// A service that issues invoices, charges them and lists them in PostgreSQL. Its output stands in for its callers and for
-// the payment provider.
+// A service that issues invoices, charges them and lists them in PostgreSQL. It prints its replies and its charges,
+// so the test needs no clients and no payment provider.
 import { randomUUID } from 'node:crypto'
 import { writeSync } from 'node:fs'
 import pg from 'pg'

@@ -1,4 +1,4 @@
-// Gathers what a prefix needs to know of a directory, to tell it from its copies.
+// Reads a directory's identity, which distinguishes it from its copies when it requests a bucket's lease.
 import { existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
