@@ -1,6 +1,7 @@
 // A copy of state/ that does not belong to the log: it destroys no signed events, and verify() reports what it lacks.
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, Store, type StoreOptions } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -71,6 +72,29 @@ describe('in a protected store', () => {
     expect([await store.all().count(), (await store.verify()).ok]).toEqual([10, false])
     await whileClosed(() => Store.repair(path, { keys }))
     expect([await ruleNames(), (await store.verify()).ok]).toEqual([['other'], true])
+  })
+
+  test('values count as lost if state/ is removed, whatever the manifest says', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
+    await store.meta.set('frozen', true)
+    await whileClosed(() => {
+      rmSync(join(path, 'state'), { recursive: true })
+      const manifest = readFileSync(join(path, 'MANIFEST'))
+      manifest[32] = 0
+      manifest.writeUInt32LE(crc32(manifest.subarray(0, -4)), manifest.length - 4)
+      writeFileSync(join(path, 'MANIFEST'), manifest)
+    })
+    const reader = await openStore(path, { ...options, readOnly: true })
+    for (const one of [reader, store]) {
+      await expect(one.meta.get('frozen')).rejects.toMatchObject(lost)
+      expect((await one.verify()).ok).toBe(false)
+    }
+    await reader.close()
+    await expect(store.consume('payouts', {}, () => {})).rejects.toMatchObject(lost)
+    await whileClosed(() => Store.repair(path, { keys }))
+    await expect(store.meta.get('frozen')).rejects.toMatchObject(lost)
+    await store.meta.set('frozen', true)
+    expect([await store.meta.get('frozen'), (await store.verify()).ok]).toEqual([true, true])
   })
 
   test('a repair names and drops the rules of an older state, and a backup waits for that', async () => {

@@ -111,7 +111,7 @@ impl Pin {
         }
         let has_lost_values = match state {
             Some(_) => values.has_unreported_loss()?,
-            None => log.manifest.has_state_log && values.whole()?.is_none(),
+            None => store.had_state_log()? && values.whole()?.is_none(),
         };
         if has_lost_values {
             let reason = "has lost values, which the backup may still have: restore that, or call Store.repair()";

@@ -52,10 +52,15 @@ impl RawStore {
         Self::open_locked(fs, host, directory, options, lock, |_| Ok(()))
     }
 
-    /// Whether the manifest says that the store has a state log.
+    /// Whether the manifest or the log says that the store has a state log.
     pub(crate) fn had_state_log(&self) -> Result<bool> {
         let manifest = Manifest::read(self.fs(), self.directory())?;
-        Ok(manifest.is_some_and(|manifest| manifest.has_state_log))
+        Ok(manifest.is_some_and(|manifest| manifest.has_state_log)
+            || self.has_confirmed_anchor()?)
+    }
+
+    pub(crate) fn has_confirmed_anchor(&self) -> Result<bool> {
+        self.with_view(|view| Ok(view.tombstones().anchors.confirmed.is_some()))
     }
 
     /// Notes in the manifest that the store has a state log.

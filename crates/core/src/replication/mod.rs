@@ -84,7 +84,6 @@ impl<'a> Node<'a> {
     /// Makes the store an ordinary one, from its next opening on.
     pub fn leave(self) -> Result<()> {
         let (state, kind) = (self.state, StateKind::Node);
-        let is_of_cluster = |one: &StateValue<'_>| !one.is_index_definition() && !one.is_anchor();
         let mut after = None;
         loop {
             let page = state.list(kind, "", after.as_deref())?;
@@ -94,7 +93,7 @@ impl<'a> Node<'a> {
                 value: None,
                 depends_on: None,
             });
-            self.write(&removed.filter(is_of_cluster).collect::<Vec<_>>())?;
+            self.write(&removed.filter(StateValue::is_of_cluster).collect::<Vec<_>>())?;
             after = page.next;
             if after.is_none() {
                 return self.mark(false);

@@ -5,11 +5,13 @@
 //! stores the change with that anchor, and the log confirms it. Rules apply only if the log accepts
 //! their anchor, which it does after a crash at any step.
 //!
+//! The first value of a protected store takes the same steps. A confirmed anchor therefore proves
+//! that a state log exists, which the manifest cannot, because it has no MAC.
+//!
 //! In every store, the log also records when it drops events that only saved states preserve.
 //! Verification can then detect an older state log that lacks those states.
 
 use super::name::is_newest_snapshot;
-use super::state_store::StateStore;
 use super::{StateKind, StateLog, StateStatus, StateValue, loss};
 use crate::change::{COMPLETE, FencingToken, Precondition};
 use crate::error::{Error, Result};
@@ -19,7 +21,7 @@ use crate::raw::nothing;
 
 /// Nodes of earlier releases reject a new kind of value, but keep unknown names of this kind.
 const KIND: StateKind = StateKind::Node;
-/// The anchor of the last change of rules. It is empty in a state log that has never had a rule.
+/// The anchor of the last change of rules. An empty value counts as none.
 const RULES: &str = "anchor/rules";
 /// The newest anchor for saved states.
 const STATES: &str = "anchor/states";
@@ -117,6 +119,7 @@ impl StateLog<'_> {
 
     /// Whether rolling back these values could expire events that would otherwise be kept. That
     /// includes removing a snapshot, because a snapshot allows the events behind it to expire.
+    /// The first values need an anchor too.
     pub(super) fn needs_anchor(self, values: &[StateValue<'_>]) -> Result<bool> {
         let is_rule = |one: &StateValue<'_>| one.kind == StateKind::Retention;
         let removes_snapshot = |one: &StateValue<'_>| {
@@ -124,8 +127,14 @@ impl StateLog<'_> {
         };
         Ok(self.is_protected()
             && (values.iter().any(is_rule)
+                || self.lacks_first_anchor()?
                 || values.iter().any(removes_snapshot)
                     && self.may_have(StateKind::Retention, "")?))
+    }
+
+    /// A node needs none, because it gets missing values from its journal.
+    fn lacks_first_anchor(self) -> Result<bool> {
+        Ok(!self.store.is_node() && !self.store.has_confirmed_anchor()?)
     }
 
     /// Sets values under a new anchor, which invalidates the rules of every earlier copy of the
@@ -167,12 +176,10 @@ impl StateLog<'_> {
         if !self.is_protected() || self.store.check_writable().is_err() {
             return Ok(());
         }
-        let own = self.get(KIND, RULES)?;
-        if own.is_none() && self.anchors()?.confirmed.is_none() {
-            let has_values = matches!(self.find()?, StateStatus::Open(_)) && !self.store.is_node();
-            return if has_values { self.set_anchored(&[], &[]) } else { Ok(()) };
-        }
-        let Some(own) = decode(own.as_deref()) else { return Ok(()) };
+        let Some(own) = decode(self.get(KIND, RULES)?.as_deref()) else {
+            let is_due = self.lacks_first_anchor()? && matches!(self.find()?, StateStatus::Open(_));
+            return if is_due { self.set_anchored(&[], &[]) } else { Ok(()) };
+        };
         let is_unconfirmed = || Ok::<_, Error>(self.anchors()?.proposed.contains(&own));
         if is_unconfirmed()? {
             let _one_at_a_time = self.store.lock_deletions();
@@ -181,13 +188,6 @@ impl StateLog<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Marks a store's first state log as never having had rules, so that it needs no anchor until
-    /// its first rule.
-    pub(super) fn note_no_rules(self, first: &StateStore) -> Result<()> {
-        let is_due = self.is_protected() && !self.store.is_node();
-        if is_due { first.append(&[value(RULES, &[])], &[None]) } else { Ok(()) }
     }
 }
 

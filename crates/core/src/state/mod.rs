@@ -428,9 +428,7 @@ impl<'a> StateLog<'a> {
             }
             StateStatus::Lost => self.replace(replacement::make_after_loss(self.store))?,
             StateStatus::Unknown | StateStatus::Nothing => {
-                let first = self.replace(replacement::make_first(self.store))?;
-                self.note_no_rules(&first)?;
-                first
+                self.replace(replacement::make_first(self.store))?
             }
             StateStatus::Closed => return Err(Error::Closed),
         };

@@ -13,6 +13,15 @@ use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
 const SEVERAL_MAX_BYTES: u64 = 15 << 20;
 
 impl StateValue<'_> {
+    /// Whether only nodes need it, to coordinate. The kind `Node` also has records of the store itself.
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        let is_of_store = self.is_index_definition()
+            || self.is_anchor()
+            || ["vault", "personal", "dropped"].contains(&self.name)
+            || self.name.starts_with("deletion/");
+        self.kind == StateKind::Node && !is_of_store
+    }
+
     fn check(&self) -> Result<()> {
         let bytes = self.value.map_or(0, <[u8]>::len) + self.name.len() + DEPENDS_ON_LEN;
         if bytes as u64 <= PAYLOAD_HARD_MAX_BYTES {
@@ -96,7 +105,7 @@ impl StateLog<'_> {
     /// Writes values to the state log of this copy.
     pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
         self.append(values)?;
-        if values.iter().any(|one| one.kind != StateKind::Node || one.is_index_definition()) {
+        if !values.iter().all(StateValue::is_of_cluster) {
             self.slot.writes.fetch_add(1, Ordering::Release);
         }
         if values.iter().any(StateValue::is_index_definition) {
