@@ -17,6 +17,7 @@ allowWarnings('TETRALOG_EVENTS_MISSED')
 
 const DAY = 86_400_000
 const SET = { fact: 'set' }
+const PAST = Date.now() - 86_400_000
 const DUE = { due: { at: 'payload.at' } }
 const timer = (entity: string, at: unknown) => ({ entity, ...SET, payload: { at } })
 const atOf = ({ payload }: RecordedEvent): number => (payload as { at: number }).at
@@ -133,6 +134,28 @@ test('a poll gets what became due while the store was closed, and lag counts it'
   })
 })
 
+test('a time decades before its event is parked, unless the event is as old', async () => {
+  const store = await memoryStore()
+  const values = [
+    Date.parse('3000-01-01') / 1000,
+    Date.parse('9999-12-31') / 1000,
+    0,
+    -1,
+    3_600_000,
+    '0001-01-01',
+  ]
+  await store.append([
+    ...values.map((at, nth) => timer(`e${nth}`, at)),
+    { ...timer('old', '1980-02-01'), clock: new Date('1980-01-01') },
+  ])
+  const { fired, consumer } = await consuming(store, { ...DUE, onParked() {} })
+  await consumer.upTo()
+  expect(fired).toEqual(['old'])
+  expect(await store.consumers.parked('c').toArray()).toMatchObject(
+    values.map(() => ({ error: expect.stringMatching(/years before the event/) })),
+  )
+})
+
 test('an event without a valid time is parked, with a message that names the path', async () => {
   const store = await memoryStore()
   const seconds = Math.floor(Date.now() / 1000) + 60
@@ -183,7 +206,7 @@ test('the due time is read as it is stored, and the handler gets the event decry
   const encryption = { keys: generateKey(), vault: await Store.memory() }
   const upcast = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
   const store = await openStore(temporaryFolder(), { encryption, upcast })
-  const event = { ...timer('a', 1), payload: { at: 1, name: 'Ada' } }
+  const event = { ...timer('a', PAST), payload: { at: PAST, name: 'Ada' } }
   await store.append({ ...event, encrypt: { subject: 'ada', except: ['at'] } })
   await store.append({ ...event, encrypt: { subject: 'ada' } })
   const payloads: unknown[] = []
@@ -247,7 +270,7 @@ test('consume() and create() warn only of rules that can expire their timers', a
 
 test('a timer that fails is retried, and holds up no other', async () => {
   const store = await memoryStore()
-  await store.append([timer('a', 1), timer('a', 2)])
+  await store.append([timer('a', PAST), timer('a', PAST + 1)])
   const calls: string[] = []
   const handler = ({ position }: RecordedEvent, { attempt }: { attempt: number }): void => {
     calls.push(`${position}#${attempt}`)
@@ -317,7 +340,7 @@ test.each(KINDS)('%s keeps its timers through a rename of the field', async (_, 
   await old.consumer.upTo()
   await old.consumer.close()
   const { fired, consumer, info } = await consuming(store, { ...RENAMED, ...kind })
-  await store.append([timer('old', 1), renamed('new', 2)])
+  await store.append([timer('old', PAST), renamed('new', PAST + 1)])
   await eventually(() => expect(fired).toEqual(['old', 'new']))
   expect(await store.consumers.retry('c')).toBe(2)
   await consumer.upTo()

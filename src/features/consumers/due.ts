@@ -20,6 +20,7 @@ export interface CheckedDue {
 const CENTURY_MS = 36_525 * 86_400_000
 /** The end of the year 9999. */
 const MAX_TIME_MS = 253_402_300_799_999
+const MAX_OVERDUE_YEARS = 20
 const PATHS = {
   field: 'occurredAt',
   examples: "'payload.endsAt' or 'metadata.deliverAt'",
@@ -74,13 +75,26 @@ export function dueFieldOf(
 /** Returns an event's due time in milliseconds since 1970, or a message that explains why it has none. */
 export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | string {
   const { at, value } = dueFieldOf(due, event)
-  const time = timeOf(value, event)
-  if (typeof time === 'number') return time + due.afterMs
+  const time = timeOf(value)
+  if (typeof time === 'number' && isPlausible(time + due.afterMs, event)) return time + due.afterMs
+  if (typeof time === 'number') {
+    const guess = typeof value === 'number' ? 'seconds instead of milliseconds' : 'a placeholder'
+    return `The event has no due time, because ${at.join('.')} is ${describe(value)}, which is more than ${MAX_OVERDUE_YEARS} years before the event, and looks like ${guess}.`
+  }
   const isEncrypted = at[0] === 'payload' && value === undefined && event.subject !== undefined
   const problem = isEncrypted
     ? 'is missing or encrypted. due.at reads the stored payload, so list the field in except, in the declaration of its fact or in encrypt'
     : time
   return `The event has no due time, because ${at.join('.')} ${problem}.`
+}
+
+/**
+ * A time in seconds, a duration or a placeholder such as 0 would fire at once. An imported event may really be old, so
+ * its own time counts too.
+ */
+function isPlausible(dueAt: number, { recordedAtUs, occurredAt }: RecordedEvent): boolean {
+  const eventTime = Math.min(recordedAtUs / 1000, occurredAt?.getTime() ?? Infinity)
+  return dueAt >= eventTime - (MAX_OVERDUE_YEARS * CENTURY_MS) / 100
 }
 
 /** Reads the stored value, without decrypting or upcasting, so that all processes agree on it. */
@@ -98,7 +112,7 @@ function valueAt([field, ...members]: readonly string[], event: RecordedEvent): 
 }
 
 /** Converts a field's value to milliseconds since 1970. For an invalid value, it returns the end of a sentence. */
-function timeOf(value: unknown, { recordedAtUs }: RecordedEvent): number | string {
+function timeOf(value: unknown): number | string {
   const wanted = 'an ISO 8601 time or milliseconds since 1970'
   if (value === undefined)
     return 'is missing. If the field was renamed, list its former path in due.formerly'
@@ -109,9 +123,5 @@ function timeOf(value: unknown, { recordedAtUs }: RecordedEvent): number | strin
   }
   if (typeof value !== 'number' || Math.abs(value) > MAX_TIME_MS)
     return `is ${describe(value)}, not ${wanted}`
-  // A time in seconds would be read as a day in January 1970, and the timer would fire at once.
-  const seconds = recordedAtUs / 1e6
-  if (value > seconds / 2 && value < seconds * 10)
-    return `is ${value}, which looks like seconds instead of ${wanted}`
   return Math.ceil(value)
 }
