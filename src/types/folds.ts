@@ -308,6 +308,34 @@ export interface Execute<Events extends EventType = AnyEvents> {
     decide: (state: S, version: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name>>,
     options?: ExecuteOptions,
   ): Promise<Executed<S>>
+  /**
+   * The compiler explains an invalid call by the last overload alone. This one adapts to both kinds of command, so that
+   * the error is reported at the argument that is wrong. Valid calls match an earlier one.
+   *
+   * @param fold The reducer that builds the state.
+   * @param over A stream id, a query, or an array of filters.
+   * @param decide Returns the events to append.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
+   */
+  <S, Name extends string, Over, E extends EventType, const F extends StoreEvents<Events>['fact']>(
+    fold: 0 extends 1 & Events
+      ? Fold<S, E>
+      : Fold<S, StoreEvents<Events>> | FoldWithFacts<S, StoreEvents<Events>, F>,
+    over: [Over] extends [object]
+      ? Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[]
+      : string & Over,
+    decide: (
+      state: S,
+      version: number,
+    ) => Awaitable<
+      CheckedDecision<
+        0 extends 1 & Events ? NoInfer<E> : StoreEvents<Events>,
+        Name,
+        [Over] extends [object] ? 'id' : 'entity' | 'expect' | 'id'
+      >
+    >,
+    options?: [Over] extends [object] ? Omit<ExecuteOptions, 'unless'> : ExecuteOptions,
+  ): Promise<Executed<S>>
 }
 
 /** The options of {@link Store.project}. */
