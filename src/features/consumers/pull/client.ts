@@ -4,7 +4,7 @@ import { consumerRunning, readOnly } from '../../../base/errors.js'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
-import { now, pid, randomUUID } from '../../../base/platform.js'
+import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { DataKeys } from '../../../log/codec/envelope.js'
 import type { StoreContext } from '../../../log/context.js'
@@ -19,7 +19,7 @@ import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
 import { warnOfRules } from '../timer-expiry.js'
-import type { SettlementEntry } from './calls.js'
+import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
   CREATE_CONSUMER,
   CREATE_TIMED,
@@ -31,6 +31,7 @@ import {
 } from './calls.js'
 import { settleAfterWrites, whileRenewing } from './held-leases.js'
 import { checkReceive, entriesOf, leaseText, pullOptions } from './options.js'
+import { receptionsOf } from './receptions.js'
 
 /** How long closing the store waits for one of these calls. Without a limit, it could wait for a whole failover. */
 const CLOSING_MS = 2000
@@ -72,14 +73,6 @@ function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T>
   return call.finally(shutdown.add('consumers', wait))
 }
 
-const callers = new WeakMap<StoreContext, string>()
-
-/** Returns the default for the option `worker` of `receive()`: each open store counts as one worker. */
-function callerOf(context: StoreContext): string {
-  if (!callers.has(context)) callers.set(context, randomUUID())
-  return callers.get(context) as string
-}
-
 /**
  * Leases events and reads them. The leases are renewed during the read, and also while `deliver` runs, which the HTTP
  * server uses to send its response.
@@ -91,7 +84,7 @@ export async function receiveEvents(
   deliver?: (leases: Lease[]) => Promise<void>,
 ): Promise<Lease[]> {
   const given = readFields(options, 'options', ['limit', 'waitMs', 'worker', 'signal'])
-  const { limit, waitMs, worker: caller = callerOf(context) } = given
+  const { limit, waitMs, worker: caller = receptionsOf(context).worker } = given
   const receive = checkReceive({ name, limit, waitMs, caller })
   const signal = optionalSignal(given.signal)
   const alive = new KeepAlive()
@@ -106,7 +99,7 @@ export async function receiveEvents(
       const waitMs = Math.min(Math.max(Math.ceil(until - now()), 0), receive.waitMs)
       const received = await context.writer.call(RECEIVE, { ...receive, waitMs }, { signal })
       if (!received?.grants.length) return []
-      const reading = leasesOf(context, receive.name, received, deliver !== undefined, signal).then(
+      const reading = leasesOf(context, receive, received, deliver !== undefined, signal).then(
         async (leases) => {
           if (leases.length > 0) await deliver?.(leases)
           return leases
@@ -120,39 +113,18 @@ export async function receiveEvents(
   }
 }
 
-interface Reception {
-  readonly erasedUpTo: number
-  /** The count of `allUses`, or undefined if the event was sent to another process. */
-  readonly uses: number | undefined
-}
-
-/** When a store received each event that it has not finished, by position and consumer. */
-const receptions = new WeakMap<DataKeys, Map<string, Reception>>()
-/** Leases may expire, or be settled elsewhere, so the older half is forgotten at this size. */
-const MAX_RECEPTIONS = 65_536
-
-function noteReceived(
-  keys: DataKeys,
-  name: string,
-  grants: Iterable<Grant>,
-  isSent: boolean,
-): void {
-  let known = receptions.get(keys) ?? new Map<string, Reception>()
-  if (known.size >= MAX_RECEPTIONS) known = new Map([...known].slice(MAX_RECEPTIONS / 2))
-  const reception = { erasedUpTo: keys.erasedUpTo, uses: isSent ? undefined : allUses.count }
-  for (const [position] of grants) known.set(`${position} ${name}`, reception)
-  receptions.set(keys, known)
-}
-
 async function leasesOf(
   context: StoreContext,
-  name: string,
+  { name, caller: worker }: ReceiveRequest,
   received: ReceiveReply,
   isSent: boolean,
   signal?: AbortSignal,
 ): Promise<Lease[]> {
   const events = await readLeased(context, name, received, signal)
-  if (context.session.keys) noteReceived(context.session.keys, name, events.keys(), isSent)
+  const [receptions, erasedUpTo] = [receptionsOf(context), context.session.keys?.erasedUpTo]
+  const uses = isSent ? undefined : allUses.count
+  for (const [position, , id] of events.keys())
+    receptions.add(name, position, { lease: isSent ? undefined : id, worker, erasedUpTo, uses })
   return [...events].map(([[position, attempt, id], event]) => ({
     event,
     attempt,
@@ -202,7 +174,7 @@ export async function readLeased(
  * encrypted.
  */
 async function withSavedMessages(
-  { session }: StoreContext,
+  context: StoreContext,
   keys: DataKeys,
   name: string,
   entries: readonly SettlementEntry[],
@@ -211,12 +183,12 @@ async function withSavedMessages(
   // The work between `receive()` and `settle()` has no async context, so all that was decrypted meanwhile counts.
   const attempt = { keys, erasedUpTo: keys.erasedUpTo, use: undefined as KeyUse }
   for (const { position } of failed) {
-    const { erasedUpTo = Infinity, uses } = receptions.get(keys)?.get(`${position} ${name}`) ?? {}
+    const { erasedUpTo = Infinity, uses } = receptionsOf(context).get(name, position) ?? {}
     attempt.erasedUpTo = Math.min(attempt.erasedUpTo, erasedUpTo)
     attempt.use = bothUses(attempt.use, uses === undefined ? 'anybody' : allUses.since(uses))
   }
   const events = await readEvents(
-    session,
+    context.session,
     failed.map(({ position }) => position),
   )
   const byPosition = new Map(failed.map(({ position }, nth) => [position, events[nth]]))
@@ -247,14 +219,16 @@ export async function settleEvents(
   context.session.refuseIfClosed()
   const send = (sent: readonly SettlementEntry[]) =>
     settleAfterWrites(context, { name, entries: sent })
-  const given = [...entries.values()]
+  const receptions = receptionsOf(context)
+  const given = Array.from(entries.values(), (entry) => {
+    if (entry.leaseId !== undefined || entry.action === 'done') return entry
+    const leaseId = receptions.get(name, entry.position)?.lease
+    return leaseId === undefined ? entry : { ...entry, leaseId }
+  })
   const { keys } = context.session
   const mayQuote = keys && given.some(({ error }) => error !== undefined)
   const settling = mayQuote ? withSavedMessages(context, keys, name, given).then(send) : send(given)
   const { results } = await beforeClosing(context.shutdown, settling)
-  const known = keys && receptions.get(keys)
-  if (known)
-    for (const { position, action } of given)
-      if (action === 'done') known.delete(`${position} ${name}`)
+  for (const { position, action } of given) if (action === 'done') receptions.delete(name, position)
   return { ignored: [...entries.keys()].filter((_, index) => results[index] === 'ignored') }
 }

@@ -2,6 +2,7 @@
 
 import { invalidArgument } from '../../../base/errors.js'
 import { randomInt } from '../../../base/platform.js'
+import { warn } from '../../../base/warnings.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import { shortened } from '../handler/failures.js'
 import type { LogConsumer } from '../run/consumer.js'
@@ -45,6 +46,7 @@ export class Leases {
   /** Earlier runs may have delivered the events up to this position. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
+  #hasWarned = false
   #toInherit: LeasingRecord['leases']
   /** Starts at a random number, so that different runs use different ids. */
   #lastId = randomInt(0, 2 ** 47)
@@ -137,8 +139,9 @@ export class Leases {
   }
 
   releaseAllOf(workerId: string): void {
-    for (const [position, { key, worker }] of this.#active)
-      if (worker?.id === workerId) this.#apply({ position, action: 'release' }, key, false)
+    for (const [position, { id, key, worker }] of this.#active)
+      if (worker?.id === workerId)
+        this.#apply({ position, action: 'release', leaseId: id }, key, false)
   }
 
   /**
@@ -197,6 +200,7 @@ export class Leases {
       lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
       return 'ok'
     }
+    if (leaseId === undefined) this.#warnIfAmbiguous(key)
     this.#end(lease, [])
     if (action === 'release') state.schedule.release(key)
     else if (action === 'defer') retries.defer(key, entry)
@@ -212,6 +216,15 @@ export class Leases {
       })
     }
     return 'ok'
+  }
+
+  #warnIfAmbiguous(key: Key): void {
+    if (this.#hasWarned || this.#ended.get(key)?.position !== key.nextPosition) return
+    this.#hasWarned = true
+    warn(
+      'TETRALOG_AMBIGUOUS_LEASE',
+      `A worker of the consumer '${this.#consumer.state.name}' has settled a redelivered event by its position, which may have ended another worker's lease. Pass the lease that came with the event instead.`,
+    )
   }
 
   #causeOf(action: SettlementEntry['action'], { worker }: ActiveLease, hasSuccess: boolean): Cause {
