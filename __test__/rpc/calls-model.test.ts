@@ -145,7 +145,9 @@ async function useFolds(client: Store): Promise<number> {
   const bound = await writer.call(BIND_VAULT, { previous, next })
   expect(await writer.call(ACCEPT_VAULT, { previous: bound, next })).toEqual(next)
   const [fact, subject] = [randomUUID(), ['entity']]
-  await writer.call(DECLARE_PERSONAL, { [fact]: { subject, except: [], searchable: [] } })
+  await writer.call(DECLARE_PERSONAL, {
+    facts: { [fact]: { subject, except: [], searchable: [] } },
+  })
   await writer.call(ADD_ENCRYPTED_RANGES, { fact, subject, clear: [], ranges: [] })
   await client.stopEncrypting(fact)
   return 1

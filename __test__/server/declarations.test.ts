@@ -19,7 +19,7 @@ import {
   registered,
 } from '../helpers/encryption.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { bearer, served } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
@@ -57,6 +57,33 @@ test("a client's declaration applies to the server's program, its other clients 
     body: JSON.stringify(SHIPPED),
   })
   expect(await response.text()).toMatch(PLAINTEXT)
+})
+
+test.each([
+  ['encrypted', { except: ['total'] }],
+  ['renamed', { except: ['total', 'town'], formerly: { town: 'city' } }],
+])('a running subscription warns once its field is %s', async (_, declared) => {
+  const store = await memoryStore()
+  const { url, token } = await store.serve({ port: 0 })
+  const subscriptions = ['city', 'city', 'total', 'closed'].map((field) =>
+    store.subscribe({ fact: 'shipped', payload: { [field]: 'x' } }),
+  )
+  await subscriptions.pop()?.close()
+  const options = { token, ...(await declaring({ shipped: { subject: 'entity', ...declared } })) }
+  const warnings = await warningsOf('TETRALOG_FIELD_ENCRYPTED', async () =>
+    (await Store.connect(url, options)).close(),
+  )
+  expect(warnings).toEqual([expect.stringContaining("the field 'city'")])
+  for (const one of subscriptions) await one.close()
+})
+
+test('a node that leaves its cluster keeps its declaration and its vault', async () => {
+  const { store: node, folder: path } = await nodeOf(new MemoryJournal(), await declaring())
+  await node.append(SHIPPED)
+  await node.close()
+  expect((await tetralog(['journal', 'leave', path, '--yes'])).code).toBe(0)
+  await expect(Store.open(path, await declaring())).rejects.toMatchObject({ code: 'ERR_KEY' })
+  await expect((await openStore(path)).append(SHIPPED)).rejects.toThrow(PLAINTEXT)
 })
 
 test('the command line is refused plaintext and searches', async () => {

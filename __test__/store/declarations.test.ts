@@ -161,6 +161,7 @@ describe('erase()', () => {
   })
 
   test('lists events that are encrypted for an earlier subject', async () => {
+    allowWarnings('TETRALOG_DECLARATION')
     const open = await releases()
     await (await open({ placed: { subject: 'entity' } })).append(order('a'))
     const store = await open(STRICT)
@@ -352,4 +353,42 @@ test('a condition may name a date that its schema parses', async () => {
   expect(await store.append({ entity: 'e', ...match }, { unless: { match } })).toMatchObject({
     count: 1,
   })
+})
+
+test('leaving an encrypted field clear warns at the start and in later filters, but a new field does not', async () => {
+  const open = await releases()
+  await (await open(STRICT)).append(order('a'))
+  const wider = { placed: { subject, except: ['customer', 'phone', 'total'] } }
+  expect(await warningsOf('TETRALOG_DECLARATION', () => open(wider))).toEqual([
+    expect.stringMatching(/adds 'phone' to except .* Earlier events have it encrypted/),
+  ])
+  for (const personal of [wider, undefined]) {
+    const store = await open(personal)
+    const warningsFor = (payload: Record<string, string>) =>
+      warningsOf('TETRALOG_FIELD_ENCRYPTED', () => store.query({ fact, payload }).count())
+    expect(await warningsFor({ total: '1' })).toEqual([])
+    expect(await warningsFor({ phone: '555' })).toHaveLength(1)
+  }
+})
+
+test('erase() warns if a dead letter keeps its event from a consumer', async () => {
+  const store = await (await releases())(STRICT)
+  await store.append([order('a'), order('b')])
+  for (const [name, filter] of [
+    ['index', {}],
+    ['mailer', { fact }],
+  ] as const) {
+    await store.consumers.create(name, filter)
+    await store.consumers.receive(name)
+    await store.consumers.settle(name, { park: [0], done: [1] })
+    await expect.poll(() => store.consumers.parked(name).toArray()).toHaveLength(1)
+  }
+  const warningsFor = (customer: string) =>
+    warningsOf('TETRALOG_STILL_READABLE', () =>
+      store.erase(customer, { append: { entity: `order:${customer}`, fact: 'erased' } }),
+    )
+  expect(await warningsFor('b')).toEqual([])
+  expect(await warningsFor('a')).toEqual([
+    expect.stringContaining(": 'index' at position 0. Retry"),
+  ])
 })

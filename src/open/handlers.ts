@@ -142,7 +142,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(bindingCalls.BIND_VAULT, bindVault),
   handle(bindingCalls.ACCEPT_VAULT, replaceBinding),
 
-  handle(declarationCalls.DECLARE_PERSONAL, ({ declaration }, facts) => declaration.declare(facts)),
+  handle(declarationCalls.DECLARE_PERSONAL, ({ declaration }, request) =>
+    declaration.declare(request),
+  ),
   handleOnce(declarationCalls.STOP_ENCRYPTING, ({ declaration }, fact, effect) =>
     declaration.end(fact, effect),
   ),

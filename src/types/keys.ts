@@ -131,6 +131,11 @@ export interface Erased {
    * {@link Store.compact} removes them.
    */
   readonly needsCompaction?: true
+  /**
+   * Present if the token is limited, so that only the events within its limits were checked for readable data. Repeat
+   * the call with an unlimited token to check the others, the files and the consumers.
+   */
+  readonly partlyChecked?: true
   /** The receipt for the events in the option `append`, if you passed it. */
   readonly receipt?: Receipt
   /**

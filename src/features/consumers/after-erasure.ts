@@ -1,18 +1,20 @@
-// Finds the error messages that an erasure cannot reach, because a caller without keys or an earlier release saved them.
+// Finds what an erasure cannot reach in consumers: error messages that a caller without keys or an earlier release saved,
+// and copies whose consumer will not see the erasure's event.
 
 import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvents } from '../../log/read/by-position.js'
+import { LogQuery } from '../../log/read/query.js'
 import { allSubjectPaths, namedSubject } from '../../log/read/subjects.js'
-import type { RecordedEvent } from '../../types/index.js'
+import type { Receipt, RecordedEvent } from '../../types/index.js'
 import { isProtected } from './encrypted-errors.js'
 import { ERASED } from './state/erasure.js'
-import type { KeyRecord } from './state/key.js'
+import { type KeyRecord, keyOf } from './state/key.js'
 import { listKeys, listRecords } from './state/records.js'
 
-/** How many messages the warning names. */
+/** How many findings a warning names. */
 const NAMED = 10
 /** The store's own messages for a crash, and for a failure without a message. */
 const OWN = /^The (process ended \d+ times while|worker reported a failure without a message)/
@@ -37,26 +39,51 @@ async function* plaintextErrors({ state, session }: StoreContext, subjects: Read
   }
 }
 
-/** Warns of plaintext messages for the events of erased subjects. It never rejects. */
-export async function warnOfPlaintextErrors(
+/** Yields the dead letters behind which the events of an erasure wait. */
+async function* blockingKeys({ state, session }: StoreContext, receipt: Receipt) {
+  const window = { after: receipt.position - 1, asOf: receipt.lastPosition, decrypt: false }
+  for await (const [name, { since, filters, order, waiting }] of listRecords(state)) {
+    if (waiting?.parked === 0) continue
+    const events = await new LogQuery(session, filters, window).toArray()
+    const positions = new Map(events.map((event) => [keyOf(order, event), event.position]))
+    if (positions.size === 0) continue
+    for await (const page of listKeys(state, name, since))
+      for (const [key, { parkedAt, position }] of page)
+        if (parkedAt !== undefined && position <= (positions.get(key) ?? -1))
+          yield `'${name}' at position ${position}`
+  }
+}
+
+async function listOf(findings: AsyncIterable<string>): Promise<string> {
+  const found: string[] = []
+  for await (const one of findings) if (found.push(one) > NAMED) break
+  return found.slice(0, NAMED).join(', ') + (found.length > NAMED ? ' and more' : '')
+}
+
+/** Never rejects, because the subjects are already erased. */
+export async function warnOfConsumers(
   store: StoreContext,
   subjects: readonly string[],
+  receipt: Receipt | undefined,
 ): Promise<void> {
   const report = (problem: string): void =>
     warn('TETRALOG_STILL_READABLE', `erase() has destroyed the keys, but ${problem}`)
-  const found: string[] = []
   try {
-    for await (const one of plaintextErrors(store, new Set(subjects)))
-      if (found.push(one) > NAMED) break
+    const errors = await listOf(plaintextErrors(store, new Set(subjects)))
+    if (errors)
+      report(
+        `consumers have error messages in plaintext for events of its subjects: ${errors}. Retry or skip those events, and compact the store.`,
+      )
+    const blocking = receipt && (await listOf(blockingKeys(store, receipt)))
+    if (blocking)
+      report(
+        `dead letters keep its event from reaching consumers that may have to delete copies: ${blocking}. Retry or skip them.`,
+      )
   } catch (error) {
     // A token that may not see consumers could never resolve this.
     if (!hasCode(error, 'ERR_FORBIDDEN'))
       report(
-        `could not check whether consumers have error messages in plaintext. Call it again when this is resolved: ${messageOf(error)}`,
+        `could not check the dead letters of consumers. Call it again when this is resolved: ${messageOf(error)}`,
       )
   }
-  if (found.length > 0)
-    report(
-      `consumers have error messages in plaintext for events of its subjects: ${found.slice(0, NAMED).join(', ')}${found.length > NAMED ? ' and more' : ''}. Retry or skip those events, and compact the store.`,
-    )
 }

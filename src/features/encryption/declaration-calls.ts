@@ -1,9 +1,16 @@
 // Declares the writer calls for a store's declaration of personal data.
+import type { FactField } from '../../log/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { Range } from './ranges.js'
 
-export const DECLARE_PERSONAL: CallDeclaration<Readonly<Record<string, DeclaredFact>>, void> = {
+export interface DeclareRequest {
+  readonly facts: Readonly<Record<string, DeclaredFact>>
+  /** Fields in `except` that stored events have encrypted. */
+  readonly encrypted?: readonly FactField[]
+}
+
+export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {
   name: 'declarePersonal',
   action: 'Declaring personal data',
   right: 'append',

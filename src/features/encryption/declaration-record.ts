@@ -17,6 +17,7 @@ import type { DeclarationHistory } from '../../log/read/declaration-history.js'
 import { checkDeclarations } from '../../log/read/declarations.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
+import type { DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
 
 /** The addon looks for this name too, in `first_declaration()`. */
@@ -73,10 +74,10 @@ export class DeclarationRecord {
     })
   }
 
-  async declare(given: unknown): Promise<void> {
+  async declare({ facts: given, encrypted = [] }: DeclareRequest): Promise<void> {
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
     await this.#change(
-      (history) => history.declaring(facts),
+      (history) => history.declaring(facts, encrypted),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
     if (context.info.isNode) return

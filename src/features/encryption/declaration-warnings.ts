@@ -26,7 +26,7 @@ export function warnOfNewerVersions({ queue }: StoreContext): void {
 export async function warnOfSavedFilters({ session, state }: StoreContext): Promise<void> {
   const outdated: string[] = []
   const check = (owner: string, filters: readonly CheckedFilter[] = []) =>
-    session.personal?.outdates(filters) && outdated.push(owner)
+    session.personal?.outdatedFields(filters).length && outdated.push(owner)
   for (const { name, match } of await ruleRecords(session, state).readable())
     check(`the retention rule '${name}'`, match)
   for await (const page of state.list('consumer', ''))

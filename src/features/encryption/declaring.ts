@@ -6,8 +6,10 @@ import { Task } from '../../base/loop/task.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
+import type { FactField } from '../../log/read/declaration-history.js'
 import { DECLARE_PERSONAL, STOP_ENCRYPTING } from './declaration-calls.js'
 import { CODE, warnOfNewerVersions, warnOfSavedFilters } from './declaration-warnings.js'
+import { checkLoosening } from './loosening.js'
 
 /**
  * Resolves after the first attempt. A store has to open with a full disk or without its journal, so a failure is only
@@ -29,11 +31,13 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     backoff: [1000, 30_000],
     warning: { code: CODE, text },
   })
+  let encrypted: FactField[] | undefined
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
       if (history.declaring(own) === history) return Number.POSITIVE_INFINITY
-      await writer.call(DECLARE_PERSONAL, Object.fromEntries(own))
+      encrypted ??= await checkLoosening(store)
+      await writer.call(DECLARE_PERSONAL, { facts: Object.fromEntries(own), encrypted })
       // The declaration is recorded, even if the rules or consumers cannot be read.
       await warnOfSavedFilters(store).catch(() => {})
     } catch (error) {

@@ -17,7 +17,7 @@ import { appendOnce } from '../../log/append/idempotency.js'
 import { checkSubject, encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Erased, NewEvent, Receipt } from '../../types/index.js'
-import { warnOfPlaintextErrors } from '../consumers/plaintext-errors.js'
+import { warnOfConsumers } from '../consumers/after-erasure.js'
 import { CHECK_ERASURE, MAX_CHECKED } from './calls.js'
 import { KeyCache } from './key-cache.js'
 import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
@@ -64,10 +64,11 @@ export async function erase(
     // These snapshots are unreadable, and only delay retention rules. If one stays, a later load replaces it.
     await removeErasedSnapshots(store, subjects).catch(() => {})
     const readable = await reportReadable(store, subjects)
-    if (readable.readable !== 'unknown') await warnOfPlaintextErrors(store, subjects)
+    if (readable.readable !== 'unknown') await warnOfConsumers(store, subjects, receipt)
     return {
       keys,
       ...readable,
+      ...(store.isLimited && store.session.personal && { partlyChecked: true }),
       ...(receipt && { receipt }),
       ...(lostStates.length > 0 && { lostStates }),
     }

@@ -16,7 +16,11 @@ interface FactHistory {
   readonly versions: readonly DeclaredFact[]
   /** The index of the version that was declared last, or `ENDED`. */
   readonly current: number
+  /** Fields that were found encrypted in stored events when a version added them to `except`. */
+  readonly encrypted?: readonly string[]
 }
+
+export type FactField = readonly [fact: string, field: string]
 
 const ENDED = -1
 /** Older versions of a fact are forgotten. */
@@ -65,6 +69,10 @@ export class DeclarationHistory {
     return this.#facts.get(fact)?.versions ?? []
   }
 
+  wasEncrypted(fact: string, field: string): boolean {
+    return this.#facts.get(fact)?.encrypted?.includes(field) === true
+  }
+
   /** Whether every one of these declarations is a version of its fact. */
   includes(declarations: Declarations): boolean {
     return [...declarations].every(([fact, declared]) => this.#indexOf(fact, declared) >= 0)
@@ -77,7 +85,8 @@ export class DeclarationHistory {
   }
 
   /** Returns the history after a process has declared these facts, or this one if that changes nothing. */
-  declaring(declarations: Declarations): DeclarationHistory {
+  declaring(declarations: Declarations, found: readonly FactField[] = []): DeclarationHistory {
+    const fields = new Set(Array.from(found, (one) => stringifyJson(one)))
     return this.#with(
       [...declarations].map(([fact, declared]) => {
         const [known, current] = [this.versionsOf(fact), this.#indexOf(fact, declared)]
@@ -86,7 +95,13 @@ export class DeclarationHistory {
         const versions = [...known.filter((_, nth) => nth !== current), declared].slice(
           -MAX_VERSIONS,
         )
-        return [fact, { versions, current: versions.length - 1 }]
+        const encrypted = declared.except.filter(
+          (field) => fields.has(stringifyJson([fact, field])) || this.wasEncrypted(fact, field),
+        )
+        return [
+          fact,
+          { versions, current: versions.length - 1, ...(encrypted.length > 0 && { encrypted }) },
+        ]
       }),
     )
   }
@@ -95,7 +110,10 @@ export class DeclarationHistory {
     return this.#with([[fact, { versions: this.versionsOf(fact), current: ENDED }]])
   }
 
-  #with(changes: readonly [string, FactHistory][]): DeclarationHistory {
+  #with(given: readonly [string, FactHistory][]): DeclarationHistory {
+    const changes = given.map(
+      ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
+    )
     if (changes.every(([fact, next]) => isDeepStrictEqual(this.#facts.get(fact), next))) return this
     const facts = [...new Map([...this.#facts, ...changes])]
     return new DeclarationHistory(stringifyJson({ revision: this.#revision + 1, facts }))

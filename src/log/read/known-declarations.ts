@@ -1,8 +1,10 @@
 // The declarations of personal data that an open store follows: its own, and for all other facts the stored ones. Those
 // can change at any time.
 
+import { warn } from '../../base/warnings.js'
 import { DeclarationHistory } from './declaration-history.js'
 import type { Declarations } from './declarations.js'
+import type { CheckedFilter } from './filter.js'
 import { type BlindIndex, PersonalData } from './personal.js'
 
 export class KnownDeclarations {
@@ -15,6 +17,7 @@ export class KnownDeclarations {
   /** Whether this store has appended envelopes of a declared fact that it has not sealed itself. */
   hasCopiedEnvelopes = false
   #index: BlindIndex | undefined
+  readonly #warnedOf = new Set<string>()
   readonly #listeners = new Set<() => void>()
 
   /** Only a store with keys has an `index`. */
@@ -39,7 +42,27 @@ export class KnownDeclarations {
     return () => void this.#listeners.delete(listener)
   }
 
+  /** Warns if a later declaration makes the filters of a running reader miss events. Returns a function that ends this. */
+  guard(filters: readonly CheckedFilter[]): (() => void) | undefined {
+    if (filters.every(({ payload }) => payload === undefined)) return undefined
+    let before = this.personal
+    return this.watch(() => {
+      const [{ personal }, earlier] = [this, before]
+      before = personal
+      const known = earlier?.outdatedFields(filters) ?? []
+      for (const field of personal?.outdatedFields(filters) ?? []) {
+        if (known.includes(field) || this.#warnedOf.has(field)) continue
+        this.#warnedOf.add(field)
+        warn(
+          'TETRALOG_FIELD_ENCRYPTED',
+          `Another process has declared the field '${field}' as encrypted or renamed. A running subscription, projection or consumer filters on it, and misses new events from now on. Start it again from an earlier position, with a filter that fits the new declaration.`,
+        )
+      }
+    })
+  }
+
   #update(): void {
+    this.#warnedOf.clear()
     const { own, history } = this
     const isEmpty = own.size === 0 && history.text === ''
     this.personal = isEmpty ? undefined : new PersonalData(own, history, this.#index)

@@ -150,21 +150,27 @@ export class PersonalData {
     const [clear, versions] = [this.#clear.get(fact), this.history.versionsOf(fact)]
     if (clear === undefined) return versions.some(({ except }) => !except.includes(field))
     return (
-      !clear.always.includes(field) || versions.some(({ searchable }) => searchable.includes(field))
+      !clear.always.includes(field) ||
+      this.history.wasEncrypted(fact, field) ||
+      versions.some(({ searchable }) => searchable.includes(field))
     )
   }
 
-  /** Whether the writer would miss events of a personal fact if it used these filters as they are. */
-  outdates(filters: readonly CheckedFilter[]): boolean {
-    const isEncrypted = (filter: CheckedFilter, field: string) =>
-      [...this.#clear].some(
-        ([fact, { always }]) => admitsFact(filter, fact) && !always.includes(field),
+  /** Returns the fields for which these filters, used as they are, would miss events of a personal fact. */
+  outdatedFields(filters: readonly CheckedFilter[]): string[] {
+    const isNamed = (fact: string, field: string) =>
+      filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact))
+    const isEncrypted = (field: string) =>
+      [...this.#clear].some(([fact, { always }]) => !always.includes(field) && isNamed(fact, field))
+    const isRenamed = (field: string) =>
+      this.#renames.some(
+        ({ fact, names }) =>
+          names.includes(field) &&
+          isNamed(fact, field) &&
+          !names.every((one) => isNamed(fact, one)),
       )
-    return (
-      filters.some((filter) =>
-        Object.keys(filter.payload ?? {}).some((field) => isEncrypted(filter, field)),
-      ) || withOtherNames(filters, this.#renames, 'filter').length > filters.length
-    )
+    const fields = new Set(filters.flatMap(({ payload = {} }) => Object.keys(payload)))
+    return [...fields].filter((field) => isEncrypted(field) || isRenamed(field))
   }
 
   /** Warns once for each fact and advice. */

@@ -96,6 +96,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   /** Whether a compaction replaced files during the current read. */
   #mustRelease = false
   readonly #removeHolder: () => void
+  readonly #endGuard: (() => void) | undefined
   #isLive = false
   #isClosed = false
   #keepsAlive = true
@@ -117,6 +118,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#select = selectionOf<E>(session, filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
+    this.#endGuard = session.declarations?.guard(filters)
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined
@@ -218,6 +220,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#endCursor()
     this.#stopWaiting()
     this.#removeHolder()
+    this.#endGuard?.()
     this.#session.health.resume(this)
   }
 
