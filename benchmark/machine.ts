@@ -1,7 +1,9 @@
 // The machine on which the results were measured.
+import { spawnSync } from 'node:child_process'
 import { readFileSync, realpathSync } from 'node:fs'
 import os from 'node:os'
 import addon from '#binding'
+import { inProject } from './options.js'
 
 export interface Machine {
   readonly cpu: string
@@ -15,6 +17,8 @@ export interface Versions {
   readonly node: string
   readonly tetralog: string
   readonly build: string
+  /** The last commit that changed the product, if git knows it. */
+  readonly commit?: string
 }
 
 /** The beginning of every file of results. */
@@ -48,7 +52,9 @@ function describeVersions(): Versions {
   if (build !== 'release' && build !== 'symbols' && !process.argv.includes('--smoke')) {
     throw new Error('This addon is not built for speed: run "npm run build -- --release" first.')
   }
-  return { node: process.version, tetralog: version(), build }
+  const log = ['log', '-1', '--format=%h', '--', 'src', 'crates/core/src', 'crates/node/src']
+  const commit = spawnSync('git', log, { cwd: inProject('.'), encoding: 'utf8' }).stdout?.trim()
+  return { node: process.version, tetralog: version(), build, ...(commit && { commit }) }
 }
 
 /** Gives the type of a folder's file system, which is that of the mount with the longest path above it. */

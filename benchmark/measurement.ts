@@ -120,6 +120,15 @@ export function median(numbers: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : (upper + (sorted[middle - 1] ?? Number.NaN)) / 2
 }
 
+export type Spread = readonly [lowest: number, highest: number]
+
+/** The range of the rounds. It would widen with their number, so beyond five, a fifth of them is left out at each end. */
+export function spreadOf(rounds: readonly number[]): Spread {
+  const outliers = Math.floor((rounds.length - 1) / 5)
+  const sorted = rounds.toSorted((a, b) => a - b)
+  return [sorted[outliers] ?? Number.NaN, sorted.at(-1 - outliers) ?? Number.NaN]
+}
+
 /** The best median of a kind: the highest rate, or the lowest time or size. */
 export function best<R extends Omit<Result, 'rounds'>>(
   results: readonly R[],

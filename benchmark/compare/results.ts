@@ -4,12 +4,16 @@ import { join } from 'node:path'
 import type { Peers } from '../contenders/install.js'
 import { formatValue, formatWhole } from '../format.js'
 import type { Header } from '../machine.js'
-import type { Parts, Result, Unit } from '../measurement.js'
+import { type Parts, type Result, type Spread, spreadOf, type Unit } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Options } from './options.js'
 
-/** A result as it is stored. Of its rounds, only a delay of the event loop keeps the number of those above the limit. */
-export type StoredResult = Omit<Result, 'rounds'> & { readonly longRounds?: string }
+/** A result as it is stored, with a summary of its rounds. */
+export interface StoredResult extends Omit<Result, 'rounds'> {
+  readonly spread?: Spread
+  /** For a delay of the event loop, the number of rounds above the limit. */
+  readonly longRounds?: string
+}
 
 export interface Comparison<R = StoredResult> extends Header {
   readonly settings: Pick<Options, 'events' | 'entities' | 'rounds'>
@@ -62,7 +66,7 @@ export function writeResults<T extends { readonly results: readonly Result[] }>(
   run: T,
 ): void {
   const results = run.results.map(({ rounds, ...one }): StoredResult => {
-    if (one.measurement !== nameOfHold) return one
+    if (one.measurement !== nameOfHold) return { ...one, spread: spreadOf(rounds) }
     const long = rounds.filter((ms) => ms > mostMs)
     return { ...one, longRounds: `${long.length} of ${rounds.length}` }
   })

@@ -60,7 +60,7 @@ test('commands as the guides teach are compared with plain ones, even if they ar
 
 test('rates that are nearly equal have no winner', () => {
   expect(rowsOf(['orders', 'Tetralog', 102], ['orders', 'Redis 7', 100])).toEqual([
-    '| orders | 102 commands/s | Redis 7 | 100 commands/s | about as fast |',
+    '| orders | 102 commands/s | Redis 7 | 100 commands/s | tied |',
   ])
 })
 

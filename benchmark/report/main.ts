@@ -1,4 +1,4 @@
-// The program behind `npm run bench report`. It writes the plots, and the tables of docs/performance.md and
+// The program behind `npm run bench report`. It writes the plots, and the tables of README.md, docs/performance.md and
 // benchmark/README.md, from the data in benchmark/results. With --check it only checks that they are up to date.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,6 +10,7 @@ import { inProject, resultsFolder, run } from '../options.js'
 import type { Measured } from '../program.js'
 import { REBUILD } from '../sql/names.js'
 import { commandsTable } from './commands.js'
+import { headline } from './headline.js'
 import { overTimeTable } from './over-time.js'
 import { type Drawings, growthPlots } from './plots.js'
 import { fillSection } from './sections.js'
@@ -38,16 +39,16 @@ function makeReport(): Map<string, string> {
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
   const overTime = read<OverTime>('over-time')
-  const suite = (name: string): string | undefined => {
+  const suite = (name: string, repeated?: string): string | undefined => {
     const measured = read<Measured>(name)
-    return measured && suiteTable(measured)
+    return measured && suiteTable(measured, repeated)
   }
   const { orders, hot, cold, turns, coupons } = subjects
   const overview = {
     commands: commands && commandsTable(commands, [orders, hot, cold, turns, coupons]),
     comparison: comparison && comparisonTable(comparison),
-    link: suite('link'),
-    cluster: suite('cluster'),
+    link: suite('link', 'embedded'),
+    cluster: suite('cluster', 'no journal'),
     workers: suite('workers'),
     timers: timers && timersTable(timers),
     sql: sql && commandsTable(sql, [REBUILD]),
@@ -58,7 +59,7 @@ function makeReport(): Map<string, string> {
     storage: suite('storage'),
     cold: suite('cold'),
     indexes: suite('indexes'),
-    trust: suite('trust'),
+    trust: suite('trust', 'plain'),
   }
   const details = {
     alone: comparison && aloneTable(comparison),
@@ -73,6 +74,7 @@ function makeReport(): Map<string, string> {
   const drawings = growth ? [...growthPlots(growth)] : []
   const files = drawings.map(([name, svg]) => [join(resultsFolder, name), svg] as const)
   const pages = [
+    fillPage('README.md', { speed: commands && comparison && headline(commands, comparison) }),
     fillPage('docs/performance.md', overview),
     fillPage('benchmark/README.md', details),
   ]

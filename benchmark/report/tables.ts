@@ -37,11 +37,17 @@ export function aloneTable(comparison: Comparison): string {
   return table(['', '', 'Tetralog', 'beside'], rows)
 }
 
-/** The table of one suite, with each way of using Tetralog beside another store, a control or a plain copy. */
-export function suiteTable(suite: Measured): string {
+/**
+ * The table of one suite, with each way of using Tetralog beside another store, a control or a plain copy. The control
+ * named `repeated` shows no figures, because the comparison's table has them.
+ */
+export function suiteTable(suite: Measured, repeated?: string): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const other = best(results, 'peer') ?? best(results, 'control') ?? best(results, 'raw')
-    return rowsOfTetralog(measurement, results, other, (ours) => comparisonCells(ours, other))
+    return rowsOfTetralog(measurement, results, other, (ours) => {
+      const cells = comparisonCells(ours, other)
+      return other?.contender === repeated ? cells.with(1, '') : cells
+    })
   })
   const names = ['', '', 'Tetralog', 'compared with', 'its result', 'Tetralog is']
   return [describeRun(suite), table(names, rows)].join('\n\n')
@@ -164,7 +170,7 @@ function setup(comparison: Comparison): string {
 
 export function describeRun({ date, machine, versions }: Header): string {
   const where = `${machine.cpu}, ${machine.cores} cores, ${machine.memoryGiB} GiB, ${machine.fileSystem}`
-  const what = `Node.js ${versions.node}, tetralog ${versions.tetralog}`
+  const what = `Node.js ${versions.node}, tetralog ${versions.tetralog}${versions.commit ? ` (${versions.commit})` : ''}`
   return `Measured on ${date.slice(0, 10)}: ${where}, ${machine.system}, ${what}.`
 }
 

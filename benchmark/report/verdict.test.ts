@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Unit } from '../measurement.js'
+import { spreadOf, type Unit } from '../measurement.js'
 import { boldIfBetter, verdict } from './verdict.js'
 
 test.each<[Unit, number, number, string, string]>([
@@ -11,11 +11,20 @@ test.each<[Unit, number, number, string, string]>([
   ['bytes/event', 80, 151, '1.9 times smaller', '**ours**'],
   ['KiB', 200, 100, '2.0 times larger', 'ours'],
   ['requests', 1, 3, '3.0 times fewer', '**ours**'],
-  ['reads/s', 104, 100, 'about as fast', 'ours'],
-  ['bytes/event', 0, 0, 'about as large', 'ours'],
+  ['reads/s', 104, 100, 'tied', 'ours'],
+  ['bytes/event', 0, 0, 'tied', 'ours'],
 ])('in %s, %d compared with %d is %s', (unit, median, other, words, cell) => {
   const ours = { median, unit }
   const theirs = { median: other, unit }
   expect(verdict(ours, theirs)).toBe(words)
   expect(boldIfBetter('ours', ours, theirs)).toBe(cell)
+})
+
+test.each([
+  [[105, 130, 140], 'tied'],
+  [[115, 130, 140], '1.3 times faster'],
+  [[50, 120, 125, 130, 135, 140, 145], '1.3 times faster'],
+])('rounds of %j against 90 to 110 are %s', (rounds, words) => {
+  const ours = { median: 130, unit: 'reads/s', spread: spreadOf(rounds) } as const
+  expect(verdict(ours, { ...ours, median: 100, spread: [90, 110] })).toBe(words)
 })

@@ -1,14 +1,16 @@
 // Compares two results in words. A bare ratio is hard to read, because a high rate is good and a high time is bad.
-import type { Unit } from '../measurement.js'
+import type { Spread, Unit } from '../measurement.js'
 
 export interface Figure {
   readonly median: number
   readonly unit: Unit
+  readonly spread?: Spread
 }
 
-const SPEED = { better: 'faster', worse: 'slower', equal: 'about as fast' }
-const SIZE = { better: 'smaller', worse: 'larger', equal: 'about as large' }
-const COUNT = { better: 'fewer', worse: 'more', equal: 'about as many' }
+export const TIE = 'tied'
+const SPEED = { better: 'faster', worse: 'slower' }
+const SIZE = { better: 'smaller', worse: 'larger' }
+const COUNT = { better: 'fewer', worse: 'more' }
 
 const WORDS: Readonly<Record<Unit, typeof SPEED>> = {
   'events/s': SPEED,
@@ -28,7 +30,11 @@ function factorOf({ median: a }: Figure, { median: b }: Figure): string {
   return factor.toFixed(factor < 9.95 ? 1 : 0)
 }
 
-const isTie = (one: Figure, other: Figure): boolean => factorOf(one, other) === '1.0'
+const overlap = ({ spread: a }: Figure, { spread: b }: Figure): boolean =>
+  a !== undefined && b !== undefined && a[0] <= b[1] && b[0] <= a[1]
+
+const isTie = (one: Figure, other: Figure): boolean =>
+  factorOf(one, other) === '1.0' || overlap(one, other)
 
 function beats(one: Figure, other: Figure): boolean {
   if (isTie(one, other)) return false
@@ -37,8 +43,8 @@ function beats(one: Figure, other: Figure): boolean {
 
 /** Describes Tetralog's result relative to another, such as `8.2 times faster` or `1.9 times smaller`. */
 export function verdict(ours: Figure, theirs: Figure): string {
-  const { better, worse, equal } = WORDS[ours.unit]
-  if (isTie(ours, theirs)) return equal
+  const { better, worse } = WORDS[ours.unit]
+  if (isTie(ours, theirs)) return TIE
   return `${factorOf(ours, theirs)} times ${beats(ours, theirs) ? better : worse}`
 }
 
