@@ -13,6 +13,16 @@ const SUBJECT_CHARACTERS = 344
 export const isEncrypted = ({ contentType }) => [TYPE, `${TYPE}+json`].includes(contentType)
 
 /**
+ * Whether an encrypted payload also has fields in plain text.
+ * @param {StoredEvent} event
+ */
+export const hasClearFields = ({ contentType, payload = '{}', payloadIs }) =>
+  contentType !== TYPE &&
+  payloadIs !== 'bytes' &&
+  payload.startsWith('{') &&
+  [...membersOf(payload)].some(([name]) => name !== '$encrypted')
+
+/**
  * Returns the subject of an encrypted event; undefined if its envelope is redacted or malformed.
  * @param {StoredEvent} event
  */

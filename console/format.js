@@ -44,13 +44,3 @@ const HIDDEN = /(?![\n\t])[\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\uf
 export function visible(text) {
   return text.replace(HIDDEN, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
-
-/**
- * Returns a fact's hue, which is the same in every view.
- * @param {string} name
- */
-export function hueOf(name) {
-  let hash = 2166136261
-  for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 16777619)
-  return (hash >>> 0) % 360
-}

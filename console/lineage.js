@@ -4,6 +4,7 @@ import { getJson } from './api.js'
 import { fill, h } from './dom.js'
 import { number } from './format.js'
 import { card, messageOf, nameLink, positionLink } from './parts.js'
+import { session } from './session.js'
 
 /** @typedef {Pick<import('./api.js').StoredEvent, 'position' | 'entity' | 'fact' | 'version'>} Member */
 /** @typedef {{ events: Member[], edges: [cause: number, effect: number][] }} Lineage */
@@ -12,8 +13,17 @@ const SHOWN = 40
 const SHOWN_CAUSES = 12
 const TIMEOUT_MS = 120_000
 
+/** @param {import('./dom.js').Child[]} text */
+const note = (...text) => h('p', { class: 'faint' }, text)
 /** @param {string} text */
-const note = (text) => h('p', { class: 'faint' }, text)
+const code = (text) => h('code', {}, text)
+
+const howToLink = () =>
+  note(
+    ['Events are linked by ', code('correlationId'), ' and ', code('causationId')],
+    ' in their metadata, which are not set by default. Set both when you append, or give a consumer the option ',
+    [code('lineage: true'), '.'],
+  )
 
 /**
  * Returns at once, and fills the card later: without indexes, the server scans the log.
@@ -51,7 +61,10 @@ function selected({ events, edges }, causes, position) {
  */
 function graphOf(lineage, own) {
   const count = lineage.events.length
-  if (count < 2) return note('No other event is correlated with this one.')
+  if (count < 2) {
+    const among = session.isLimited ? ', among those that your token may read' : ''
+    return [note(`No other event is correlated with this one${among}.`), howToLink()]
+  }
   const causes = new Map(lineage.edges.map(([cause, effect]) => [effect, cause]))
   const events = selected(lineage, causes, own)
   const left = new Set(events.map(({ position }) => position))
@@ -77,6 +90,8 @@ function graphOf(lineage, own) {
   return [
     // A cycle has no root, and begins at its oldest event.
     h('ul', {}, [...roots, ...events].flatMap(treeOf)),
+    causes.size === 0 &&
+      note('These events are correlated, but none names another as its ', code('causationId'), '.'),
     count > events.length &&
       note(
         `These are ${events.length} of ${number(count)} correlated events. Open one to see its own causes and effects.`,

@@ -4,11 +4,11 @@
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
 import { fill, h, part, showing } from './dom.js'
-import { hueOf, visible } from './format.js'
+import { visible } from './format.js'
 import { badge, failure, heading, loading, messageOf, step } from './parts.js'
 import { beat, onBeat, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
-import { bucketNotice } from './views/bucket.js'
+import { bucketNotice } from './views/backups.js'
 import { problemNotice } from './views/cluster.js'
 import { consumers } from './views/consumers.js'
 import { deletions } from './views/deletions.js'
@@ -137,7 +137,6 @@ function showBar(section) {
   const store = part('store')
   store.title = visible(name ?? '')
   store.textContent = store.title
-  store.style.setProperty('--hue', String(hueOf(store.title)))
   if (!right || section === '') return fill(part('session'))
   const action = isSignedIn
     ? signOutButton()

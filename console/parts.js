@@ -3,7 +3,7 @@
 import { here, showAgain, to } from './address.js'
 import { isOutage, Problem } from './api.js'
 import { h, say } from './dom.js'
-import { hueOf, visible } from './format.js'
+import { visible } from './format.js'
 
 /** @import { Child } from './dom.js' */
 /**
@@ -118,9 +118,7 @@ export function nameLink(kind, name) {
   const href =
     kind === 'entity' ? to('entity', { name, asOf }) : to('events', { [kind]: name, asOf })
   const text = visible(name)
-  const link = h('a', { class: `name ${kind}`, href, title: text.length > 24 && text }, text)
-  if (kind === 'fact') link.style.setProperty('--hue', String(hueOf(name)))
-  return link
+  return h('a', { class: `name ${kind}`, href, title: text.length > 24 && text }, text)
 }
 
 /**

@@ -1,26 +1,31 @@
 // The console in Chromium, behind a proxy that puts it under a path.
 import { randomUUID } from 'node:crypto'
-import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { createServer, request } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import type { Browser, BrowserContextOptions, Page, Route } from 'playwright-core'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { type ServeOptions, Store } from '../../index.js'
-import { serveOptions } from '../../src/open/serve-options.js'
+import type { Route } from 'playwright-core'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Store } from '../../index.js'
 import { verifyEvent } from '../../src/proof/index.js'
 import { consoleFile } from '../../src/server/http/console.js'
-import { listen } from '../../src/server/listen.js'
 import { keys, secretOf } from '../helpers/encryption.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { hasChromium, launchChromium } from './browser.js'
+import { hasChromium } from './browser.js'
+import {
+  browser,
+  button,
+  link,
+  lists,
+  POLLING,
+  search,
+  sees,
+  useBrowser,
+  visit,
+} from './console.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { limitedAccess } from './signing.js'
 
-const POLLING = { timeout: 40_000 }
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 describe('the files of the console', () => {
@@ -43,90 +48,6 @@ describe('the files of the console', () => {
   )
 })
 
-let browser: Browser
-
-/** Serves a store, by default one in memory, under /store/ of a proxy, whose address outlasts a restart of the server. */
-async function visit(
-  options: ServeOptions & { context?: BrowserContextOptions; store?: Store } = {},
-) {
-  const { store = await Store.memory(), context: ofBrowser, ...ofServer } = options
-  const settings = serveOptions({ host: '127.0.0.1', port: 0, ...ofServer })
-  let serving = await listen(store, settings)
-  let outage: 'cut' | 502 | undefined
-  const refused: string[] = []
-  const complaints: string[] = []
-  const proxy = createServer((incoming, response) => {
-    const { url = '', method, headers } = incoming
-    if (!url.startsWith('/store/')) complaints.push(`asked for ${url}`)
-    if (outage !== undefined) {
-      refused.push(headers.accept ?? '')
-      return outage === 'cut' ? response.destroy() : response.writeHead(outage).end()
-    }
-    const port = new URL(serving.url).port
-    const path = url.slice('/store'.length)
-    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false })
-    passed.on('response', (answer) => {
-      response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders()
-      answer.on('error', () => response.destroy()).pipe(response)
-    })
-    passed.on('error', () => response.destroy())
-    response.on('close', () => passed.destroy())
-    incoming.pipe(passed)
-    return undefined
-  })
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  const root = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/store/`
-
-  const context = await browser.newContext(ofBrowser)
-  context.setDefaultTimeout(POLLING.timeout)
-  const page = await context.newPage()
-  page.on('pageerror', (error) => complaints.push(error.message))
-  page.on('console', (message) => {
-    if (/Content Security Policy|Trusted/.test(message.text())) complaints.push(message.text())
-  })
-  onTestFinished(async () => {
-    await context.close()
-    proxy.close().closeAllConnections()
-    await serving.close()
-    await store.close()
-    expect(complaints).toEqual([])
-  })
-  return {
-    store,
-    page,
-    refused,
-    token: serving.token,
-    open: (view: string) => page.goto(`${root}#/${view}`),
-    async stop(how: 'cut' | 502) {
-      outage = how
-      refused.length = 0
-      await serving.close()
-    },
-    async start() {
-      serving = await listen(store, settings)
-      outage = undefined
-    },
-  }
-}
-
-const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
-const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true })
-const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
-
-/** Waits until the table of events has these positions. */
-async function lists(page: Page, positions: number[]): Promise<void> {
-  const shown = () => page.locator('.events td.at').allTextContents()
-  await expect.poll(shown, POLLING).toEqual(positions.map(String))
-}
-
-/** Types into a field, and waits for the view that follows. */
-async function search(page: Page, label: string, text: string): Promise<void> {
-  const field = await page.getByLabel(label, { exact: true }).elementHandle()
-  await field?.fill(text)
-  await field?.press('Enter')
-  await field?.waitForElementState('hidden')
-}
-
 const down = (from: number, to: number, by = 1) =>
   Array.from({ length: (from - to) / by + 1 }, (_, nth) => from - nth * by)
 
@@ -143,16 +64,13 @@ async function park(store: Store, name: string, failing: Set<string>, message: s
 }
 
 describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
-  beforeAll(async () => {
-    browser = await launchChromium()
-  })
-  afterAll(() => browser.close())
+  useBrowser()
 
   test('an empty store says so, and shows its first events without a reload', async () => {
     const { store, page, open } = await visit()
     await open('')
     await sees(page, 'This store has no events yet')
-    await sees(page, 'not protected')
+    expect(await page.locator('.heading .badge').count()).toBe(0)
     await store.append(eventsOf('order:1', 3))
     await lists(page, [2, 1, 0])
     expect(await page.locator('.tile strong').first().textContent()).toBe('3')
@@ -171,7 +89,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
       { entity: 'e', fact: 'malformed', contentType, payload: Buffer.of(9) },
     ])
     await open('')
-    await sees(page, /^protected$/)
+    await sees(page, /^tamper-evident$/)
     await lists(page, [2, 1, 0])
     expect(await page.locator('td.preview').allTextContents()).toEqual([
       expect.stringMatching(/^encrypted1 .* of application/),
@@ -429,7 +347,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
       'Names',
     ])
     await link(page, 'Event 0').click()
-    await sees(page, 'No other event is correlated')
+    await sees(page, 'No other event is correlated with this one, among those that your token')
     for (const kind of ['entities', 'facts']) {
       await open(kind)
       await page.getByRole('table', { name: kind }).waitFor()
@@ -625,6 +543,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await open('events')
     files.cut(true)
     await sees(page, 'This node cannot write: its journal is unavailable.')
+    expect(await page.evaluate("fetch('vault').then((one) => one.json())")).toEqual({ vault: null })
     files.cut(false)
     await page.getByText('This node cannot write').waitFor({ state: 'detached' })
   })

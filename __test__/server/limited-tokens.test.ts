@@ -174,7 +174,7 @@ const HTTP: Record<number, string> = {
   201: 'POST /events, POST /commands/{id}',
   204: 'DELETE /session',
   403: `GET /indexes, PUT /indexes/{name}, DELETE /indexes/{name}, GET /stats, GET /metrics, GET /signed-head, GET /proofs/event,
-    GET /proofs/consistency, GET /erasures, GET /consumers, GET /consumers/{name}/parked, POST /consumers/{name}/retry,
+    GET /proofs/consistency, GET /erasures, GET /vault, GET /consumers, GET /consumers/{name}/parked, POST /consumers/{name}/retry,
     POST /consumers/{name}/skip, GET /copy, PUT /consumers/{name}, GET /consumers/{name}, DELETE /consumers/{name},
     POST /consumers/{name}/receive, POST /consumers/{name}/settle, POST /consumers/{name}/append, DELETE /events/{position},
     GET /deletions, POST /deletions, POST /redactions, DELETE /deletions/{id}, POST /compactions, POST /queries/plan`,

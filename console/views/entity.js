@@ -6,7 +6,7 @@ import { inFull, payloadOf, preview } from '../content.js'
 import { fill, h } from '../dom.js'
 import { marks, readPage, recorded } from '../event-list.js'
 import { asOfForm, asOfNotice } from '../filter-form.js'
-import { counted, hueOf, moment, visible } from '../format.js'
+import { counted, moment, visible } from '../format.js'
 import { heading, nameLink, nothing, step } from '../parts.js'
 
 /** @import { StoredEvent } from '../api.js' */
@@ -65,7 +65,7 @@ async function read(name, query, note, signal) {
 /** @param {StoredEvent} event */
 function entry(event) {
   const { position, version, fact, scope, tags } = event
-  const item = h(
+  return h(
     'li',
     {},
     h('span', { class: 'version', title: 'Version' }, `v${version}`),
@@ -85,8 +85,6 @@ function entry(event) {
     ),
     payloadPart(event),
   )
-  item.style.setProperty('--hue', String(hueOf(fact)))
-  return item
 }
 
 /** @param {StoredEvent} event */

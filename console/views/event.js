@@ -4,7 +4,7 @@ import { changed, to } from '../address.js'
 import { eventOf, getEvents, getText, Problem } from '../api.js'
 import { blobOf, inFull, lengthOf, metadataOf, payloadOf, textOf } from '../content.js'
 import { fill, h, say } from '../dom.js'
-import { isEncrypted, subjectOf } from '../envelope.js'
+import { hasClearFields, isEncrypted, subjectOf } from '../envelope.js'
 import { erasedAmong } from '../erasures.js'
 import { moment, size, visible } from '../format.js'
 import { hidingButtons } from '../hiding.js'
@@ -107,11 +107,14 @@ function parkedPart(position, signal) {
 async function encryptionNotice(event) {
   const subject = subjectOf(event)
   const erased = subject === undefined ? [] : await erasedAmong([subject])
+  const [what, rest] = hasClearFields(event)
+    ? ['Part of the payload', ' The fields that you can read below are stored in plain text.']
+    : ['The payload', '']
   if (erased?.length) {
     return h(
       'p',
       { class: 'notice warning' },
-      'The subject was erased, so the encrypted payload can no longer be read.',
+      `The subject was erased, so the encrypted data can no longer be read.${rest}`,
     )
   }
   const doubt =
@@ -119,7 +122,7 @@ async function encryptionNotice(event) {
   return h(
     'p',
     { class: 'notice' },
-    `The payload is encrypted.${erased === null && !session.isLimited ? doubt : ''}`,
+    `${what} is encrypted.${rest}${erased === null && !session.isLimited ? doubt : ''}`,
   )
 }
 

@@ -35,21 +35,31 @@ async function read(filters, query, signal) {
   const content =
     page.events.length > 0
       ? eventTable(h('tbody', {}, page.events.map(eventRow)))
-      : noEvents(page.isPlaced, String(filters) !== '')
+      : noEvents(page.isPlaced, filters)
   const notice = asOfNotice(filters.get('asOf'), to('events', { asOf: undefined }, filters))
   return [notice, h('div', { class: 'card' }, content), page.pager]
 }
 
 /**
  * @param {boolean} isPlaced
- * @param {boolean} isFiltered
+ * @param {URLSearchParams} filters
  */
-function noEvents(isPlaced, isFiltered) {
+function noEvents(isPlaced, filters) {
   if (isPlaced) return nothing('No events on this page')
-  if (!isFiltered) return nothing('This store has no events')
+  if (String(filters) === '')
+    return nothing(
+      session.isLimited
+        ? 'There are no events that your token may read'
+        : 'This store has no events',
+    )
   const advice =
     'Names and values have to match in full. In an entity, fact or scope, * stands for any text. Put quotes around a string of digits: zip = "10115".'
-  return nothing('No event matches', h('p', {}, advice))
+  const isOnPayload = [...filters.keys()].some((name) => name.startsWith('payload'))
+  return nothing(
+    'No event matches',
+    h('p', {}, advice),
+    isOnPayload && h('p', {}, 'The console cannot search encrypted fields.'),
+  )
 }
 
 function positionForm() {

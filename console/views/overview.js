@@ -9,7 +9,7 @@ import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
 import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
-import { bucketTile } from './bucket.js'
+import { backupsCard } from './backups.js'
 import { clusterCard } from './cluster.js'
 
 /** @import { Name, Stats } from '../api.js' */
@@ -44,7 +44,8 @@ async function read(identity, signal) {
   const stats = await readStats(signal)
   identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
   if (stats.readOnly) identity.append(badge('read only', 'plain'))
-  identity.append(' ', protection(stats))
+  if (stats.integrity) identity.append(' ', tamperEvidence(stats.integrity.from))
+  const backups = backupsCard(stats, signal)
   const cluster = stats.cluster && clusterCard(stats.cluster, signal)
   if (stats.head < 0) {
     const place = h('div', { class: 'stack' }, emptyStore(stats))
@@ -54,16 +55,15 @@ async function read(identity, signal) {
       place.replaceChildren(await filled(await readStats(signal), signal))
       isFilled = true
     }, signal)
-    return [cluster, place]
+    return [cluster, backups, place]
   }
-  return [cluster, await filled(stats, signal)]
+  return [cluster, backups, await filled(stats, signal)]
 }
 
-/** @param {Stats} stats */
-function protection({ integrity }) {
-  if (integrity === undefined) return badge('not protected', 'plain')
-  if (integrity.from === 0) return badge('protected', 'good')
-  return badge(`protected from position ${integrity.from}`, 'warning')
+/** @param {number} from The position of the first event that has a MAC. */
+function tamperEvidence(from) {
+  if (from === 0) return badge('tamper-evident', 'good')
+  return badge(`tamper-evident from position ${from}`, 'warning')
 }
 
 /** @param {Stats} stats */
@@ -204,7 +204,6 @@ function figures(first, signal) {
       ['Events', number(stats.events), `up to position ${stats.head}`, to('events')],
       ['Entities', number(stats.entities), 'each with its history', to('entities')],
       ['Size', size(stats.bytes), `in ${counted(stats.segments, 'segment')}${compressedTo(stats)}`],
-      ...(stats.bucket === undefined ? [] : [bucketTile(stats.bucket)]),
       ['Rate', now === undefined ? '…' : about(now), 'events a second', to('live')],
     ])
     rate.draw(rates)

@@ -204,6 +204,6 @@ export interface ListenSettings extends ServeSettings {
   readonly ownToken?: string | undefined
   /** Set only by the command `tetralog serve`. */
   readonly nodeToken?: string | undefined
-  /** The port from `erasuresPort()`, if the server has a vault to ask. */
-  readonly erasures?: MessagePort | undefined
+  /** The port from `vaultPortOf()`, if the server has a vault to ask. */
+  readonly vaultPort?: MessagePort | undefined
 }

@@ -13,10 +13,10 @@ import type { Declarations } from '../log/read/declarations.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { Connection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
-import { erasuresPort } from './erasures.js'
 import { WRITER_CALLS } from './handlers.js'
 import type { ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
+import { vaultPortOf } from './vault-port.js'
 
 /**
  * The data that a server's thread starts with. It either opens a shared directory again, or attaches to this engine.
@@ -121,8 +121,8 @@ function startServer(
   vault: StoreContext | undefined,
   logger: Logger | undefined,
 ): ServerThread {
-  const erasures = vault && erasuresPort(vault)
-  const settings = { ...given, erasures }
+  const vaultPort = vault && vaultPortOf(vault)
+  const settings = { ...given, vaultPort }
   const { session, shared, path, integrity } = context
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
@@ -137,7 +137,7 @@ function startServer(
   const worker = startThread(
     'server',
     served,
-    [shared === undefined ? port : node?.port, erasures].filter((one) => one !== undefined),
+    [shared === undefined ? port : node?.port, vaultPort].filter((one) => one !== undefined),
   )
   const terms = {
     context,

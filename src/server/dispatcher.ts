@@ -67,7 +67,7 @@ export class Dispatcher implements Responder {
     limits: Limits,
     gate: AcceptGate,
     connections: () => number,
-    { erasures, name, origins, logger, payloadSchemas }: DispatchSettings,
+    { vaultPort, name, origins, logger, payloadSchemas }: DispatchSettings,
   ) {
     const memory: MemoryBudget = new MemoryBudget(limits.allBodyBytes, (level) => {
       const fields = { bytes: memory.used, limit: memory.limit }
@@ -99,7 +99,7 @@ export class Dispatcher implements Responder {
       stopping,
       followers: new Followers(),
       whole: store,
-      erasures,
+      vaultPort,
     }
   }
 

@@ -64,8 +64,8 @@ export interface Shared extends Pick<ServeSettings, 'name' | 'origins'> {
   readonly metrics: Metrics
   readonly stopping: AbortSignal
   readonly followers: Followers
-  /** Set if the server may ask a vault which subjects are erased. */
-  readonly erasures: MessagePort | undefined
+  /** Set if the server has a vault to ask. */
+  readonly vaultPort: MessagePort | undefined
 }
 
 export interface Call extends Shared {

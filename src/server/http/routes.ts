@@ -4,8 +4,6 @@
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { suggest } from '../../base/validate/suggestion.js'
-import { checkSubject } from '../../log/codec/envelope.js'
-import { askErased } from '../../open/erasures.js'
 import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
 import { consoleFile } from './console.js'
@@ -21,8 +19,9 @@ import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.j
 import { QUERY_ROUTES } from './query-routes.js'
 import { NAMES, NDJSON, readNames } from './reading.js'
 import type { Call, Parameter, Route } from './route.js'
-import { COUNT, listOf, nameOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
+import { COUNT, listOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
+import { VAULT_ROUTES } from './vault-routes.js'
 
 const STATS_WAIT_MS = 2000
 
@@ -115,26 +114,7 @@ export const ROUTES: readonly Route[] = [
     problems: { 409: 'The log is shorter than requested, or not all events are protected.' },
     answer: sendConsistencyProof,
   },
-  {
-    method: 'GET',
-    path: '/erasures',
-    right: 'read',
-    id: 'erasures',
-    summary: 'Reports which subjects of encrypted events are erased',
-    parameters: [
-      query('subject', { type: 'array', items: nameOf(255) }, 'The subjects to look up.'),
-    ],
-    answers: {
-      200: json(
-        'The requested subjects that are erased, or `null` if the server has no vault.',
-        objectOf({ erased: { type: ['array', 'null'], items: TEXT } }),
-      ),
-    },
-    async answer({ exchange, parameters, erasures }) {
-      const subjects = parameters.getAll('subject').map((one) => checkSubject(one, 'subject'))
-      exchange.json(200, { erased: erasures ? await askErased(erasures, subjects) : null })
-    },
-  },
+  ...VAULT_ROUTES,
   ...CONSUMER_ROUTES,
   {
     method: 'GET',

@@ -1,0 +1,159 @@
+// What the console says about backups, encryption and empty results, and how it lays that out.
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type { Page } from 'playwright-core'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Store } from '../../index.js'
+import {
+  declaringStore,
+  encryptingStore,
+  keys,
+  registered,
+  secretOf,
+} from '../helpers/encryption.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { hasChromium } from './browser.js'
+import { browser, lists, POLLING, search, sees, useBrowser, visit } from './console.js'
+import { limitedAccess } from './signing.js'
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+const bucket = () => ({ url: pathToFileURL(join(temporaryFolder(), 'bucket')) })
+
+/** Only `store.serve()` gives a server the program's vault. */
+async function overviewOf(store: Store): Promise<Page> {
+  const { url } = await store.serve({ port: 0 })
+  const page = await browser.newPage()
+  onTestFinished(() => page.close())
+  await page.goto(url)
+  return page
+}
+
+const showsBackups = (page: Page, states: string[]) =>
+  expect.poll(() => page.locator('.backups .badge').allTextContents(), POLLING).toEqual(states)
+
+/** Evaluates an expression for each element, as `one`, and returns the distinct values. */
+const distinct = (page: Page, selector: string, value: string) =>
+  page.evaluate<unknown[]>(
+    `[...new Set([...document.querySelectorAll('${selector}')].map((one) => ${value}))]`,
+  )
+
+describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
+  useBrowser()
+
+  test('an encrypted store shows both backups and no alarm, in rows without gaps', async () => {
+    await using vault = await Store.open(temporaryFolder(), { bucket: bucket() })
+    await using store = await Store.open(temporaryFolder(), {
+      bucket: bucket(),
+      encryption: { keys, vault },
+    })
+    await store.append(secretOf('a'))
+    await store.upload()
+    const page = await overviewOf(store)
+    await showsBackups(page, ['up to date', 'up to date'])
+    expect(await page.locator('main').textContent()).not.toContain('protected')
+    expect(await page.locator('.tile').count()).toBe(4)
+    for (const [width, rows] of [
+      [1280, 1],
+      [1024, 1],
+      [390, 2],
+    ] as const) {
+      await page.setViewportSize({ width, height: 800 })
+      expect(await distinct(page, '.tile', 'one.offsetTop')).toHaveLength(rows)
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+    }
+    await page.getByRole('link', { name: 'All events' }).click()
+    await page.locator('.filters').waitFor()
+    for (const [width, columns] of [
+      [1280, 6],
+      [1024, 4],
+    ] as const) {
+      await page.setViewportSize({ width, height: 800 })
+      expect(
+        await distinct(page, '.filters > :is(.field, .actions)', 'one.offsetLeft'),
+      ).toHaveLength(columns)
+    }
+  })
+
+  test('a vault without a bucket is an alarm if the store has one', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    await using store = (await encryptingStore({ bucket: bucket() })).store
+    const page = await overviewOf(store)
+    expect(await page.locator('.backups .bad').textContent()).toBe('no bucket')
+    await sees(page, 'Give the vault a bucket')
+  })
+
+  test('a server without the vault says where to look, and no failure passes for up to date', async () => {
+    const { store, vault, path } = await encryptingStore()
+    await store.append(secretOf('a'))
+    await store.close()
+    const { page, open } = await visit({ store: await openStore(path, { readOnly: true }) })
+    await open('')
+    await showsBackups(page, ['unknown', 'unknown'])
+    await sees(page, `Run “tetralog info” on the vault, whose id is ${vault.id}.`)
+    const failing = { lagMs: 0, problem: { reason: 'unreachable', message: 'No response.' } }
+    await page.route('**/vault', (route) =>
+      route.fulfill({ json: { vault: { id: vault.id, backup: 'bucket', bucket: failing } } }),
+    )
+    await sees(page, 'failing No response.')
+    await page.route('**/vault', (route) =>
+      route.fulfill({ status: 503, json: { detail: 'It is closed.' } }),
+    )
+    await sees(page, /^unknown .* It is closed\.$/)
+  })
+
+  test('clear fields and encrypted errors are explained', async () => {
+    const { store } = await declaringStore()
+    await store.append([registered('c', 'ada@example.org'), secretOf('a')])
+    const fail = () => Promise.reject(new Error('no such mailbox'))
+    await (
+      await store.consume('mail', { entity: 'c' }, fail, { attempts: 1, onParked() {} })
+    ).upTo()
+    const page = await overviewOf(store)
+    const open = (view: string) => page.goto(new URL(`#/${view}`, page.url()).href)
+    await open('event?position=0')
+    await sees(page, /^Part of the payload is encrypted\. .* stored in plain text\.$/)
+    await sees(page, 'can read it with store.consumers.parked()')
+    await open('event?position=1')
+    await sees(page, /^The payload is encrypted\.$/)
+    await open('consumers')
+    await sees(page, 'can read it with store.consumers.parked()')
+  })
+
+  test('all facts look alike, and empty results say why they are empty', async () => {
+    const { store, page, open } = await visit()
+    const metadata = { correlationId: 'c' }
+    await store.append([
+      { entity: 'e', fact: 'placed' },
+      { entity: 'e', fact: 'chargeDeclined', metadata },
+      { entity: 'e', fact: 'paid', metadata },
+    ])
+    await open('entity?name=e')
+    await sees(page, 'chargeDeclined')
+    for (const colorScheme of ['light', 'dark'] as const) {
+      await page.emulateMedia({ colorScheme })
+      const colours = 'getComputedStyle(one).color + getComputedStyle(one).background'
+      expect(await distinct(page, '.fact', colours)).toHaveLength(1)
+      expect(
+        await distinct(page, '.history li', "getComputedStyle(one, '::after').background"),
+      ).toHaveLength(1)
+    }
+    await open('event?position=0')
+    await sees(page, /linked by correlationId and causationId .* lineage: true/)
+    await open('event?position=1')
+    await sees(page, 'none names another as its causationId')
+    await open('events')
+    await lists(page, [2, 1, 0])
+    await search(page, 'Payload', 'name = Ada')
+    await sees(page, 'cannot search encrypted fields')
+  })
+
+  test('a limited token without events is not told that the store is empty', async () => {
+    const { jwt, token } = limitedAccess('acme/*')
+    const { page, open } = await visit({ jwt, context: { extraHTTPHeaders: { via: '1.1 proxy' } } })
+    await open('')
+    await search(page, 'Token', token)
+    await sees(page, 'There are no events that your token may read')
+  })
+})

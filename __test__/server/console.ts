@@ -1,0 +1,103 @@
+// Opens the console in Chromium, for tests.
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
+import { type ServeOptions, Store } from '../../index.js'
+import { serveOptions } from '../../src/open/serve-options.js'
+import { listen } from '../../src/server/listen.js'
+import { launchChromium } from './browser.js'
+
+export const POLLING = { timeout: 40_000 }
+
+export let browser: Browser
+
+export function useBrowser(): void {
+  beforeAll(async () => {
+    browser = await launchChromium()
+  })
+  afterAll(() => browser.close())
+}
+
+/** Serves a store, by default one in memory, under /store/ of a proxy, whose address outlasts a restart of the server. */
+export async function visit(
+  options: ServeOptions & { context?: BrowserContextOptions; store?: Store } = {},
+) {
+  const { store = await Store.memory(), context: ofBrowser, ...ofServer } = options
+  const settings = serveOptions({ host: '127.0.0.1', port: 0, ...ofServer })
+  let serving = await listen(store, settings)
+  let outage: 'cut' | 502 | undefined
+  const refused: string[] = []
+  const complaints: string[] = []
+  const proxy = createServer((incoming, response) => {
+    const { url = '', method, headers } = incoming
+    if (!url.startsWith('/store/')) complaints.push(`asked for ${url}`)
+    if (outage !== undefined) {
+      refused.push(headers.accept ?? '')
+      return outage === 'cut' ? response.destroy() : response.writeHead(outage).end()
+    }
+    const port = new URL(serving.url).port
+    const path = url.slice('/store'.length)
+    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false })
+    passed.on('response', (answer) => {
+      response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders()
+      answer.on('error', () => response.destroy()).pipe(response)
+    })
+    passed.on('error', () => response.destroy())
+    response.on('close', () => passed.destroy())
+    incoming.pipe(passed)
+    return undefined
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const root = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/store/`
+
+  const context = await browser.newContext(ofBrowser)
+  context.setDefaultTimeout(POLLING.timeout)
+  const page = await context.newPage()
+  page.on('pageerror', (error) => complaints.push(error.message))
+  page.on('console', (message) => {
+    if (/Content Security Policy|Trusted/.test(message.text())) complaints.push(message.text())
+  })
+  onTestFinished(async () => {
+    await context.close()
+    proxy.close().closeAllConnections()
+    await serving.close()
+    await store.close()
+    expect(complaints).toEqual([])
+  })
+  return {
+    store,
+    page,
+    refused,
+    token: serving.token,
+    open: (view: string) => page.goto(`${root}#/${view}`),
+    async stop(how: 'cut' | 502) {
+      outage = how
+      refused.length = 0
+      await serving.close()
+    },
+    async start() {
+      serving = await listen(store, settings)
+      outage = undefined
+    },
+  }
+}
+
+export const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
+export const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true })
+export const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
+
+/** Waits until the table of events has these positions. */
+export async function lists(page: Page, positions: number[]): Promise<void> {
+  const shown = () => page.locator('.events td.at').allTextContents()
+  await expect.poll(shown, POLLING).toEqual(positions.map(String))
+}
+
+/** Types into a field, and waits for the view that follows. */
+export async function search(page: Page, label: string, text: string): Promise<void> {
+  const field = await page.getByLabel(label, { exact: true }).elementHandle()
+  await field?.fill(text)
+  await field?.press('Enter')
+  await field?.waitForElementState('hidden')
+}

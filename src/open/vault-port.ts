@@ -1,0 +1,45 @@
+// Lets a server's thread ask about the vault. The vault and its keys stay in the program's thread.
+
+import { once } from 'node:events'
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { type ErrorData, fromData, toData } from '../base/error-data.js'
+import { erasedAmong } from '../features/encryption/gate.js'
+import { ofVault } from '../features/encryption/vault.js'
+import { type VaultStatus, vaultStatus } from '../features/encryption/vault-status.js'
+import type { StoreContext } from '../log/context.js'
+
+type Question = { readonly subjects: readonly string[] } | { readonly boundTo: string | undefined }
+type Reply<T> = { readonly value: T } | { readonly error: ErrorData }
+
+/** Returns a port for `askErased()` and `askStatus()`. It closes when the thread that it is transferred to ends. */
+export function vaultPortOf(vault: StoreContext): MessagePort {
+  const { port1, port2 } = new MessageChannel()
+  port1.on('message', async ([question, reply]: [Question, MessagePort]) => {
+    const asked =
+      'subjects' in question
+        ? erasedAmong(vault, question.subjects)
+        : vaultStatus(vault, question.boundTo)
+    const answer: Reply<unknown> = await asked.then(
+      (value) => ({ value }),
+      (error: unknown) => ({ error: toData(ofVault(error)) }),
+    )
+    reply.postMessage(answer)
+  })
+  port1.unref()
+  return port2
+}
+
+async function ask<T>(port: MessagePort, question: Question): Promise<T> {
+  const { port1, port2: reply } = new MessageChannel()
+  port.postMessage([question, reply], [reply])
+  const [answer] = (await once(port1, 'message')) as [Reply<T>]
+  port1.close()
+  if ('error' in answer) throw fromData(answer.error)
+  return answer.value
+}
+
+export const askErased = (port: MessagePort, subjects: readonly string[]): Promise<string[]> =>
+  ask(port, { subjects })
+
+export const askStatus = (port: MessagePort, boundTo: string | undefined): Promise<VaultStatus> =>
+  ask(port, { boundTo })
