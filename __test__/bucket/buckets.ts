@@ -53,7 +53,7 @@ export function patterned(length: number): Buffer {
 /** One call of each method. */
 export const everyCall = (bucket: Bucket, signal?: AbortSignal): (() => Promise<unknown>)[] => [
   () => bucket.put('leases/1', Buffer.from('lease'), signal),
-  () => bucket.get('leases/1', undefined, signal),
+  () => bucket.get('leases/1', Infinity, signal),
   () => bucket.list('leases/', signal),
   () => bucket.delete('leases/1', signal),
 ]

@@ -10,14 +10,15 @@ export function testContract(open: () => Promise<Bucket>): void {
   test('an object is read as it was put, until it is replaced or deleted', async () => {
     const bucket = await open()
     const key = 'files/0000000001-ab12-77ff/0000000007.seg.zst'
-    expect(await bucket.get(key)).toBeUndefined()
+    expect(await bucket.get(key, Infinity)).toBeUndefined()
     expect(await bucket.list('')).toEqual([])
     await bucket.put(key, new Uint8Array([9, 1, 2, 3, 9]).subarray(1, 4))
-    expect(await bucket.get(key)).toEqual(Buffer.from([1, 2, 3]))
+    expect(await bucket.get(key, 3)).toEqual(Buffer.from([1, 2, 3]))
+    await failsAs('missing', () => bucket.get(key, 2))
     await bucket.put(key, new Uint8Array())
-    expect(await bucket.get(key)).toEqual(Buffer.alloc(0))
+    expect(await bucket.get(key, Infinity)).toEqual(Buffer.alloc(0))
     await bucket.delete(key)
-    expect(await bucket.get(key)).toBeUndefined()
+    expect(await bucket.get(key, Infinity)).toBeUndefined()
     expect(await bucket.list('')).toEqual([])
   })
 
@@ -26,8 +27,8 @@ export function testContract(open: () => Promise<Bucket>): void {
     await bucket.delete('leases/none')
     await bucket.put('leases/1', text('one'))
     await bucket.delete('leases/none')
-    expect(await bucket.get('lease')).toBeUndefined()
-    expect(await bucket.get('leases/1/below')).toBeUndefined()
+    expect(await bucket.get('lease', Infinity)).toBeUndefined()
+    expect(await bucket.get('leases/1/below', Infinity)).toBeUndefined()
     expect(await bucket.list('')).toEqual(['leases/1'])
   })
 
@@ -54,7 +55,7 @@ export function testContract(open: () => Promise<Bucket>): void {
     const bucket = await open()
     const body = patterned(9_000_001)
     await bucket.put('files/large', body)
-    expect((await bucket.get('files/large'))?.equals(body)).toBe(true)
+    expect((await bucket.get('files/large', Infinity))?.equals(body)).toBe(true)
     const part = await bucket.get('files/large', { offset: 1_000_003, length: 7_500_000 })
     expect(part?.equals(body.subarray(1_000_003, 8_500_003))).toBe(true)
   })
@@ -88,7 +89,7 @@ export function testContract(open: () => Promise<Bucket>): void {
     for (const name of names) await bucket.put(`${name}/${name}`, text(name))
     for (const name of names) {
       expect(await bucket.list(name)).toEqual([`${name}/${name}`])
-      expect(await bucket.get(`${name}/${name}`)).toEqual(text(name))
+      expect(await bucket.get(`${name}/${name}`, Infinity)).toEqual(text(name))
       await bucket.delete(`${name}/${name}`)
     }
     expect(await bucket.list('')).toEqual([])
@@ -98,7 +99,7 @@ export function testContract(open: () => Promise<Bucket>): void {
     const bucket = await open()
     for (const key of ['', '/a', 'a/', 'a//b', '../a', 'a/./b', 'a/..', '..\\a', 'a\0']) {
       await failsAs('refused', () => bucket.put(key, text('')))
-      await failsAs('refused', () => bucket.get(key))
+      await failsAs('refused', () => bucket.get(key, Infinity))
       await failsAs('refused', () => bucket.delete(key))
     }
     await failsAs('refused', () => bucket.list('../'))

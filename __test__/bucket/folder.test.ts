@@ -20,7 +20,7 @@ test('only a put creates the folder, and keeps it private', async () => {
   const path = join(temporaryFolder(), 'backup')
   const bucket = await inFolder(path)
   expect(await bucket.list('')).toEqual([])
-  expect(await bucket.get('a')).toBeUndefined()
+  expect(await bucket.get('a', Infinity)).toBeUndefined()
   await bucket.delete('a')
   expect(fs.existsSync(path)).toBe(false)
   await bucket.put('a/b', body)
@@ -68,7 +68,7 @@ test('a reader sees the old object or the new one, and no temporary file', async
   })
   while (!isDone) {
     expect(await bucket.list('')).toEqual(['object'])
-    const bytes = await bucket.get('object')
+    const bytes = await bucket.get('object', Infinity)
     expect(bytes?.equals(body) || bytes?.equals(large)).toBe(true)
   }
   await putting
@@ -104,7 +104,7 @@ test("a put succeeds although another client's delete has removed its temporary 
   const putting = writer.put('large', large)
   await once(watcher, 'change').finally(() => watcher.close())
   await Promise.all([other.delete('absent'), putting])
-  expect([fs.readdirSync(path), (await other.get('large'))?.equals(large)]).toEqual([
+  expect([fs.readdirSync(path), (await other.get('large', Infinity))?.equals(large)]).toEqual([
     ['large'],
     true,
   ])
@@ -117,7 +117,7 @@ test('a delete removes the folders that it empties, also beside puts into them',
     ['one', 'two', 'three'].map(async (name) => {
       for (let round = 0; round < 15; round++) {
         await bucket.put(`files/lease/${name}`, body)
-        expect(await bucket.get(`files/lease/${name}`)).toEqual(body)
+        expect(await bucket.get(`files/lease/${name}`, Infinity)).toEqual(body)
         await bucket.delete(`files/lease/${name}`)
       }
     }),

@@ -32,7 +32,7 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
   async function expireLease(prefix: string): Promise<void> {
     const bucket = await bucketAt(s3.url({ prefix }), s3.credentials)
     const key = (await bucket.list('leases/')).at(-1) as string
-    const lease = JSON.parse(String(await bucket.get(key)))
+    const lease = JSON.parse(String(await bucket.get(key, Infinity)))
     await bucket.put(key, Buffer.from(JSON.stringify({ ...lease, serverAt: 0 })))
   }
 

@@ -51,7 +51,7 @@ test('a call that throws is repeated', async () => {
     'put(key, body) { if (++calls < 3) throw new Error("busy"); return backend.put(key, body) }',
   )
   await bucket.put('key', Buffer.from('body'))
-  expect(`${await bucket.get('key')}`).toBe('body')
+  expect(`${await bucket.get('key', Infinity)}`).toBe('body')
 })
 
 test('a call that keeps throwing is unreachable, without the secrets of a URL', async () => {

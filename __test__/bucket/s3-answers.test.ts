@@ -83,7 +83,7 @@ test('a slow answer counts, although a second attempt has started beside it', as
   const { bucket } = await scripted((response) => {
     if (responses.push(response) === 2) responses[0]?.end('first')
   }, 2000)
-  expect(`${await bucket.get('key')}`).toBe('first')
+  expect(`${await bucket.get('key', Infinity)}`).toBe('first')
 })
 
 test('a large body is sent to a server that ignores Expect, and not to one that refuses it', async () => {
@@ -166,7 +166,7 @@ test.each([
   const { bucket } = await scripted((response, { socket }, nth) =>
     nth === 0 ? socket.end(`HTTP/1.1 200 OK\r\n${rest}`) : response.end('0123456789'),
   )
-  expect(`${await bucket.get('key')}`).toBe('0123456789')
+  expect(`${await bucket.get('key', Infinity)}`).toBe('0123456789')
 })
 
 test('a range is right although the server sends other bytes, or all', async () => {
@@ -218,14 +218,14 @@ test.skipIf(!hasOpenssl)(
     const server = createTlsServer(files, (_, response) => response.end('body'))
     const url = urlAt(await listen(server), 'https')
     const bucket = await bucketAt(url, KEYS)
-    const { message } = await failsAs('refused', () => bucket.get('key'))
+    const { message } = await failsAs('refused', () => bucket.get('key', Infinity))
     expect(message).toMatch(/SELF_SIGNED.*NODE_EXTRA_CA_CERTS/)
     // It does not close the bucket: an idle connection must not keep a process alive.
     const program = `
       import { openBucket } from './dist/src/bucket/backends/open.js'
       import { checkLocation } from './dist/src/bucket/location.js'
       const bucket = await openBucket(checkLocation(process.argv[1], ${JSON.stringify(KEYS)}, 'bucket'))
-      console.log(String(await bucket.get('key')))`
+      console.log(String(await bucket.get('key', Infinity)))`
     const ended = await run(program, [url], [], undefined, { NODE_EXTRA_CA_CERTS: cert })
     expect(ended).toMatchObject({ code: 0, stdout: 'body\n', stderr: '' })
   },
@@ -235,4 +235,21 @@ test("a proxy's 413 gets the advice about sizes, although it is no answer of S3"
   const { bucket } = await scripted((response) => response.writeHead(413).end('<html></html>'))
   const { message } = await failsAs('refused', () => bucket.put('key', patterned(1000)))
   expect(message).toContain('raise the size limit of the server or its proxy')
+})
+
+test('a response that never ends is read only as far as its call allows', async () => {
+  const piece = Buffer.alloc(1 << 16, 'x')
+  const { bucket } = await scripted((response, { url }) => {
+    if (url?.endsWith('declared')) response.writeHead(200, { 'content-length': 2 ** 40 })
+    if (url?.endsWith('denied')) response.writeHead(403)
+    const more = (error?: Error | null): void => void (error || response.write(piece, more))
+    more()
+  })
+  await failsAs('missing', () => bucket.get('chunked', 100))
+  await failsAs('missing', () => bucket.get('declared', 100))
+  await failsAs('refused', () => bucket.get('denied', 100))
+  await failsAs('refused', () => bucket.list(''))
+  await failsAs('refused', () => bucket.put('key', piece))
+  await failsAs('refused', () => bucket.delete('key'))
+  expect(`${await bucket.get('declared', { offset: 200_000, length: 3 })}`).toBe('xxx')
 })

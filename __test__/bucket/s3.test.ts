@@ -62,7 +62,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       expect(message).toMatch(new RegExp(`403 AccessDenied .*${permission}`))
     }
     expect(await reader.list('')).toEqual(['key'])
-    expect(await reader.get('key')).toEqual(body)
+    expect(await reader.get('key', Infinity)).toEqual(body)
   })
 
   test('a missing bucket is neither a missing object nor an empty list', async () => {
@@ -119,7 +119,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       const { relay, bucket } = await behindRelay()
       for (const call of everyCall(bucket)) await call()
       await bucket.put('large', Buffer.alloc(1 << 20))
-      await bucket.get('none')
+      await bucket.get('none', Infinity)
       expect(relay.passages).toHaveLength(1)
       await Promise.all(everyCall(bucket).map((call) => call()))
       expect(relay.passages).toHaveLength(4)
@@ -136,7 +136,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
         })
         const large = patterned(1_000_000)
         await bucket.put('large', large)
-        expect((await bucket.get('large'))?.equals(large)).toBe(true)
+        expect((await bucket.get('large', Infinity))?.equals(large)).toBe(true)
         expect(relay.cuts[way]).toBe(3)
       },
     )
@@ -146,7 +146,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
         Object.assign(left, { up: 500_000, down: 500_000 })
       })
       await direct.put('whole', patterned(1_000_000))
-      await failsAs('unreachable', () => bucket.get('whole'))
+      await failsAs('unreachable', () => bucket.get('whole', Infinity))
       await failsAs('unreachable', () => bucket.put('cut', patterned(1_000_000)))
       expect(await direct.list('')).toEqual(['whole'])
     })
@@ -156,7 +156,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       await Promise.all(everyCall(bucket).map((call) => call()))
       for (const passage of relay.passages) passage.silence()
       await bucket.put('key', body)
-      expect(await bucket.get('key')).toEqual(body)
+      expect(await bucket.get('key', Infinity)).toEqual(body)
     })
 
     test('a download that stalls midway is repeated on another connection', async () => {
@@ -171,7 +171,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
           if (received > 300_000) passage.silence()
         }
       }
-      expect((await bucket.get('large'))?.equals(large)).toBe(true)
+      expect((await bucket.get('large', Infinity))?.equals(large)).toBe(true)
       expect(relay.passages).toHaveLength(2)
     })
 
@@ -205,9 +205,9 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       await direct.put('down', large)
       // The relay takes the whole upload at once, so its sender sees no progress afterwards.
       relay.set({ bytesPerSecond: 1_500_000 })
-      const [bytes] = await Promise.all([bucket.get('down'), bucket.put('up', large)])
+      const [bytes] = await Promise.all([bucket.get('down', Infinity), bucket.put('up', large)])
       expect(bytes?.equals(large)).toBe(true)
-      expect((await direct.get('up'))?.equals(large)).toBe(true)
+      expect((await direct.get('up', Infinity))?.equals(large)).toBe(true)
     })
   })
 })

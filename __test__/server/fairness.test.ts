@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { MemoryBudget, Reservation } from '../../src/base/loop/memory-budget.js'
+import { TurnBudget } from '../../src/base/loop/turn-budget.js'
 import { endsOf } from '../../src/log/append/packed.js'
 import { APPEND_CALL } from '../../src/log/calls.js'
 import { ReadTurns } from '../../src/log/read/read-turns.js'
@@ -216,4 +217,66 @@ test('the level of the budget is reported when it changes, and does not flap at 
   const reservation = new Reservation(new MemoryBudget(100e6, (level) => levels.push(level)))
   for (const percent of [69, 71, 69, 71, 95, 85, 79, 61, 59]) reservation.setTo(percent * 1e6)
   expect(levels).toEqual(['elevated', 'critical', 'elevated', 'normal'])
+})
+
+test("the limit for conditions counts only a tenant's own events", async () => {
+  const { connect, call, as } = await tenants(10_000)
+  const unless = Array.from({ length: 600 }, (_, nth) => ({
+    match: { payload: { email: -1 - nth } },
+  }))
+  await (await connect('small')).append(user(1, 'small'), { unless })
+  const post = (tenant: string) =>
+    call('/events', { body: { events: [user(2, tenant)], unless }, ...as(tenant) })
+  expect((await post('small')).status).toBe(201)
+  expect((await post('large')).json).toMatchObject({
+    code: 'ERR_LIMIT_EXCEEDED',
+    actual: 6_000_000,
+  })
+})
+
+test('owners take turns on the event loop, however many callers each has', async () => {
+  const budget = new TurnBudget(1)
+  const [large, small, order] = [{}, {}, [] as number[]]
+  budget.start()
+  await Promise.all(
+    [large, large, large, large, small, small].map((owner, nth) =>
+      budget.nextTurn(owner).then(() => order.push(nth)),
+    ),
+  )
+  expect(order).toEqual([0, 4, 1, 5, 2, 3])
+})
+
+test('costly subscriptions leave the shared check, search for themselves, and miss nothing', async () => {
+  const store = await memoryStore()
+  const { addon } = contextOf(store, 'subscribe').session
+  const waits = vi.spyOn(addon, 'waitForEvents')
+  const firsts = Array.from({ length: 20 }, async (_, email) => {
+    for await (const event of store.subscribe({ payload: { email } })) return event.position
+    return undefined
+  })
+  await eventually(async () => expect(waits).toHaveBeenCalledTimes(20))
+  const reads = vi.spyOn(addon, 'readNow')
+  const large = { ...user('none'), payload: { text: 'x'.repeat(100_000) } }
+  await store.append([...Array(10).fill(large), user(0)])
+  await eventually(async () => expect(reads.mock.calls.length).toBeGreaterThanOrEqual(20))
+  await store.append(Array.from({ length: 19 }, (_, nth) => user(nth + 1)))
+  expect(await Promise.all(firsts)).toEqual(firsts.map((_, nth) => 10 + nth))
+})
+
+test("a slow worker's events are read as it takes them, and released if it leaves", async () => {
+  const { store, open, call } = await served()
+  await store.append(Array(400).fill({ ...user(0), payload: 'x'.repeat(100_000) }))
+  await store.consumers.create('job', {}, { order: 'none', leaseMs: 600_000 })
+  const receive = { body: { limit: 400, waitMs: 5000 } }
+  // Wait until the consumer has read all events, so that one call leases them all.
+  await eventually(async () => {
+    const leases = await store.consumers.receive('job', receive.body)
+    await store.consumers.settle('job', { release: leases.map(({ lease }) => lease) })
+    expect(leases.length).toBe(400)
+  })
+  const slow = await open('/consumers/job/receive', receive)
+  slow.body.destroy()
+  const { json } = await call('/consumers/job/receive', receive)
+  expect(json.length).toBeGreaterThan(200)
+  expect(json.at(-1)).toMatchObject({ attempt: 1, event: { position: 399 } })
 })

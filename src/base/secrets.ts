@@ -3,6 +3,7 @@ import { open, realpath } from 'node:fs/promises'
 import { isAbsolute, relative, sep } from 'node:path'
 import process from 'node:process'
 import type { Secret } from '../types/index.js'
+import { piecesOf, readAtMost, SMALL_FILE_BYTES } from './bounded-reads.js'
 import { isRecord } from './describe.js'
 import { invalidArgument, wrapThrown } from './errors.js'
 import { plainText } from './plain-text.js'
@@ -87,7 +88,7 @@ async function readPrivateFile(
       if (platform !== 'win32' && (mode & 0o007) !== 0) {
         throw refused("other users can access: run 'chmod 600' on it")
       }
-      return await file.readFile()
+      return await readAtMost(piecesOf(file), SMALL_FILE_BYTES, argument)
     } finally {
       await file.close()
     }

@@ -1,6 +1,6 @@
 // Copies a restore point to another prefix, without using the local disk.
 import { invalidArgument } from '../base/errors.js'
-import type { Bucket } from './backends/bucket.js'
+import { type Bucket, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import {
   encodeIncrement,
   encodeManifest,
@@ -42,7 +42,11 @@ export async function copyTo(
       `is in use: ${target.label} has a backup. Choose an empty prefix`,
     )
   const data = [...keys].filter((one) => isKeyIn('files/', one) || isKeyIn('increments/', one))
-  if (data.length > 0 && `${await target.get(UNFINISHED, undefined, signal)}` !== point.store)
+  if (
+    data.length > 0 &&
+    `${await target.get(UNFINISHED, SMALL_OBJECT_BYTES, signal).catch(unlessMissing)}` !==
+      point.store
+  )
     throw invalidArgument(
       'target',
       `is in use: ${target.label} has files of a store. Choose an empty prefix`,

@@ -4,6 +4,7 @@ import { bucketError } from '../base/errors.js'
 import type { NativeRange } from '../native/binding.js'
 import type { BucketReason } from '../types/index.js'
 import type { Bucket } from './backends/bucket.js'
+import { SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import { lostObject } from './cold-reads.js'
 import {
   lengthOf,
@@ -62,7 +63,12 @@ export class StoredFiles {
     signal: AbortSignal,
   ): Promise<StoredFile> {
     const key = (await moment.pin.coldKey(name)) as string
-    const bytes = await this.#bucket.get(key, undefined, signal)
+    // Data that cannot be compressed grows a little.
+    const bytes = await this.#bucket.get(
+      key,
+      length + Math.ceil(length / 64) + SMALL_OBJECT_BYTES,
+      signal,
+    )
     if (bytes === undefined) throw lostObject(this.#bucket, key)
     // This verifies the object against the cold file.
     await moment.pin.coldFile(name, key, bytes)

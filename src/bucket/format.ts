@@ -9,6 +9,10 @@ import { isKeyIn } from './keys.js'
 
 export const FORMAT = 1
 export const MAX_PEAKS = 8
+/** Room for hundreds of thousands of segments. */
+export const MAX_MANIFEST_BYTES = 256 * 1024 * 1024
+/** An increment is split after 16 MiB, but never within a frame, which may have 64 MiB. */
+export const MAX_INCREMENT_BYTES = 96 * 1024 * 1024
 
 /** The end of the log or of the state log. */
 export interface LogEnd {
@@ -159,7 +163,14 @@ function encodeJson(value: Manifest | IncrementHeader): Buffer {
   return Buffer.from(before + checksumOf(before))
 }
 
-export const encodeManifest = (manifest: Manifest): Buffer => encodeJson(manifest)
+export function encodeManifest(manifest: Manifest): Buffer {
+  const bytes = encodeJson(manifest)
+  if (bytes.length <= MAX_MANIFEST_BYTES) return bytes
+  throw bucketError(
+    'refused',
+    `The store has ${manifest.files.length} segments, which is more than a backup in a bucket can list. Import it into a store with a larger segmentMaxBytes.`,
+  )
+}
 
 export function encodeIncrement({ parts, ...header }: Increment): Buffer {
   const json = encodeJson(header)

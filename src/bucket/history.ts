@@ -1,11 +1,13 @@
 // Reads the history in a bucket, which is a chain of manifests, each followed by its increments.
-import { bucketError } from '../base/errors.js'
+import { bucketError, bucketReason } from '../base/errors.js'
 import type { Bucket } from './backends/bucket.js'
 import {
   damaged,
   decodeIncrement,
   decodeManifest,
   type Increment,
+  MAX_INCREMENT_BYTES,
+  MAX_MANIFEST_BYTES,
   type Manifest,
   type RestoredPoint,
   type StoredRange,
@@ -54,12 +56,18 @@ export class History {
     return `${key} in ${this.bucket.label}`
   }
 
+  #get(key: string, maxBytes: number): Promise<Buffer | undefined> {
+    return this.bucket.get(key, maxBytes, this.signal).catch((error: unknown) => {
+      throw bucketReason(error) === 'missing' ? damaged(this.where(key)) : error
+    })
+  }
+
   async newestKey(): Promise<string | undefined> {
     return (await this.keysIn('manifests/')).at(-1)
   }
 
   async manifest(key: string, end?: number): Promise<KeyedManifest | undefined> {
-    const bytes = await this.bucket.get(key, undefined, this.signal)
+    const bytes = await this.#get(key, MAX_MANIFEST_BYTES)
     return bytes && { ...decodeManifest(bytes, this.where(key)), key, end }
   }
 
@@ -123,13 +131,13 @@ export class History {
 
   async increment({ key }: KeyedManifest, number: number): Promise<Increment | undefined> {
     const own = incrementKey(leaseOf(key), number)
-    const bytes = await this.bucket.get(own, undefined, this.signal)
+    const bytes = await this.#get(own, MAX_INCREMENT_BYTES)
     return bytes && decodeIncrement(bytes, this.where(own))
   }
 
   /** Downloads an object, and verifies its size and hash. */
   async object({ key, size, sha256: hash }: StoredRange): Promise<Buffer> {
-    const bytes = await this.bucket.get(key, undefined, this.signal)
+    const bytes = await this.#get(key, size)
     if (bytes === undefined) throw this.missing(key)
     if (bytes.length !== size || (await sha256(bytes)) !== hash) throw damaged(this.where(key))
     return bytes

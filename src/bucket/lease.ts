@@ -10,13 +10,14 @@ import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { type Problem, Task } from '../base/loop/task.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { printable } from '../base/printable.js'
-import { type Bucket, REORDERING_MS } from './backends/bucket.js'
+import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import { serverTime, TOLERANCE_MS } from './clock.js'
 import { isRestoredPoint, type RestoredPoint } from './format.js'
 import { History } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
 import { probe } from './probe.js'
 import type { Times } from './times.js'
+import { unlessMissing } from './work.js'
 
 /** Some servers refuse a key's ten-thousandth version, so a lease is replaced after this many renewals. */
 const MAX_RENEWALS = 2000
@@ -76,7 +77,7 @@ export async function greatestLease(
 ): Promise<BucketLease | undefined> {
   const id = await greatestId(bucket, signal)
   if (id === undefined) return undefined
-  const bytes = await bucket.get(leaseKey(id), undefined, signal)
+  const bytes = await bucket.get(leaseKey(id), SMALL_OBJECT_BYTES, signal).catch(unlessMissing)
   let given: Partial<Record<keyof LeaseRecord, unknown>> = {}
   try {
     const value: unknown = parseJson(String(bytes))
@@ -226,7 +227,7 @@ export class Lease {
     const mayBeOvertaken = this.#bucket.server !== undefined && now() - this.#putAt < REORDERING_MS
     const sent = await this.#put(true, undefined)
     if (!mayBeOvertaken) return
-    const stored = await this.#bucket.get(leaseKey(this.id)).catch(() => null)
+    const stored = await this.#bucket.get(leaseKey(this.id), SMALL_OBJECT_BYTES).catch(() => null)
     // A successor may have deleted it already. If the read has failed, the release is repeated to be sure.
     if (stored === undefined || stored?.equals(sent)) return
     await wait(REORDERING_MS)

@@ -6,7 +6,7 @@ import type { Bucket } from './backends/bucket.js'
 import type { StoredFiles } from './files.js'
 import type { StoredRange } from './format.js'
 import type { Moment } from './source.js'
-import { inParallel, sha256 } from './work.js'
+import { inParallel, sha256, unlessMissing } from './work.js'
 
 /** Each segment is held in memory. With two, the next is downloaded while one is being verified. */
 const SEGMENTS_AT_ONCE = 2
@@ -83,10 +83,10 @@ export class OffloadBatch {
 
 async function readBack(
   bucket: Bucket,
-  { key, sha256: hash }: StoredRange,
+  { key, size, sha256: hash }: StoredRange,
   signal: AbortSignal,
 ): Promise<Buffer> {
-  const bytes = await bucket.get(key, undefined, signal)
+  const bytes = await bucket.get(key, size, signal).catch(unlessMissing)
   if (bytes !== undefined && (await sha256(bytes)) === hash) return bytes
   throw bucketError(
     'missing',

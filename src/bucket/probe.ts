@@ -3,7 +3,8 @@ import { messageOf } from '../base/describe.js'
 import { bucketError, bucketReason } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { wait } from '../base/platform.js'
-import { type Bucket, REORDERING_MS } from './backends/bucket.js'
+import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
+import { unlessMissing } from './work.js'
 
 /** `lease` is the id that the caller is about to take. Garbage collection removes what a failure leaves behind. */
 export async function probe(
@@ -18,7 +19,8 @@ export async function probe(
     bucketError('refused', `${bucket.label} cannot hold a backup, because ${why}`)
   const lags = (what: string): Error =>
     unfit(`it ${what}. Use a bucket with strong consistency, and no cache in front of it.`)
-  const read = async (): Promise<string> => `${await bucket.get(keys[0], undefined, signal)}`
+  const read = async (): Promise<string> =>
+    `${await bucket.get(keys[0], SMALL_OBJECT_BYTES, signal).catch(unlessMissing)}`
   const replacesWith = async (text: string): Promise<boolean> => {
     await bucket.put(keys[0], Buffer.from(text), signal).catch((error: unknown) => {
       if (bucketReason(error) !== 'refused') throw error

@@ -1,8 +1,8 @@
 // The options for the keys of protected stores. Keys come from files and variables, because other users can see a command
 // line.
 
-import { readFile } from 'node:fs/promises'
 import { env } from 'node:process'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
 import { plainText } from '../base/plain-text.js'
@@ -48,7 +48,8 @@ export const SINCE = {
 
 /** Returns the text of the head that --since names. */
 export async function readSince({ since }: Values<typeof SINCE>): Promise<string | undefined> {
-  const head = since === undefined ? undefined : plainText(await readFile(since))
+  const head =
+    since === undefined ? undefined : plainText(await readFileAtMost(since, SMALL_FILE_BYTES))
   trustedHead(head, 'the file of --since')
   return head
 }

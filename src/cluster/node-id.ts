@@ -2,6 +2,7 @@
 // backup lacks the file, and any other copy has a different inode.
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromSystem } from '../base/errors.js'
 import { hashOf, randomId } from './items.js'
 
@@ -17,7 +18,7 @@ export async function directoryIdOf(directory: string, name: string): Promise<st
   try {
     const file = await open(path, 'a+')
     try {
-      let word = await file.readFile('utf8')
+      let word = String(await readAtMost(piecesOf(file), SMALL_FILE_BYTES, path))
       if (word === '') {
         word = `${randomId()}\n`
         await file.write(word)

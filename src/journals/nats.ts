@@ -109,7 +109,8 @@ function readGreeting({ host, options }: Server, signal: AbortSignal): Promise<b
   return new Promise<boolean>((resolve, reject) => {
     socket.on('error', reject).on('data', (bytes) => {
       text += bytes
-      if (text.includes('\n') || !'INFO'.startsWith(text.slice(0, 4)))
+      if (text.length > MESSAGE_MAX_BYTES) reject(new Error('its greeting does not end'))
+      else if (text.includes('\n') || !'INFO'.startsWith(text.slice(0, 4)))
         resolve(/"tls_(required|available)": *true/.test(text))
     })
     socket.on('close', () => reject(new Error('the connection closed before the handshake')))

@@ -1,7 +1,8 @@
 // Reads and writes the file BUCKET. It records which bucket a directory uses, even while the store is opened without
 // one.
-import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromSystem } from '../base/errors.js'
 import { syncFolder } from '../base/folders.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
@@ -41,9 +42,11 @@ export const withPurge = (record: BucketRecord, isForced: boolean): BucketRecord
 
 export async function readBucketRecord(directory: string): Promise<BucketRecord | undefined> {
   const path = join(directory, BUCKET_FILE)
-  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) =>
-    error.code === 'ENOENT' ? undefined : Promise.reject(fromSystem(path, error)),
-  )
+  const text = await readFileAtMost(path, SMALL_FILE_BYTES)
+    .then(String)
+    .catch((error: NodeJS.ErrnoException) =>
+      error.code === 'ENOENT' ? undefined : Promise.reject(fromSystem(path, error)),
+    )
   try {
     const record = text === undefined ? undefined : (parseJson(text) as BucketRecord)
     if (record === undefined || typeof record.url === 'string') return record

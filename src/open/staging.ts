@@ -1,8 +1,9 @@
 // Fills an empty directory with a copy of a store, for a clone or a restore. The copy is staged in a subfolder, so the
 // directory does not become a store until everything has arrived and been verified.
 import { existsSync, lstatSync } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
 import { syncFolder } from '../base/folders.js'
 import { now, pid, platform, wait } from '../base/platform.js'
@@ -43,7 +44,9 @@ export async function isVacant(directory: string): Promise<boolean> {
   const names = all.filter((name) => name !== LOST_AND_FOUND && name !== LOCK && name[0] !== '.')
   if (names.length === 0) return true
   if (names.includes('MANIFEST')) return false
-  const text = await readFile(join(directory, MARKER), 'utf8').catch(() => undefined)
+  const text = await readFileAtMost(join(directory, MARKER), SMALL_FILE_BYTES)
+    .then(String)
+    .catch(() => undefined)
   // The marker has just disappeared, because another process finished or abandoned its copy.
   if (names.includes(MARKER) && !lstatSync(join(directory, MARKER), { throwIfNoEntry: false }))
     return isVacant(directory)
@@ -114,7 +117,13 @@ export async function newStage(directory: string): Promise<string> {
   await remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, STAGE])
   // An existing marker is kept, because the directory may still hold the id under which a killed restore took its
   // lease.
-  if (!MARKER_TEXT.test(await readFile(join(directory, MARKER), 'utf8').catch(() => ''))) {
+  if (
+    !MARKER_TEXT.test(
+      await readFileAtMost(join(directory, MARKER), SMALL_FILE_BYTES)
+        .then(String)
+        .catch(() => ''),
+    )
+  ) {
     await remove(directory, [MARKER])
     await writeFile(join(directory, MARKER), `clone ${pid}\n`, { flag: 'wx', flush: true })
   }

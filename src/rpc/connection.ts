@@ -12,6 +12,7 @@ import {
 } from '../base/errors.js'
 import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
+import { rpcReadBudget } from '../base/loop/turn-budget.js'
 import { demand, type Permission } from '../base/permissions.js'
 import { clearTimeout, setTimeout, type Weak, weakRef } from '../base/platform.js'
 import type { KeyRing } from '../base/secrets.js'
@@ -464,9 +465,16 @@ export class Connection implements Receiver {
    */
   #whenRoom<T>(work: () => T | Promise<T>): T | Promise<T> {
     if (this.#waitingForRoom.length > 0 || !this.#hasRoom())
-      return new Promise<void>((go) => this.#waitingForRoom.push(go)).then(() => this.#read(work))
+      return new Promise<void>((go) => this.#waitingForRoom.push(go)).then(() =>
+        this.#readInTurn(work),
+      )
     this.#reading++
-    return this.#read(work)
+    return this.#readInTurn(work)
+  }
+
+  #readInTurn<T>(work: () => T | Promise<T>): T | Promise<T> {
+    if (!rpcReadBudget.isSpent()) return this.#read(work)
+    return rpcReadBudget.nextTurn(this.#share.turns).then(() => this.#read(work))
   }
 
   #read<T>(work: () => T | Promise<T>): T | Promise<T> {

@@ -76,7 +76,7 @@ export async function answerGroup(reads: OpenReads, [sizes, specs]: Group): Prom
   const lengths = buffer.reserve(group.length * LENGTH_BYTES) as Buffer
   let specAt = 0
   for (const [nth, [id, specBytes]] of group.entries()) {
-    if (groupBudget.isSpent()) await groupBudget.nextTurn()
+    if (groupBudget.isSpent()) await groupBudget.nextTurn(reads.turns)
     const length = buffer.addBatch(reads, specs.subarray(specAt, specAt + specBytes), id)
     lengths.writeUInt32LE(length, nth * LENGTH_BYTES)
     specAt += specBytes

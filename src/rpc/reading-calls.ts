@@ -2,6 +2,7 @@
 
 import { closed, invalidArgument } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
+import { rpcReadBudget } from '../base/loop/turn-budget.js'
 import type { StoreContext } from '../log/context.js'
 import { proveEvent, signHead } from '../log/proofs/proving.js'
 import { STEP_LEAVES } from '../log/proofs/since.js'
@@ -63,6 +64,9 @@ async function follow(
 ): Promise<SentBatch> {
   const { session } = reads
   const { wakeUps } = session
+  // Registering a follower matches it against the events that it has not read yet.
+  if (rpcReadBudget.isSpent()) await rpcReadBudget.nextTurn(reads.turns)
+  if (signal?.aborted) throw closed()
   await new Promise<void>((resolve, reject) => {
     let reached = position
     const end = (): void => {

@@ -2,7 +2,7 @@
 // arrive packed as bytes, so they need their own code. The other protocols apply the same rules to event objects.
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
-import { packingBudget } from '../base/loop/turn-budget.js'
+import { packingBudget, type TurnOwner } from '../base/loop/turn-budget.js'
 import { parseJson } from '../base/platform.js'
 import { EventPacker } from '../log/append/event-packer.js'
 import { detachFollowers } from '../log/append/guard.js'
@@ -16,6 +16,7 @@ import { APPEND_CALL } from '../log/calls.js'
 import { isEnvelopeType } from '../log/codec/envelope.js'
 import { Packer } from '../log/codec/packer.js'
 import type { StoreContext } from '../log/context.js'
+import { turnsOf } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
 import type { CallDeclaration, Writer } from '../log/writer.js'
 import { eventBounds, payloadsSought } from '../native/binding.js'
@@ -57,7 +58,9 @@ export function admittingWriter(
     const admitted = await (searching ?? conditionsOf(given))
     const errors = new Map<number, ErrorData>()
     for (const [nth, error] of admitted?.errors ?? []) errors.set(nth, toData(error))
-    const submission = schemas ? await validateSubmission(given, schemas, errors) : given
+    const submission = schemas
+      ? await validateSubmission(given, schemas, errors, turnsOf(signal))
+      : given
     // Its client may have sent it again meanwhile, and a late original would be stored a second time.
     if (!channel.isOpen) throw closed()
     if (declared.name === APPEND_CALL.name) {
@@ -102,6 +105,7 @@ async function validateSubmission(
   given: Uint8Array,
   schemas: PayloadSchemas,
   errors: Map<number, ErrorData>,
+  owner: TurnOwner,
 ): Promise<Uint8Array> {
   const appends: Uint8Array[] = []
   let start = 0
@@ -109,7 +113,7 @@ async function validateSubmission(
     const append = Buffer.from(given.buffer, given.byteOffset + start, end - start)
     const bounds = eventBounds(append)
     try {
-      appends.push(await validateAppend(append, bounds, schemas))
+      appends.push(await validateAppend(append, bounds, schemas, owner))
     } catch (error) {
       // It still goes to the engine, because it may repeat one that was stored before the schemas changed.
       makeUnsatisfiable(append, 0, bounds[0] as number)
@@ -126,15 +130,16 @@ async function validateAppend(
   append: Buffer,
   bounds: Uint32Array,
   schemas: PayloadSchemas,
+  owner: TurnOwner,
 ): Promise<Uint8Array> {
   const given = eventsOf(append, bounds)
-  const events = await validateEvents(given, schemas)
+  const events = await validateEvents(given, schemas, owner)
   if (events.every((event, nth) => event === given[nth])) return append
-  if (hasConditions(append)) await refuseChangedValues(append, given, events)
+  if (hasConditions(append)) await refuseChangedValues(append, given, events, owner)
   // The client may have applied the same schema, or be importing its output. That is harmless unless a second run changes more.
   for (const [nth, event] of events.entries()) {
     if (event === given[nth]) continue
-    const [again] = await validateEvents([event], schemas).catch(() => [event])
+    const [again] = await validateEvents([event], schemas, owner).catch(() => [event])
     if (again === event) continue
     throw invalidArgument(
       `events[${nth}].payload`,
@@ -150,6 +155,7 @@ async function refuseChangedValues(
   append: Buffer,
   given: readonly Buffer[],
   validated: readonly Buffer[],
+  owner: TurnOwner,
 ): Promise<void> {
   const byFact = new Map<string, SoughtValues>()
   for (const [nth, event] of validated.entries()) {
@@ -169,7 +175,7 @@ async function refuseChangedValues(
       schemaInputOf(output.payload, output.contentType),
       `events[${nth}]`,
     )
-    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
+    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
   }
 }
 
@@ -177,6 +183,7 @@ async function refuseChangedValues(
 async function validateEvents(
   packed: readonly Buffer[],
   schemas: PayloadSchemas,
+  owner: TurnOwner,
 ): Promise<Buffer[]> {
   const events: UncheckedEvent[] = []
   for (const bytes of packed) {
@@ -185,17 +192,17 @@ async function validateEvents(
     if (declared !== undefined)
       checkPersonal({ ...event, tags: tagsOf(bytes) }, [declared], `events[${events.length}]`)
     events.push(event)
-    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
+    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
   }
   const results = [...packed]
-  for (const [nth, output] of (await outputsOf(schemas, events)).entries()) {
+  for (const [nth, output] of (await outputsOf(schemas, events, owner)).entries()) {
     const event = events[nth] as UncheckedEvent
     const { fact, payload, contentType } = event
     if (isEnvelopeType(contentType) && !schemas.personal?.has(fact))
       checkEnvelope(event, undefined, `events[${nth}]`)
     if (output === payload) continue
     results[nth] = withPayload(packed[nth] as Buffer, output, contentType, nth)
-    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
+    if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
   }
   return results
 }
@@ -211,6 +218,7 @@ function withPayload(
 ): Buffer {
   const contentType = event.readUInt32LE(EVENT.contentTypeLength) > 0 ? type : undefined
   packer.reset()
+  eventPacker.begin(false, undefined)
   eventPacker.write({ entity: '', fact: '', contentType, payload }, index)
   const written = Buffer.from(packer.written())
   const bytes = written.subarray(payloadAt(written))

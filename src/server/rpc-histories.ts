@@ -59,7 +59,7 @@ async function answerAll(
     ? [stamp.deletionEpoch, stamp.expiries, stamp.correction]
     : null
   for (const request of requests.slice(0, MAX_HISTORIES)) {
-    if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn()
+    if (answers.length > 0 && groupBudget.isSpent()) await groupBudget.nextTurn(reads.turns)
     const before = buffer.length
     // After an error, the client repeats this load with separate calls, so the error does not affect other loads in the group.
     const answered = await answer(reads, context, request, sent, buffer).catch(() => null)

@@ -2,6 +2,7 @@
 import { createHash, webcrypto } from 'node:crypto'
 import type { Backend, Call } from '../../../src/bucket/backends/backend.js'
 import type { ServerTraits } from '../../../src/bucket/backends/bucket.js'
+import { TooLarge } from '../../../src/bucket/backends/retries.js'
 import type { S3Location } from '../../../src/bucket/location.js'
 import { chance, pick, spread } from '../random.js'
 import { EPOCH_MS, latency, note, schedule, sim, sleep } from '../scheduler.js'
@@ -44,10 +45,13 @@ export async function openS3({ prefix }: S3Location): Promise<Backend> {
     server,
     put: (key, body, call) =>
       request(call, 'PUT', prefix + key, () => void objects.set(prefix + key, Buffer.from(body))),
-    get: (key, range, call) =>
+    get: (key, extent, call) =>
       request(call, 'GET', prefix + key, () => {
         const bytes = hidden.has(prefix + key) ? undefined : objects.get(prefix + key)
-        return range ? bytes?.subarray(range.offset, range.offset + range.length) : bytes
+        if (typeof extent !== 'number')
+          return bytes?.subarray(extent.offset, extent.offset + extent.length)
+        if (bytes && bytes.length > extent) throw new TooLarge(extent)
+        return bytes
       }),
     list: (start, call) =>
       request(call, 'LIST', prefix + start, () =>

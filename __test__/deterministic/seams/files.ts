@@ -15,7 +15,6 @@ export const chown = inStep('chown', fs.chownSync)
 export const mkdir = inStep('mkdir', fs.mkdirSync)
 export const mkdtemp = inStep('mkdtemp', fs.mkdtempSync)
 export const readdir = inStep('readdir', fs.readdirSync)
-export const readFile = inStep('readFile', fs.readFileSync)
 export const realpath = inStep('realpath', fs.realpathSync)
 export const rename = inStep('rename', fs.renameSync)
 export const rm = inStep('rm', fs.rmSync)
@@ -27,8 +26,13 @@ export const writeFile = inStep('writeFile', fs.writeFileSync)
 /** The result holds no descriptor, which a killed process would never close. */
 export const open = inStep('open', (path: string, flags: string) => {
   fs.closeSync(fs.openSync(path, flags))
+  let rest = fs.statSync(path).isFile() ? fs.readFileSync(path) : Buffer.alloc(0)
   return {
-    readFile: inStep('read', (encoding: BufferEncoding) => fs.readFileSync(path, encoding)),
+    async read(buffer: Uint8Array) {
+      const bytesRead = rest.copy(buffer)
+      rest = rest.subarray(bytesRead)
+      return { bytesRead }
+    },
     write: inStep('write', (text: string) => fs.appendFileSync(path, text)),
     // The id of a node depends on an inode.
     stat: async () => ({ ino: 1n }),

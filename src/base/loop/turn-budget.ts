@@ -2,6 +2,7 @@
 // timers and sockets are served, so a loop that awaits such results could starve them for ever. Work therefore checks a
 // budget, and waits for a later turn once that is spent. See docs/internals/event-loop.md.
 import { now, perProcess, queueMicrotask, setImmediate } from '../platform.js'
+import { Queue } from '../queue.js'
 
 // This is low because a step that begins just within the budget still runs to its end. Such a step may take half a
 // millisecond, twice that in cold code, and may include a garbage collection.
@@ -9,7 +10,12 @@ const RESULTS_MS = 0.25
 const APPENDS_MS = 1
 // Packing checks its budget every few events, so it needs less margin.
 const PACKING_MS = 0.5
+// The responses of one turn share a write to their socket.
+const RPC_READS_MS = 2
 const SAMPLE_EVERY = 8
+
+/** Whose work waits for a turn. In a server it is the `ReadTurns` of a token. */
+export type TurnOwner = object | undefined
 
 export class TurnBudget {
   readonly #limitMs: number
@@ -17,24 +23,27 @@ export class TurnBudget {
   #startedAt = -1
   #isSpent = false
   #samples = 0
-  /** The callers that wait for a turn, in order. The first #released of them have resumed in this turn. */
-  readonly #waiting: (() => void)[] = []
-  #released = 0
+  /** The callers that wait for a turn, by owner. The first owner is served next. */
+  readonly #waiting = new Map<TurnOwner, Queue<() => void>>()
+  /** Whether a caller has resumed in this turn. */
+  #hasReleased = false
 
   readonly #endTurn = (): void => {
     this.#startedAt = -1
     this.#isSpent = false
-    this.#waiting.splice(0, this.#released)
-    this.#released = 0
+    this.#hasReleased = false
     this.#releaseNext()
   }
 
   /** Resumes waiting callers one by one until the budget is spent. The work that they do counts against it. */
   readonly #releaseNext = (): void => {
-    const release = this.#waiting[this.#released]
-    if (release === undefined || this.isSpent()) return
-    this.#released++
-    release()
+    const waiting = this.#waiting
+    if (waiting.size === 0 || this.isSpent()) return
+    const [owner, callers] = waiting.entries().next().value as [TurnOwner, Queue<() => void>]
+    this.#hasReleased = true
+    callers.shift()?.()
+    if (callers.length === 0 || waiting.size > 1) waiting.delete(owner)
+    if (callers.length > 0) waiting.set(owner, callers)
     queueMicrotask(this.#releaseNext)
   }
 
@@ -68,13 +77,15 @@ export class TurnBudget {
 
   /** Whether any caller is waiting for a turn. */
   get isAwaited(): boolean {
-    return this.#waiting.length > 0
+    return this.#hasReleased || this.#waiting.size > 0
   }
 
-  /** Resolves in a later turn that has time left. Callers resume in the order in which they began to wait. */
-  nextTurn(): Promise<void> {
+  /** Resolves in a later turn that has time left. Owners alternate, and the callers of each resume in order. */
+  nextTurn(owner?: TurnOwner): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting.push(resolve)
+      const callers = this.#waiting.get(owner) ?? new Queue()
+      callers.push(resolve)
+      this.#waiting.set(owner, callers)
     })
   }
 }
@@ -87,3 +98,6 @@ export const appendBudget = perProcess(() => new TurnBudget(APPENDS_MS))
 
 /** The budget for packing arrays of events. */
 export const packingBudget = perProcess(() => new TurnBudget(PACKING_MS))
+
+/** The budget for the reads that a server starts for its RPC clients. */
+export const rpcReadBudget = perProcess(() => new TurnBudget(RPC_READS_MS))

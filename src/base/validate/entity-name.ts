@@ -1,5 +1,6 @@
 // Validates entity names that are taken literally, never as a pattern.
 import { wrapThrown } from '../errors.js'
+import { withinLimit } from '../limits.js'
 import { warnOfStar } from './no-pattern.js'
 import { wellFormed } from './text.js'
 
@@ -45,7 +46,7 @@ export function entityNames(value: unknown, call: keyof typeof ADVICE): string |
   try {
     if (!Array.isArray(value)) return entityName(value, call)
     const names: string[] = []
-    for (const one of value) {
+    for (const one of withinLimit(value, 'entities')) {
       const isPlain = typeof one === 'string' && one.isWellFormed() && !one.endsWith('*')
       names.push(isPlain ? one : entityName(one, call, `entities[${names.length}]`))
     }

@@ -1,5 +1,5 @@
 // The interface that the S3, folder and module back ends implement. `open.ts` adds the behaviour that they share.
-import type { ByteRange, ServerTraits } from './bucket.js'
+import type { Extent, ServerTraits } from './bucket.js'
 import type { Operation } from './retries.js'
 
 /** The context of one call to a back end. */
@@ -18,8 +18,8 @@ export interface Backend {
   readonly hedges: boolean
   readonly server?: ServerTraits
   put(key: string, body: Uint8Array, call: Call): Promise<void>
-  /** `range` is never empty. */
-  get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined>
+  /** A range is never empty. Throws `TooLarge` for an object over the maximum. */
+  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined>
   /** The keys may come in any order. */
   list(prefix: string, call: Call, pageKeys?: number): Promise<readonly string[]>
   delete(key: string, call: Call): Promise<void>

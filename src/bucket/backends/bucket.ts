@@ -8,6 +8,12 @@ export interface ByteRange {
   readonly length: number
 }
 
+/** What to read of an object: a range, or all of it if it has at most this many bytes. */
+export type Extent = ByteRange | number
+
+/** The maximum size of a lease, a probe, or a response that has no object. */
+export const SMALL_OBJECT_BYTES = 64 * 1024
+
 /** What a server's responses have shown about it. */
 export interface ServerTraits {
   /** Its clock minus this thread's monotonic one. */
@@ -30,8 +36,11 @@ export interface Bucket {
   readonly server?: Readonly<ServerTraits> | undefined
   /** Stores an object atomically and durably. `body` is not copied, so never change or transfer it afterwards. */
   put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void>
-  /** Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. */
-  get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer | undefined>
+  /**
+   * Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. An object
+   * that is too large counts as damaged, so the call rejects as 'missing'.
+   */
+  get(key: string, extent: Extent, signal?: AbortSignal): Promise<Buffer | undefined>
   /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. Only a probe sets `pageKeys`. */
   list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]>
   /** A missing object is not an error. */

@@ -17,9 +17,9 @@ import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
 import { platform, randomBytes } from '../../base/platform.js'
 import type { Backend, Call } from './backend.js'
-import type { ByteRange } from './bucket.js'
+import type { Extent } from './bucket.js'
 import { FileCalls } from './file-calls.js'
-import { type Attempt, Refusal } from './retries.js'
+import { type Attempt, Refusal, TooLarge } from './retries.js'
 
 /** Files are read, written and synced in pieces, so that a slow disk shows progress. */
 const PIECE_BYTES = 2 * 1024 * 1024
@@ -93,10 +93,10 @@ export class FolderBackend implements Backend {
     })
   }
 
-  get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
     return this.#retry(call, async (io) => {
       const reading = this.#withFile(io, join(this.#root, key), 'r', (file) =>
-        readRange(io, file, range),
+        readRange(io, file, extent),
       )
       const bytes = await reading.catch(ignoring(...ABSENT))
       if (bytes === undefined) await this.#checkRoot(io)
@@ -248,9 +248,10 @@ async function writeAll(io: Io, file: FileHandle, body: Uint8Array): Promise<voi
   } while (done < body.length)
 }
 
-async function readRange(io: Io, file: FileHandle, range: ByteRange | undefined): Promise<Buffer> {
+async function readRange(io: Io, file: FileHandle, extent: Extent): Promise<Buffer> {
   const { size } = await io(() => file.stat())
-  const { offset, length } = range ?? { offset: 0, length: size }
+  if (typeof extent === 'number' && size > extent) throw new TooLarge(extent)
+  const { offset, length } = typeof extent === 'number' ? { offset: 0, length: size } : extent
   const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, size - offset)))
   for (let done = 0; done < bytes.length; ) {
     const wanted = Math.min(PIECE_BYTES, bytes.length - done)

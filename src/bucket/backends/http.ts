@@ -5,13 +5,16 @@ import type { TLSSocket } from 'node:tls'
 import { messageOf } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { now } from '../../base/platform.js'
-import { type Attempt, Refusal } from './retries.js'
+import type { ByteRange, Extent } from './bucket.js'
+import { type Attempt, Refusal, TooLarge } from './retries.js'
 
 export interface HttpRequest {
   readonly method: string
   readonly path: string
   readonly headers: http.OutgoingHttpHeaders
   readonly body: Uint8Array | undefined
+  /** What to read of a successful response. */
+  readonly extent: Extent
 }
 
 export interface HttpResponse {
@@ -48,7 +51,7 @@ export class HttpClient {
     this.#agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_MS })
   }
 
-  async send({ body, ...options }: HttpRequest, attempt: Attempt): Promise<HttpResponse> {
+  async send({ body, extent, ...options }: HttpRequest, attempt: Attempt): Promise<HttpResponse> {
     const { signal } = attempt
     signal.throwIfAborted()
     // Whatever broke the previous attempt's connection has probably broken the idle ones too.
@@ -64,7 +67,7 @@ export class HttpClient {
         else request.end(body)
       })
       const status = response.statusCode ?? 0
-      const bytes = await (status < 300 ? download(response, attempt) : errorBody(response))
+      const bytes = await (status < 300 ? download(response, extent, attempt) : errorBody(response))
       if (!request.writableEnded) request.destroy()
       return { status, headers: response.headers, body: bytes }
     } catch (error) {
@@ -109,19 +112,49 @@ async function upload(request: ClientRequest, body: Uint8Array, attempt: Attempt
 }
 
 /** Reads the whole body. Node.js throws if the connection closes before the declared length or the last chunk. */
-async function download(response: IncomingMessage, attempt: Attempt): Promise<Buffer> {
+async function download(
+  response: IncomingMessage,
+  extent: Extent,
+  attempt: Attempt,
+): Promise<Buffer> {
+  const isWhole = typeof extent === 'number'
+  if (!isWhole && response.statusCode !== 206) return cutRange(response, extent, attempt)
+  const maxBytes = isWhole ? extent : extent.length
+  const tooLarge = (): Error =>
+    isWhole ? new TooLarge(maxBytes) : new Error('the server did not send the requested range')
   const declared = Number(response.headers['content-length'] ?? 0)
+  if (declared > maxBytes) throw tooLarge()
   const whole = declared > 0 ? Buffer.allocUnsafeSlow(declared) : undefined
   const chunks: Buffer[] = []
   let done = 0
   attempt.progress(0)
   for await (const chunk of response as AsyncIterable<Buffer>) {
+    if (done + chunk.length > maxBytes) throw tooLarge()
     if (whole === undefined) chunks.push(chunk)
     else whole.set(chunk, done)
     done += chunk.length
     attempt.progress(done)
   }
   return whole?.subarray(0, done) ?? Buffer.concat(chunks)
+}
+
+/** Reads a range from a server that has ignored it, and sends the whole object. */
+async function cutRange(
+  response: IncomingMessage,
+  { offset, length }: ByteRange,
+  attempt: Attempt,
+): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  let done = 0
+  attempt.progress(0)
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    if (done + chunk.length > offset)
+      chunks.push(chunk.subarray(Math.max(offset - done, 0), offset + length - done))
+    done += chunk.length
+    attempt.progress(done)
+    if (done > offset + length) break
+  }
+  return Buffer.concat(chunks)
 }
 
 async function errorBody(response: IncomingMessage): Promise<Buffer> {
@@ -134,6 +167,7 @@ async function errorBody(response: IncomingMessage): Promise<Buffer> {
 }
 
 function failureOf(error: unknown, request: ClientRequest): Error {
+  if (error instanceof TooLarge) return error
   const { code = '' } = error as NodeJS.ErrnoException
   if ((request.socket as TLSSocket | null)?.authorizationError) {
     const advice = "check the endpoint, or name a private authority's file in NODE_EXTRA_CA_CERTS"

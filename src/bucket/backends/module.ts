@@ -8,8 +8,8 @@ import { TIMEOUTS } from '../../base/timeouts.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { BucketBackend } from '../../types/index.js'
 import type { Backend, Call } from './backend.js'
-import type { ByteRange } from './bucket.js'
-import { Refusal } from './retries.js'
+import type { Extent } from './bucket.js'
+import { Refusal, TooLarge } from './retries.js'
 
 const METHODS = ['put', 'get', 'list', 'delete'] as const
 /**
@@ -61,7 +61,8 @@ class ModuleBackend implements Backend {
     await invoke(call, body.length, () => this.#backend.put(key, body))
   }
 
-  async get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+  async get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
+    const range = typeof extent === 'number' ? undefined : extent
     const size = range?.length ?? assumedBytes(key)
     const bytes = await invoke(call, size, () => this.#backend.get(key, range && { ...range }))
     if (bytes === undefined || bytes === null) return undefined
@@ -71,6 +72,7 @@ class ModuleBackend implements Backend {
     if (range !== undefined && bytes.length > range.length) {
       throw new Refusal("the module's get() must resolve with only the bytes of its range")
     }
+    if (typeof extent === 'number' && bytes.length > extent) throw new TooLarge(extent)
     // Copy the bytes, because the module may keep or reuse its memory.
     return Buffer.from(bytes)
   }

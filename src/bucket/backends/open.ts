@@ -5,10 +5,10 @@ import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { printable } from '../../base/printable.js'
 import type { BucketLocation } from '../location.js'
 import type { Backend, Call } from './backend.js'
-import type { Bucket, ByteRange } from './bucket.js'
+import type { Bucket, Extent } from './bucket.js'
 import { FolderBackend } from './folder.js'
 import { loadModule } from './module.js'
-import { Refusal, withRetries } from './retries.js'
+import { Refusal, TooLarge, withRetries } from './retries.js'
 
 /** Opens a bucket without making a request. Its calls give up after `silenceMs` without progress. */
 export async function openBucket(location: BucketLocation, silenceMs = 10_000): Promise<Bucket> {
@@ -34,6 +34,8 @@ async function backendOf(location: BucketLocation, silenceMs: number): Promise<B
 function errorOf(error: unknown, label: string, action: string): Error {
   const problem = messageOf(error).replace(/\.$/, '')
   const message = printable(`Could not ${action} the bucket ${label}: ${problem}.`)
+  if (error instanceof TooLarge && action.startsWith('read '))
+    return bucketError('missing', message)
   return error instanceof Refusal
     ? bucketError('refused', message)
     : bucketError('unreachable', `${message} Check that it is available, and try again.`)
@@ -74,10 +76,10 @@ class RetryingBucket implements Bucket {
     )
   }
 
-  get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer | undefined> {
+  get(key: string, extent: Extent, signal?: AbortSignal): Promise<Buffer | undefined> {
     return this.#run(`read '${key}' from`, signal, async (call) => {
-      if (range === undefined) return this.#backend.get(checked(key), undefined, call)
-      const { offset, length } = range
+      if (typeof extent === 'number') return this.#backend.get(checked(key), extent, call)
+      const { offset, length } = extent
       if (![offset, length].every((number) => Number.isSafeInteger(number) && number >= 0)) {
         throw new Refusal('the offset and length of a range must be whole numbers, at least 0')
       }

@@ -11,6 +11,15 @@ import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../base
 /** A failure that a retry cannot fix. Its message says what happened and what to do. */
 export class Refusal extends Error {}
 
+/** An object or a response has more bytes than its reader accepts. */
+export class TooLarge extends Refusal {
+  constructor(maxBytes: number) {
+    super(
+      `it has sent more than the ${maxBytes} bytes that were expected: check that nothing else writes there, and that the endpoint is right`,
+    )
+  }
+}
+
 export interface Attempt {
   /** Aborted when the result is not needed any more. */
   readonly signal: AbortSignal

@@ -4,7 +4,7 @@ import aws4 from 'aws4'
 import { now, setImmediate } from '../../base/platform.js'
 import type { S3Location } from '../location.js'
 import type { Backend, Call } from './backend.js'
-import type { ByteRange, ServerTraits } from './bucket.js'
+import { type ByteRange, type Extent, type ServerTraits, SMALL_OBJECT_BYTES } from './bucket.js'
 import { HttpClient, type HttpResponse } from './http.js'
 import { Refusal } from './retries.js'
 import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
@@ -21,6 +21,11 @@ import {
 const HASHED_AT_ONCE = 1024 * 1024
 /** The date of a response that took longer is too old to set a clock by. */
 const PROMPT_MS = 2000
+/** A page has 1000 keys of up to 1024 bytes, which may be escaped. */
+const MAX_PAGE_BYTES = 16 * 1024 * 1024
+/** A long history has millions of increments. */
+const MAX_PAGES = 100_000
+const MAX_KEYS_BYTES = 1024 * 1024 * 1024
 
 export async function openS3(location: S3Location): Promise<Backend> {
   return new S3Backend(location, await credentialSourceOf(location))
@@ -48,6 +53,7 @@ interface S3Request<T> {
   readonly path: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Uint8Array
+  readonly extent?: Extent
   /** The IAM action that the request needs. */
   readonly permission: string
   /** Returns whether a response with an error status is a valid result. */
@@ -95,9 +101,11 @@ class S3Backend implements Backend {
     })
   }
 
-  get(key: string, range: ByteRange | undefined, call: Call): Promise<Buffer | undefined> {
+  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
+    const range = typeof extent === 'number' ? undefined : extent
     return this.#send(call, {
       method: 'GET',
+      extent,
       path: this.#pathOf(key),
       headers: range ? { Range: `bytes=${range.offset}-${range.offset + range.length - 1}` } : {},
       permission: 's3:GetObject',
@@ -113,11 +121,19 @@ class S3Backend implements Backend {
     const first = `${this.#root || '/'}?list-type=2&${query}`
     const keys: string[] = []
     const paths = new Set<string>()
+    let bytes = 0
     for (let path = first; ; ) {
-      const request = { method: 'GET', path, permission: 's3:ListBucket', read: listPageOf }
+      const request = {
+        method: 'GET',
+        path,
+        permission: 's3:ListBucket',
+        extent: MAX_PAGE_BYTES,
+        read: listPageOf,
+      }
       const page: ListPage = await this.#send(call, request)
       for (const key of page.keys) {
         if (!key.startsWith(whole)) throw new Refusal(`the listing has other keys: ${NOT_S3}`)
+        bytes += key.length
         keys.push(key.slice(this.#location.prefix.length))
       }
       if (!page.isTruncated) return keys
@@ -128,6 +144,11 @@ class S3Backend implements Backend {
       if (paths.has(path))
         throw new Refusal(`the listing is incomplete, and repeats its pages: ${NOT_S3}`)
       paths.add(path)
+      bytes += path.length
+      if (paths.size >= MAX_PAGES || bytes > MAX_KEYS_BYTES)
+        throw new Refusal(
+          `the listing has not ended after ${keys.length} keys on ${paths.size} pages: give the store a prefix of its own`,
+        )
     }
   }
 
@@ -163,7 +184,7 @@ class S3Backend implements Backend {
 
   /** Sends a request with retries. Each attempt is signed again, because signatures and credentials expire. */
   #send<T>(call: Call, request: S3Request<T>): Promise<T> {
-    const { method, path, body, permission } = request
+    const { method, path, body, permission, extent = SMALL_OBJECT_BYTES } = request
     const { region, endpoint, isVirtual } = this.#location
     let forceRefresh = false
     return call.retry(async (attempt) => {
@@ -174,7 +195,7 @@ class S3Backend implements Backend {
         { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
       )
       const sentAt = now()
-      const response = await this.#client.send({ method, path, headers, body }, attempt)
+      const response = await this.#client.send({ method, path, headers, body, extent }, attempt)
       if (response.status < 300) this.#learnFrom(response, method, now() - sentAt)
       if (response.status < 300 || request.accepts?.(response)) return request.read(response)
       const secrets = [secretAccessKey, sessionToken]
@@ -217,6 +238,5 @@ function objectOf(response: HttpResponse, range: ByteRange | undefined): Buffer 
   // Without either header, a broken connection looks like the end of the object.
   const hasKnownEnd = 'content-length' in headers || headers['transfer-encoding'] === 'chunked'
   if (status !== 200 || !hasKnownEnd) throw new Error('the server sent no object of a known length')
-  // A server may ignore the range.
-  return body.subarray(offset, offset + length)
+  return body
 }

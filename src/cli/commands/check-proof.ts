@@ -1,6 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { readFile } from 'node:fs/promises'
-import { buffer } from 'node:stream/consumers'
+import { readAtMost, readFileAtMost } from '../../base/bounded-reads.js'
 import { hasCode } from '../../base/errors.js'
 import { plainText } from '../../base/plain-text.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -11,6 +10,9 @@ import type { Bytes } from '../../types/index.js'
 import { command, DAMAGED, OUTPUT, UsageError } from '../command.js'
 import { readSince, SINCE } from '../keys.js'
 import { counted } from '../terminal.js'
+
+/** Room for the largest event in base64. */
+const MAX_PROOF_BYTES = 96 * 1024 * 1024
 
 export const checkProof = command({
   summary: 'verify a proof or a head, without the store',
@@ -35,7 +37,11 @@ and others in base64. The fields 'payloadBase64' and 'metadataBase64' always hav
   manual: ['docs/guides/tamper-evidence.md'],
   async run({ args, values, terminal }) {
     const [file, verifier] = args as [string, string]
-    const text = plainText(await (file === '-' ? buffer(terminal.streams.stdin) : readFile(file)))
+    const text = plainText(
+      await (file === '-'
+        ? readAtMost(terminal.streams.stdin, MAX_PROOF_BYTES, 'The input')
+        : readFileAtMost(file, MAX_PROOF_BYTES)),
+    )
     let checked: ProofResult
     try {
       checked = await check(text.trimStart(), verifier, await readSince(values))

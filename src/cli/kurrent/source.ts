@@ -1,6 +1,5 @@
 // A client for the few calls that an import makes to a KurrentDB server.
 import { once, setMaxListeners } from 'node:events'
-import { readFileSync } from 'node:fs'
 import {
   type ClientHttp2Session,
   connect,
@@ -8,6 +7,7 @@ import {
   type SecureClientSessionOptions,
 } from 'node:http2'
 import { unescape as decoded } from 'node:querystring'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
 import { plainText } from '../../base/plain-text.js'
 import { Frames } from '../../server/grpc/frames.js'
 import { Empty, message, string } from '../../server/grpc/schema.js'
@@ -95,7 +95,7 @@ export class Source {
   readonly #scheme: string
   readonly #hosts: readonly string[]
   readonly #needsLeader: boolean
-  readonly #options: SecureClientSessionOptions
+  readonly #options: () => Promise<SecureClientSessionOptions>
   readonly #credentials: { authorization?: string }
   readonly #signal: AbortSignal
   #node: Node | undefined
@@ -107,8 +107,10 @@ export class Source {
       [...new URLSearchParams(query)].map(([name, value]) => [name.toLowerCase(), value]),
     )
     const isOn = (name: string): boolean => settings.get(name)?.toLowerCase() !== 'false'
-    const file = (name: string): string | undefined =>
-      settings.has(name) ? plainText(readFileSync(settings.get(name) as string)) : undefined
+    const file = async (name: string): Promise<string | undefined> =>
+      settings.has(name)
+        ? plainText(await readFileAtMost(settings.get(name) as string, SMALL_FILE_BYTES))
+        : undefined
     this.#scheme = isOn('tls') ? 'https' : 'http'
     this.#hosts = hosts.split(',').map((host) => (/:\d+$/.test(host) ? host : `${host}:2113`))
     this.#needsLeader = !OTHER_PREFERENCES.includes(
@@ -116,13 +118,13 @@ export class Source {
     )
     if (!this.#hosts.every((host) => URL.canParse(`${this.#scheme}://${host}`)))
       throw new UsageError('--from must be like kurrentdb://user:password@host:2113?tls=false')
-    this.#options = {
-      ca: file('tlscafile'),
-      cert: file('usercertfile'),
-      key: file('userkeyfile'),
+    this.#options = async () => ({
+      ca: await file('tlscafile'),
+      cert: await file('usercertfile'),
+      key: await file('userkeyfile'),
       rejectUnauthorized: isOn('tlsverifycert'),
       settings: { initialWindowSize: WINDOW_BYTES },
-    }
+    })
     this.#credentials = user
       ? { authorization: `Basic ${Buffer.from(decoded(user)).toString('base64')}` }
       : {}
@@ -287,9 +289,10 @@ export class Source {
   }
 
   async #connect(host: string): Promise<ClientHttp2Session> {
+    const options = await this.#options()
     let session: ClientHttp2Session | undefined
     try {
-      session = connect(`${this.#scheme}://${host}`, this.#options).on('error', () => {})
+      session = connect(`${this.#scheme}://${host}`, options).on('error', () => {})
       destroyIfSilent(session)
       await once(session, 'connect', { signal: this.#signal })
       session.setLocalWindowSize(WINDOW_BYTES)

@@ -5,7 +5,14 @@
 // outdated.ts the first, and expired.ts and encrypted.ts the second.
 
 import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument, snapshotNeeded, stateLost, wrapThrown } from '../../base/errors.js'
+import {
+  invalidArgument,
+  limitExceeded,
+  PAYLOAD_MAX_BYTES,
+  snapshotNeeded,
+  stateLost,
+  wrapThrown,
+} from '../../base/errors.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
@@ -37,6 +44,7 @@ import { newestHeldAlone } from './encrypted.js'
 import { expiryToken } from './expired.js'
 import { isOutdated } from './outdated.js'
 import { keepsStored } from './replacing.js'
+import { leastSerialisedBytes } from './size.js'
 
 interface SnapshotContext extends WriterContext {
   readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
@@ -243,6 +251,8 @@ function selectionOf(
 
 function encodeSnapshot(saved: SavedState): Uint8Array {
   try {
+    const least = leastSerialisedBytes(saved, PAYLOAD_MAX_BYTES)
+    if (least > PAYLOAD_MAX_BYTES) throw limitExceeded('value', 'bytes', PAYLOAD_MAX_BYTES, least)
     return encodeState(saved)
   } catch (error) {
     throw wrapThrown('snapshot', error)

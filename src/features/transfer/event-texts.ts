@@ -43,6 +43,8 @@ export class EventText implements Origin {
   }
 
   locate({ message, at }: InputError): LocatedInputError {
+    // Decoding so much text could exhaust the heap.
+    if (this.size > MAX_CONTENT_BYTES) return new LocatedInputError(message, this.line, this.column)
     const text = this.bytes.toString('utf8')
     const before = text.slice(0, typeof at === 'number' ? at : offsetOfMember(text, at))
     let { line, column } = this
@@ -58,6 +60,8 @@ export class EventText implements Origin {
 
 // More than the largest event needs, even if its whole payload is written with escapes.
 const MAX_BYTES = 384 * 1024 * 1024
+/** The same without white space and with each escape as one byte: room for 48 MiB in base64 with line breaks. */
+const MAX_CONTENT_BYTES = 68 * 1024 * 1024
 /** One level for the event itself, plus the levels that a value may have. */
 const MAX_DEPTH = 1001
 
@@ -68,6 +72,7 @@ const QUOTE = 0x22
 const COMMA = 0x2c
 const COLON = 0x3a
 const BACKSLASH = 0x5c
+const UNICODE_ESCAPE = 0x75
 const OPEN_LIST = 0x5b
 const CLOSE_LIST = 0x5d
 const OPEN_OBJECT = 0x7b
@@ -95,6 +100,8 @@ class EventSplitter {
   /** The current event: its bytes from earlier chunks, its start in this chunk, and its location. */
   readonly #parts: Buffer[] = []
   #length = 0
+  /** How many of its bytes are white space, or only serve to escape others. */
+  #padding = 0
   #start = -1
   #startAt: [line: number, column: number] = [1, 1]
   /** The current event's open brackets. */
@@ -176,13 +183,16 @@ class EventSplitter {
       if (isString) {
         // A JSON string cannot span lines, so this one is unterminated.
         if (byte === LINE_FEED || byte === RETURN) return this.#finish(at)
-        if (isEscaped) isEscaped = false
-        else if (byte === BACKSLASH) isEscaped = true
+        if (isEscaped) {
+          isEscaped = false
+          this.#padding += byte === UNICODE_ESCAPE ? 5 : 1
+        } else if (byte === BACKSLASH) isEscaped = true
         else if (byte === QUOTE) isString = false
         continue
       }
       if (byte <= SPACE) {
         if (depth === 0) return this.#finish(at)
+        this.#padding++
         if (byte !== LINE_FEED && byte !== RETURN) continue
         this.#endLine(at)
         this.#isLineStart = true
@@ -224,6 +234,7 @@ class EventSplitter {
     } else this.#done.push(new EventText(bytes, ...this.#startAt))
     this.#parts.length = 0
     this.#length = 0
+    this.#padding = 0
     this.#start = -1
     this.#depth = 0
     this.#isString = false
@@ -236,8 +247,11 @@ class EventSplitter {
   #keep(end: number): void {
     const part = this.#chunk.subarray(this.#start, end)
     this.#length += part.length
-    if (this.#length > MAX_BYTES) {
-      throw new LocatedInputError('an event has more than 384 MiB', ...this.#startAt)
+    if (this.#length > MAX_BYTES || this.#length - this.#padding > MAX_CONTENT_BYTES) {
+      throw new LocatedInputError(
+        'this event is too large, because a payload and its metadata may have 48 MiB together',
+        ...this.#startAt,
+      )
     }
     this.#parts.push(part)
   }
@@ -261,13 +275,18 @@ class EventSplitter {
   }
 }
 
-/** Yields the events of a file, in one array for each chunk. */
+/** A stream may yield a whole file as one chunk. */
+const PIECE_BYTES = 256 * 1024
+
+/** Yields the events of a file, in one array for each piece. */
 export async function* eventTextsOf(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<EventText[], void> {
   const splitter = new EventSplitter()
   try {
-    for await (const chunk of textOf(chunks)) yield splitter.push(chunk)
+    for await (const chunk of textOf(chunks))
+      for (let at = 0; at < chunk.length; at += PIECE_BYTES)
+        yield splitter.push(chunk.subarray(at, at + PIECE_BYTES))
   } catch (error) {
     throw error instanceof UnreadableInput
       ? new LocatedInputError(error.message, ...splitter.location)

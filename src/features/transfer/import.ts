@@ -8,7 +8,7 @@ import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { describe, isRecord } from '../../base/describe.js'
-import { fromSystem, importRefused, TetralogError } from '../../base/errors.js'
+import { fromSystem, importRefused, PAYLOAD_MAX_BYTES, TetralogError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
@@ -22,6 +22,7 @@ import { FORMATS } from './formats.js'
 import { Importer } from './importer.js'
 import { findMistake } from './json-scanner.js'
 import { InputError } from './json-text.js'
+import { LARGE_EVENT_BYTES, parseLargeEvent } from './large-event.js'
 import { lineReader, writeLine } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
@@ -56,7 +57,11 @@ async function importUntil(
   const path = typeof given === 'string' ? given : undefined
   const progress = new ProgressReport(onProgress)
   const importer = new Importer(store, await readHead(store.session))
-  const read = eventReader(format)
+  // A client does not know its server's limit.
+  const read = eventReader(
+    format,
+    store.session.isRemote ? PAYLOAD_MAX_BYTES : store.queue.maxPayloadBytes,
+  )
   let source: Source | undefined
   try {
     // A named pipe reports a size of 0.
@@ -102,6 +107,7 @@ async function importUntil(
 /** Returns a function that converts the events of one import, and adds the location to any error. */
 function eventReader(
   format: CheckedTransfer['format'],
+  maxPayloadBytes: number,
 ): (event: EventText | ObjectEvent) => ImportedEvent {
   const readLine = lineReader()
   const read = format === 'ndjson' ? readLine : FORMATS[format].reader()
@@ -122,7 +128,7 @@ function eventReader(
   return (event) => {
     try {
       return event instanceof EventText
-        ? readPiece(event, read, NO_EVENT[format])
+        ? readPiece(event, read, NO_EVENT[format], maxPayloadBytes)
         : readObject(event.value)
     } catch (error) {
       if (error instanceof InputError) throw event.locate(error)
@@ -136,7 +142,12 @@ function readPiece(
   { bytes, line, column }: EventText,
   read: (value: object, json: string) => ImportedEvent,
   noEvent: string,
+  maxPayloadBytes: number,
 ): ImportedEvent {
+  if (bytes.length > LARGE_EVENT_BYTES && bytes.toString('utf8', 0, 1) === '{' && isUtf8(bytes)) {
+    const { value, json } = parseLargeEvent(bytes, maxPayloadBytes)
+    return read(value, json)
+  }
   const json = bytes.toString('utf8')
   if (json.includes('\ufffd') && !isUtf8(bytes)) {
     throw new InputError('this is not UTF-8: save the file as UTF-8', json.indexOf('\ufffd'))

@@ -25,7 +25,11 @@ export function inOneLine(json: string): string {
 }
 
 export function withoutSpaces(json: string): string {
-  const bytes = Buffer.from(json)
+  return removeSpaces(Buffer.from(json)).toString()
+}
+
+/** Removes the white space of JSON in place, and returns the bytes that remain. */
+export function removeSpaces(bytes: Buffer): Buffer {
   let length = 0
   let isString = false
   for (let at = 0; at < bytes.length; at++) {
@@ -35,7 +39,7 @@ export function withoutSpaces(json: string): string {
     if (byte === QUOTE) isString = !isString
     else if (byte === BACKSLASH) bytes[length++] = bytes[++at] as number
   }
-  return bytes.toString('utf8', 0, length)
+  return bytes.subarray(0, length)
 }
 
 /** Formats valid JSON as `JSON.stringify()` does with an indent of two spaces, but keeps the text of each value. */

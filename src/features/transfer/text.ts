@@ -1,10 +1,9 @@
 // Converts an import's bytes to UTF-8 text. It decompresses gzip and zstd, decodes UTF-16, and recognises common
 // formats that it cannot read.
 
-import { pipeline } from 'node:stream/promises'
 import { TextDecoder } from 'node:util'
-import { createGunzip } from 'node:zlib'
 import { utf16Of } from '../../base/plain-text.js'
+import { gzipDecompressed } from './gzip.js'
 import { InvalidZstd, isZstd, zstdDecompressed } from './zstd.js'
 
 /** The input, or a part of it, cannot be read as text. */
@@ -84,11 +83,8 @@ async function* startingWith<T>(first: T, rest: AsyncIterable<T>): AsyncGenerato
 }
 
 async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
-  const gunzip = createGunzip()
-  // An error from the file also surfaces when the stream is read.
-  pipeline(chunks, gunzip).catch(() => {})
   try {
-    yield* gunzip
+    yield* gzipDecompressed(chunks)
   } catch (error) {
     const isOfData = String((error as NodeJS.ErrnoException).code).startsWith('Z_')
     throw isOfData ? new UnreadableInput(DAMAGED) : error

@@ -1,6 +1,7 @@
 // Validates and packs the options of an append.
 import { describe, isRecord } from '../../base/describe.js'
 import { appendAborted, invalidArgument } from '../../base/errors.js'
+import { withinLimit } from '../../base/limits.js'
 import { stringifyJson } from '../../base/platform.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import {
@@ -71,7 +72,7 @@ export function writeOptions(
 function writeExpectMap(packer: Packer, map: object): number {
   requireVersionMap(map, 'options.expect')
   let count = 0
-  for (const entity of Object.keys(map)) {
+  for (const entity of withinLimit(Object.keys(map), 'options')) {
     const expected = (map as Fields<string>)[entity]
     const argument = `options.expect[${stringifyJson(entity)}]`
     const kind = expectationKind(expected, argument)

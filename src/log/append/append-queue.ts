@@ -52,7 +52,7 @@ export interface AppendTarget
 const pendingQueues = perProcess(() => new Set<AppendQueue>())
 
 export class AppendQueue {
-  readonly #maxPayloadBytes: number
+  readonly maxPayloadBytes: number
   readonly #path: string | undefined
   readonly schemas: PayloadSchemas | undefined
   readonly declarations: KnownDeclarations
@@ -162,14 +162,14 @@ export class AppendQueue {
     this.declarations = declarations
     if (schemas !== undefined) schemas.declarations = declarations
     this.schemas = schemas
-    this.#maxPayloadBytes = Number.isNaN(maxPayloadBytes)
+    this.maxPayloadBytes = Number.isNaN(maxPayloadBytes)
       ? DEFAULT_MAX_PAYLOAD_BYTES
       : maxPayloadBytes
     this.#submission = this.#newSubmission()
   }
 
   #newSubmission(): Submission {
-    return new Submission(this.#maxPayloadBytes, this.schemas, this.declarations, this.#encryption)
+    return new Submission(this.maxPayloadBytes, this.schemas, this.declarations, this.#encryption)
   }
 
   /** Enables encryption. It must be called before the first append. */
@@ -387,7 +387,7 @@ export class AppendQueue {
     const pack = async (checked: unknown): Promise<void> => {
       const encryption = this.#encryption && { ...this.#encryption, keys }
       const submission = new Submission(
-        this.#maxPayloadBytes,
+        this.maxPayloadBytes,
         this.schemas,
         this.declarations,
         encryption,

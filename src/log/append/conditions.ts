@@ -1,6 +1,7 @@
 // Validates and packs the conditions of an append (`options.unless`).
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { withinLimit } from '../../base/limits.js'
 import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
 import type { Packer } from '../codec/packer.js'
 import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
@@ -24,7 +25,7 @@ export function writeConditions(packer: Packer, unless: unknown, hook?: Conditio
     writeCondition(packer, unless, 'options.unless', hook)
     return 1
   }
-  const count = unless.length
+  const count = withinLimit(unless, 'options').length
   for (let i = 0; i < count; i++) writeCondition(packer, unless[i], `options.unless[${i}]`, hook)
   return count
 }
@@ -70,7 +71,9 @@ function refuseMistakenCondition(value: object, argument: string): void {
 /** Returns the filters of `match`, which is a filter, an object with `filters` such as a query, or a list of either. */
 export function matchFilters(match: unknown, argument: string): readonly CheckedFilter[] {
   if (!Array.isArray(match)) return filtersOf(match, argument)
-  return Array.from(match, (one: unknown, i) => filtersOf(one, `${argument}[${i}]`)).flat()
+  return Array.from(withinLimit(match, argument), (one: unknown, i) =>
+    filtersOf(one, `${argument}[${i}]`),
+  ).flat()
 }
 
 function filtersOf(value: unknown, argument: string): readonly CheckedFilter[] {

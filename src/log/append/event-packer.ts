@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
 import { isIndexTag } from '../../base/index-tags.js'
+import { MAX_APPEND_BYTES, MAX_BYTES_OF, MAX_TAGS } from '../../base/limits.js'
 import { parseJson } from '../../base/platform.js'
 import { isUint8, refuseDetached } from '../../base/validate/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../../base/validate/clock.js'
@@ -83,6 +84,8 @@ export class EventPacker {
   readonly #sought: SoughtValues | undefined
   readonly #declarations: KnownDeclarations | undefined
   #index = -1
+  /** The size of the payloads and metadata so far. Names do not count, because the log stores each only once. */
+  #contentBytes = 0
   #hasCommonExpect = false
   #haveIds = false
   #derivedIds: Uint8Array | undefined
@@ -96,7 +99,7 @@ export class EventPacker {
     this.#sought = sought
     this.#declarations = declarations
     this.#packer = packer
-    this.#json = new JsonWriter(packer)
+    this.#json = new JsonWriter(packer, maxPayloadBytes)
     this.#maxPayloadBytes = maxPayloadBytes
     this.#schemas = schemas
   }
@@ -107,6 +110,7 @@ export class EventPacker {
    */
   begin(hasCommonExpect: boolean, derivedIds: Uint8Array | undefined): void {
     this.#index = -1
+    this.#contentBytes = 0
     this.#derivedIds = derivedIds
     this.#hasCommonExpect = hasCommonExpect
   }
@@ -158,9 +162,10 @@ export class EventPacker {
     packer.zeros(header, EVENT.bytes)
     packer.at += EVENT.bytes
     let flags = 0
-    this.#text(entity, header + EVENT.entityLength, 'entity')
-    this.#text(fact, header + EVENT.factLength, 'fact')
-    if (scope !== undefined) this.#text(scope, header + EVENT.scopeLength, 'scope')
+    this.#text(entity, header + EVENT.entityLength, 'entity', MAX_BYTES_OF.entity)
+    this.#text(fact, header + EVENT.factLength, 'fact', MAX_BYTES_OF.fact)
+    if (scope !== undefined)
+      this.#text(scope, header + EVENT.scopeLength, 'scope', MAX_BYTES_OF.scope)
     if (clock !== undefined) {
       flags |= EVENT_FLAG.clockGiven
       this.#clock(clock, header + EVENT.clockLength)
@@ -187,6 +192,7 @@ export class EventPacker {
       kind = this.#contentType(contentType, payload, header)
       if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
     }
+    const contentAt = packer.at
     if (metadata !== undefined) {
       // Two statements, because writing the metadata may replace the buffer.
       const metadataKind = this.#metadata(metadata, header + EVENT.metadataLength)
@@ -194,6 +200,10 @@ export class EventPacker {
     }
     if (encrypts) this.#envelope(payload, kind, header, entity as string, fact as string)
     else if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
+    this.#contentBytes += packer.at - contentAt + (this.uncopied?.length ?? 0)
+    // The engine has a more precise error for a single event.
+    if (this.#contentBytes > MAX_APPEND_BYTES && index > 0)
+      throw limitExceeded('events', 'bytes', MAX_APPEND_BYTES, this.#contentBytes)
     if (expect !== undefined) this.#expect(expect, header)
     if (this.#id(id, header + EVENT.id)) flags |= EVENT_FLAG.idGiven
     packer.bytes[header + EVENT.flags] = flags
@@ -241,13 +251,14 @@ export class EventPacker {
   }
 
   /** Writes text at the current offset, and its length at `lengthAt`. */
-  #text(value: unknown, lengthAt: number, field: string): void {
+  #text(value: unknown, lengthAt: number, field: string, maxBytes: number): void {
     if (typeof value !== 'string') {
       throw invalidArgument(
         this.#path(field),
         value === undefined ? 'is missing' : `must be a string, not ${describe(value)}`,
       )
     }
+    if (value.length > maxBytes) throw this.#tooLarge(field, Buffer.byteLength(value), maxBytes)
     const packer = this.#packer
     const start = packer.at
     if (!packer.text(value)) throw notUnicode(this.#path(field))
@@ -255,24 +266,24 @@ export class EventPacker {
   }
 
   /** Writes bytes at the current offset, and their length at `lengthAt`. */
-  #bytes(value: Uint8Array, lengthAt: number, field: string): void {
+  #bytes(value: Uint8Array, lengthAt: number, field: string, maxBytes = PAYLOAD_MAX_BYTES): void {
     const packer = this.#packer
     const { length } = value
     if (length === 0) refuseDetached(value, this.#path(field))
-    if (length > PAYLOAD_MAX_BYTES) throw this.#tooLarge(field, length)
+    if (length > maxBytes) throw this.#tooLarge(field, length, maxBytes)
     const start = packer.at
     packer.raw(value)
     packer.view.setUint32(lengthAt, packer.at - start, true)
   }
 
-  #tooLarge(field: string, actual: number): Error {
-    const limit = field === 'payload' ? this.#maxPayloadBytes : PAYLOAD_MAX_BYTES
+  #tooLarge(field: string, actual: number, maxBytes = PAYLOAD_MAX_BYTES): Error {
+    const limit = field === 'payload' ? this.#maxPayloadBytes : maxBytes
     return limitExceeded(this.#path(field), 'bytes', limit, actual)
   }
 
   #clock(clock: unknown, lengthAt: number): void {
     const packer = this.#packer
-    if (isUint8(clock)) this.#bytes(clock, lengthAt, 'clock')
+    if (isUint8(clock)) this.#bytes(clock, lengthAt, 'clock', MAX_BYTES_OF.clock)
     else if (isDateValue(clock)) {
       packer.reserve(8)
       writeDate(packer.view, packer.at, clock, this.#path('clock'))
@@ -288,7 +299,7 @@ export class EventPacker {
     const bytes = isUint8(payload)
     let kind: number
     if (given !== undefined) {
-      this.#text(given, header + EVENT.contentTypeLength, 'contentType')
+      this.#text(given, header + EVENT.contentTypeLength, 'contentType', MAX_BYTES_OF.contentType)
       kind = kindOf(given as string)
       checkPayloadKind(payload, bytes, given as string, kind, this)
       return bytes ? PAYLOAD_KIND.bytes : kind
@@ -354,11 +365,7 @@ export class EventPacker {
       if (bytes.length > UNCOPIED_BYTES && this.#canDefer(bytes)) this.#defer(bytes, lengthAt)
       else this.#bytes(bytes, lengthAt, 'payload')
     } else if (kind === PAYLOAD_KIND.text) {
-      const text = payload as string
-      if (text.length > PAYLOAD_MAX_BYTES) {
-        throw this.#tooLarge('payload', Buffer.byteLength(text, 'utf8'))
-      }
-      this.#text(text, lengthAt, 'payload')
+      this.#text(payload, lengthAt, 'payload', PAYLOAD_MAX_BYTES)
     } else this.#jsonValue(payload, lengthAt, 'payload')
   }
 
@@ -400,18 +407,30 @@ export class EventPacker {
       )
     }
     const packer = this.#packer
-    const { length } = tags
+    // A repeated tag counts once.
+    const distinct = tags.length > MAX_TAGS ? this.#distinct(tags) : tags
+    const { length } = distinct
     for (let i = 0; i < length; i++) {
-      const tag: unknown = tags[i]
+      const tag: unknown = distinct[i]
       if (typeof tag !== 'string') {
         throw invalidArgument(this.#path(`tags[${i}]`), `must be a string, not ${describe(tag)}`)
       }
+      if (tag.length > MAX_BYTES_OF.tag)
+        throw this.#tooLarge(`tags[${i}]`, Buffer.byteLength(tag), MAX_BYTES_OF.tag)
       packer.u32(0)
       const start = packer.at
       if (!packer.text(tag)) throw notUnicode(this.#path(`tags[${i}]`))
       packer.view.setUint32(start - 4, packer.at - start, true)
     }
     packer.view.setUint32(countAt, length, true)
+  }
+
+  #distinct(tags: readonly unknown[]): unknown[] {
+    const distinct = new Set<unknown>()
+    for (const tag of tags)
+      if (distinct.add(tag).size > MAX_TAGS)
+        throw limitExceeded(this.#path('tags'), 'tags', MAX_TAGS, tags.length)
+    return [...distinct]
   }
 
   #expect(expect: unknown, header: number): void {

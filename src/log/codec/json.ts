@@ -18,7 +18,8 @@ import {
   isWeakSet,
 } from 'node:util/types'
 import { describe } from '../../base/describe.js'
-import { invalidArgument, wrapThrown } from '../../base/errors.js'
+import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES, wrapThrown } from '../../base/errors.js'
+import { MAX_APPEND_BYTES } from '../../base/limits.js'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { stringifyJson } from '../../base/platform.js'
 import { NOT_UNICODE } from '../../base/validate/text.js'
@@ -67,9 +68,20 @@ export class JsonWriter {
   readonly #keys: (string | number)[] = []
   #field = ''
   #index: number | undefined
+  #start = 0
+  readonly #maxPayloadBytes: number
 
-  constructor(packer: Packer) {
+  constructor(packer: Packer, maxPayloadBytes = PAYLOAD_MAX_BYTES) {
     this.#packer = packer
+    this.#maxPayloadBytes = maxPayloadBytes
+  }
+
+  /** Stops a value that is far over every limit. A small object can have a huge text, if it repeats its parts. */
+  readonly #refuseIfHuge = (needed: number): void => {
+    const actual = needed - this.#start
+    if (actual <= MAX_APPEND_BYTES) return
+    const limit = this.#field === 'payload' ? this.#maxPayloadBytes : PAYLOAD_MAX_BYTES
+    throw limitExceeded(this.#path(0), 'bytes', limit, actual)
   }
 
   /**
@@ -79,6 +91,8 @@ export class JsonWriter {
   write(value: unknown, field: string, index?: number): void {
     this.#field = field
     this.#index = index
+    this.#start = this.#packer.at
+    this.#packer.beforeGrowing = this.#refuseIfHuge
     try {
       if (this.#value(value, '', undefined)) return
     } catch (error) {
@@ -86,6 +100,8 @@ export class JsonWriter {
       this.#objects.length = 0
       this.#keys.length = 0
       throw wrapThrown(path, error)
+    } finally {
+      this.#packer.beforeGrowing = undefined
     }
     throw this.#refuse('has a toJSON() that returns nothing')
   }

@@ -2,6 +2,7 @@
 // back on failure, so that nothing half-written reaches the engine.
 
 import { limitExceeded } from '../../base/errors.js'
+import { MAX_APPEND_BYTES } from '../../base/limits.js'
 import { notUnicode } from '../../base/validate/text.js'
 
 const INITIAL_BYTES = 64 * 1024
@@ -9,7 +10,6 @@ const INITIAL_BYTES = 64 * 1024
 const KEPT_BYTES = 9 * 1024 * 1024
 // Keeps a mistake from taking all memory. The engine's own limit for an append is far lower.
 const MAX_BYTES = 1024 * 1024 * 1024
-const FRAME_LIMIT_BYTES = 64 * 1024 * 1024
 
 // Strings up to this length are encoded by a loop in JavaScript, which is faster than a call into the runtime.
 const SHORT_STRING = 32
@@ -21,6 +21,8 @@ export class Packer {
   view: DataView = new DataView(this.bytes.buffer)
   /** The offset of the next byte. */
   at = 0
+  /** Set while a value of unknown size is written. It throws to keep the buffer from growing to `needed` bytes. */
+  beforeGrowing: ((needed: number) => void) | undefined
 
   /** Makes room for a number of further bytes. */
   reserve(count: number): void {
@@ -28,7 +30,8 @@ export class Packer {
   }
 
   #grow(needed: number): void {
-    if (needed > MAX_BYTES) throw limitExceeded('events', 'bytes', FRAME_LIMIT_BYTES, needed)
+    this.beforeGrowing?.(needed)
+    if (needed > MAX_BYTES) throw limitExceeded('events', 'bytes', MAX_APPEND_BYTES, needed)
     const bytes = Buffer.allocUnsafeSlow(Math.min(MAX_BYTES, Math.max(needed, this.at * 2)))
     bytes.set(this.bytes.subarray(0, this.at))
     this.bytes = bytes

@@ -3,6 +3,7 @@
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
+import { withinLimit } from '../../base/limits.js'
 import { clockBound } from '../../base/validate/clock.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
 import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
@@ -73,7 +74,9 @@ export function checkFilters(value: unknown, argument: string): readonly Checked
   try {
     if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument)])
     return Object.freeze(
-      Array.from(value, (filter: unknown, i) => checkFilter(filter, `${argument}[${i}]`)),
+      Array.from(withinLimit(value, argument), (filter: unknown, i) =>
+        checkFilter(filter, `${argument}[${i}]`),
+      ),
     )
   } catch (error) {
     throw wrapThrown(argument, error)
@@ -103,7 +106,9 @@ export function checkFilter(value: unknown, argument: string): CheckedFilter {
 /** Checks one value, or each of a list. */
 function eachOf<T>(value: unknown, argument: string, check: Check<T>): readonly T[] {
   if (!Array.isArray(value)) return Object.freeze([check(value, argument)])
-  return Object.freeze(Array.from(value, (one: unknown, i) => check(one, `${argument}[${i}]`)))
+  return Object.freeze(
+    Array.from(withinLimit(value, argument), (one: unknown, i) => check(one, `${argument}[${i}]`)),
+  )
 }
 
 const checkIds: Check<readonly string[]> = (value, argument) => eachOf(value, argument, checkId)
@@ -200,7 +205,9 @@ export function checkStrings(value: unknown, argument: string): readonly string[
     throw invalidArgument(argument, `must be an array of strings, not ${describe(value)}`)
   }
   return Object.freeze(
-    Array.from(value, (text: unknown, i) => wellFormed(text, `${argument}[${i}]`)),
+    Array.from(withinLimit(value, argument), (text: unknown, i) =>
+      wellFormed(text, `${argument}[${i}]`),
+    ),
   )
 }
 

@@ -2,6 +2,7 @@
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { withinLimit } from '../../base/limits.js'
 import { isDateValue } from '../../base/validate/clock.js'
 import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
@@ -38,7 +39,9 @@ export function checkJsonMatch(value: unknown, argument: string, depth = 1): Jso
 function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatch[string] {
   if (Array.isArray(wanted)) {
     return Object.freeze(
-      Array.from(wanted, (one: unknown, i) => checkScalar(one, `${argument}[${i}]`)),
+      Array.from(withinLimit(wanted, argument), (one: unknown, i) =>
+        checkScalar(one, `${argument}[${i}]`),
+      ),
     )
   }
   if (isRecord(wanted) && !isRawJson(wanted)) return checkJsonMatch(wanted, argument, depth + 1)

@@ -49,6 +49,11 @@ export class ReadTurns {
     this.#steps = new Slots(isTrusted ? 2 * POOL_THREADS : ALL_BUT_ONE)
   }
 
+  /** Runs work on the pool that has only one step. */
+  async once<T>(work: () => Promise<T>): Promise<T> {
+    return (await this.run(async () => ({ result: await work() }))).result
+  }
+
   /** Repeats a step until it has a result. */
   async run<T>(step: ReadStep<T>): Promise<T> {
     let isSearch = false
@@ -82,8 +87,8 @@ export class ReadTurns {
 const ofCalls = new WeakMap<AbortSignal, ReadTurns>()
 
 /** Makes all reads that use the signal of a server call count against the limits of that call's token. */
-export function readInTurns(signal: AbortSignal, turns: ReadTurns): void {
-  ofCalls.set(signal, turns)
+export function readInTurns(signal: AbortSignal, turns: ReadTurns | undefined): void {
+  if (turns !== undefined) ofCalls.set(signal, turns)
 }
 
 export const turnsOf = (signal: AbortSignal | undefined): ReadTurns | undefined =>

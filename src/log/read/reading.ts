@@ -16,7 +16,7 @@ import type { NativeRead } from '../../native/binding.js'
 import type { Reading, Reducer } from '../../types/index.js'
 import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
 import { type InspectArguments, shown } from './inspection.js'
-import { type ReadStep, turnsOf } from './read-turns.js'
+import { type ReadStep, type ReadTurns, turnsOf } from './read-turns.js'
 import { reduceBatches } from './reduce.js'
 import { isAheadOfNode, type Session, type WaitingRead } from './session.js'
 import { asSelfContained } from './spec.js'
@@ -139,7 +139,7 @@ export class Cursor<T> implements WaitingRead {
     if (this.#batch !== undefined) return this.#pullPart(this.#batch)
     if (this.#left <= 0) return this.#nothing(undefined)
     if (this.#native === undefined) {
-      if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.#pull())
+      if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
       try {
         const bytes = this.#readNow()
         if (bytes !== undefined) return Promise.resolve(this.#take(bytes))
@@ -157,7 +157,7 @@ export class Cursor<T> implements WaitingRead {
       (bytes) => {
         if (!resultBudget.isSpent()) return this.#take(bytes)
         // Other reads, whose batches came in the same turn, have used up its time.
-        return resultBudget.nextTurn().then(() => {
+        return resultBudget.nextTurn(this.#turns).then(() => {
           if (this.#ended) return undefined
           this.#check()
           return this.#take(bytes)
@@ -167,7 +167,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #pullPart(batch: DecodedBatch<T>): Promise<T[] | undefined> {
-    if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.#pull())
+    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
     try {
       this.#check()
       return Promise.resolve(this.#nextPart(batch))
@@ -237,9 +237,12 @@ export class Cursor<T> implements WaitingRead {
     this.#native = undefined
   }
 
+  get #turns(): ReadTurns | undefined {
+    return turnsOf(this.#request.signal) ?? this.#request.session.turns
+  }
+
   #inTurn<R>(step: ReadStep<R>): Promise<R> {
-    const { session, signal } = this.#request
-    const turns = turnsOf(signal) ?? session.turns
+    const turns = this.#turns
     return turns === undefined ? (step(false) as Promise<R>) : turns.run(step)
   }
 
@@ -273,7 +276,7 @@ export class Cursor<T> implements WaitingRead {
   count(): Promise<number> {
     if (this.#limit === 0) return this.#nothing(0)
     if (this.#request.select !== undefined) return this.#countSelected()
-    if (resultBudget.isSpent()) return resultBudget.nextTurn().then(() => this.count())
+    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.count())
     try {
       const count = this.#countNow()
       if (Number.isNaN(count))

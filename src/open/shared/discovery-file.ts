@@ -1,6 +1,7 @@
 // The discovery file LINK, in which the writer of a directory publishes where it listens.
-import { type FileHandle, open, readFile, rm, stat } from 'node:fs/promises'
+import { type FileHandle, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
 import { now, parseJson, pid, platform, stringifyJson, wait } from '../../base/platform.js'
 
 const NAME = 'LINK'
@@ -27,7 +28,9 @@ export interface DiscoveryFile {
 /** Returns undefined if the file is missing or incomplete. Rejects if this process is not allowed to read it. */
 export async function readDiscoveryFile(directory: string): Promise<DiscoveryFile | undefined> {
   try {
-    const file = parseJson(await readFile(join(directory, NAME), 'utf8')) as DiscoveryFile
+    const file = parseJson(
+      await readFileAtMost(join(directory, NAME), SMALL_FILE_BYTES).then(String),
+    ) as DiscoveryFile
     return typeof file.socket === 'string' ? file : undefined
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EACCES') throw error

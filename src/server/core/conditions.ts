@@ -7,8 +7,9 @@ import { hasConditions, viewOf } from '../../log/append/packed.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import { Cursor } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
-import { packedQuerySpec } from '../../log/read/spec.js'
+import { allSpec, packedQuerySpec } from '../../log/read/spec.js'
 import type { CostlyCondition } from '../../native/binding.js'
+import { RestrictedSession } from './restricted-session.js'
 
 /** An append with up to this many searching filters is admitted however long the log is. */
 const FREE_SEARCHES = 8
@@ -58,6 +59,8 @@ export function admitConditions(
       // It may not have seen the newest indexes either, and an index can make a condition cheap.
       await addon.indexes()
       conditions = addon.costlyConditions(submission)
+      if (session instanceof RestrictedSession)
+        conditions = await withOwnEvents(session, submission, conditions, signalOf())
     }
     const errors = costErrors(conditions)
     const admitted = conditions.filter(({ append }) => !errors.has(append))
@@ -68,6 +71,35 @@ export function admitConditions(
     return { searched: admitted, errors }
   }
   return admit()
+}
+
+/** Recounts the events of the conditions that seem too costly, because a limited token searches only its own. */
+async function withOwnEvents(
+  session: Session,
+  submission: Uint8Array,
+  conditions: readonly CostlyCondition[],
+  signal: AbortSignal,
+): Promise<CostlyCondition[]> {
+  const searched = new Map([...costErrors(conditions).keys()].map((append) => [append, 0]))
+  const counts = new Map<number, number>()
+  const recounted: CostlyCondition[] = []
+  for (const condition of conditions) {
+    const sum = searched.get(condition.append)
+    if (sum === undefined || condition.searches === 0) {
+      recounted.push(condition)
+      continue
+    }
+    const window = { after: afterOf(submission, condition), signal }
+    // Counting is work too, so it stops once the append is known to be refused.
+    if (!counts.has(window.after) && sum <= MAX_SEARCHED_EVENTS) {
+      const request = eventRequest(session, window, () => allSpec(window, undefined))
+      counts.set(window.after, await new Cursor(request).count())
+    }
+    const events = counts.get(window.after) ?? 0
+    searched.set(condition.append, sum + events * condition.searches)
+    recounted.push({ ...condition, events })
+  }
+  return recounted
 }
 
 function costErrors(conditions: readonly CostlyCondition[]): Map<number, Error> {

@@ -42,7 +42,8 @@ export async function isRepetition(
   const entities = new Set(events.map(({ entity }) => entity))
   if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
   const { schemas } = contextOf(store, 'append').queue
-  const outputs = schemas && (await outputsOf(schemas, events))
+  const outputs =
+    schemas && (await outputsOf(schemas, events, contextOf(store, 'append').session.turns))
   for await (const stored of store.all({ from: position, asOf: lastPosition })) {
     const nth = stored.position - position
     const given = events[nth] as NewEvent

@@ -19,22 +19,24 @@ import type { Restriction } from './restriction.js'
 /** Like the session of a remote store, it makes no point reads: every event comes from a read that the engine narrows. */
 export class RestrictedSession extends Session {
   override readonly health: Health
-  override readonly turns = new ReadTurns(false)
+  override readonly turns: ReadTurns
   readonly restriction: Restriction
   readonly deletions: OwnDeletions
   readonly #whole: Session
 
   constructor(whole: Session, restriction: Restriction) {
+    const turns = new ReadTurns(false)
     const deletions = new OwnDeletions(whole, restriction)
     const newestOf = async (entity: string): Promise<number> =>
       (await readLatest(this, entity))?.version ?? -1
     super(
-      restrictedEngine(whole, restriction, deletions, newestOf),
+      restrictedEngine(whole, restriction, deletions, newestOf, turns),
       undefined,
       undefined,
       restrictedWakeUps(whole.wakeUps, restriction.packed),
     )
     this.#whole = whole
+    this.turns = turns
     this.restriction = restriction
     this.deletions = deletions
     this.health = whole.health
@@ -143,17 +145,25 @@ function restrictedEngine(
   restriction: Restriction,
   deletions: OwnDeletions,
   newestOf: (entity: string) => Promise<number>,
+  turns: ReadTurns,
 ): Engine {
   const { packed, spelled } = restriction
   const rejectValues = reject('Reading values, snapshots, rules and consumers')
+  // The spec is copied before the wait, because its buffer is reused.
+  const inTurn =
+    <T>(search: (spec: Uint8Array) => Promise<T>) =>
+    (spec: Uint8Array) => {
+      const own = narrowed(spec, packed)
+      return turns.once(() => search(own))
+    }
   return withoutNamesInErrors<Engine>({
     read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as AddonRead),
     readNow: (spec, out) => addon.readNow(narrowed(spec, packed), out),
     begun: () => restrictedRead(addon.begun()),
     countNow: (spec) => addon.countNow(narrowed(spec, packed)),
-    missed: (spec) => addon.missed(narrowed(spec, packed)),
-    mayHaveExpired: (spec) => addon.mayHaveExpired(narrowed(spec, packed)),
-    newestLost: (spec) => addon.newestLost(narrowed(spec, packed)),
+    missed: inTurn((spec) => addon.missed(spec)),
+    mayHaveExpired: inTurn((spec) => addon.mayHaveExpired(spec)),
+    newestLost: inTurn((spec) => addon.newestLost(spec)),
     versionAsync: async (entity) =>
       restriction.owns(entity) ? addon.versionAsync(entity) : newestOf(entity),
     // Hidden and expired events of the token's entities count whatever their scope, because compaction removes an event's

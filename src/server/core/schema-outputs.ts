@@ -1,5 +1,5 @@
 // Runs payloads through their schemas without packing or appending them.
-import { packingBudget } from '../../base/loop/turn-budget.js'
+import { packingBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
 import type { PayloadSchemas } from '../../log/append/payload-schemas.js'
 
 export interface UncheckedEvent {
@@ -13,6 +13,7 @@ export interface UncheckedEvent {
 export function outputsOf(
   schemas: PayloadSchemas,
   events: readonly UncheckedEvent[],
+  owner: TurnOwner,
 ): Promise<unknown[]> {
   return schemas.append(events, async (answered) => {
     const outputs: unknown[] = []
@@ -20,7 +21,7 @@ export function outputsOf(
       outputs.push(
         schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
       )
-      if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
+      if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
     }
     return outputs
   })

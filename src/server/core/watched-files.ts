@@ -1,7 +1,7 @@
 // Reloads files when they change. It polls and compares their contents, because change notifications and modification times are
 // unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
-import { readFile } from 'node:fs/promises'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
 import { fromSystem } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { plainText } from '../../base/plain-text.js'
@@ -11,7 +11,7 @@ const reads = new Set<Promise<unknown>>()
 
 export function readTexts(paths: readonly string[], decode = plainText): Promise<string[]> {
   const read = (path: string): Promise<string> => {
-    const bytes = readFile(path)
+    const bytes = readFileAtMost(path, SMALL_FILE_BYTES)
     reads.add(bytes)
     return bytes
       .finally(() => reads.delete(bytes))

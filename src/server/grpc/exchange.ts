@@ -6,7 +6,7 @@ import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../../base/loo
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { Permission } from '../../base/permissions.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../base/platform.js'
-import { readInTurns } from '../../log/read/read-turns.js'
+import { type ReadTurns, readInTurns } from '../../log/read/read-turns.js'
 import type { Share } from '../../rpc/share.js'
 import type { Restriction } from '../core/restriction.js'
 import type { SessionReads, SessionRequest } from '../core/session-reads.js'
@@ -103,11 +103,16 @@ export class Exchange {
     return socket === undefined ? '' : `${socket.remoteAddress}:${socket.remotePort}`
   }
 
+  /** The turns of the call's token. */
+  get turns(): ReadTurns | undefined {
+    return this.#share?.turns
+  }
+
   /** Aborts when the call is over. It is created lazily, because appends do not need it. */
   get signal(): AbortSignal {
     if (this.#aborter === undefined) {
       this.#aborter = new AbortController()
-      if (this.#share !== undefined) readInTurns(this.#aborter.signal, this.#share.turns)
+      readInTurns(this.#aborter.signal, this.turns)
     }
     if (this.isOver) this.#aborter.abort(OVER)
     return this.#aborter.signal
@@ -240,7 +245,7 @@ export class Exchange {
       if (message !== undefined) {
         regulate()
         yield message
-        if (resultBudget.isSpent()) await resultBudget.nextTurn()
+        if (resultBudget.isSpent()) await resultBudget.nextTurn(this.turns)
       } else if (this.isOver) break
       else if (stream.readableEnded) {
         if (frames.length > 0) throw cutShort()

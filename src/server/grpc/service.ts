@@ -151,7 +151,8 @@ export class GrpcService {
     if (request === undefined) return
     if (gate.isClosed && connection.isReused) await gate.opened()
     // Reading a large request takes long, so each gets a turn of the event loop.
-    if (request.length > PIECE_BYTES && resultBudget.isSpent()) await resultBudget.nextTurn()
+    if (request.length > PIECE_BYTES && resultBudget.isSpent())
+      await resultBudget.nextTurn(exchange.turns)
     if (!exchange.isOver) await call.run(store, request, exchange)
   }
 }

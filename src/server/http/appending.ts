@@ -27,7 +27,7 @@ export async function appendEvents(call: Call): Promise<void> {
   const incoming = hasCloudEvents(exchange) ? await readCloudEvents(exchange) : undefined
   const body: AppendBody = incoming
     ? { events: incoming.map(({ event }) => event) }
-    : await readPosted(await exchange.body())
+    : await readPosted(exchange)
   const { events, unless } = await admitAppend(call, body)
   const inQuery = parameters.get('expect')
   const inHeaders = expectedByHeaders(exchange.headers, events)

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { resultBudget } from '../../base/loop/turn-budget.js'
+import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
 import { type Fields, readFields } from '../../base/validate/options.js'
 import { hasId, uuidForId } from '../../features/transfer/content-id.js'
 import {
@@ -57,7 +57,9 @@ export async function readObject<K extends string>(
 }
 
 /** Reads one event, a list, lines, or `{ events, expect, unless, durability }`. Payloads and metadata stay as they are written. */
-export async function readPosted(body: Buffer): Promise<AppendBody> {
+export async function readPosted(exchange: Exchange): Promise<AppendBody> {
+  const body = await exchange.body()
+  const owner = exchange.turns
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   const first = body.toString('utf8', 0, SLICE_BYTES).trimStart()[0]
   if (first !== '{' && first !== '[') {
@@ -65,12 +67,12 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
     throw invalidArgument('body', `must be JSON: an event like ${example}, or a list of them`)
   }
   try {
-    const pieces = await cut(body)
+    const pieces = await cut(body, owner)
     const [piece] = pieces
     if (first === '[' || piece === undefined || pieces.length > 1) {
-      return { events: await eventsOf(pieces, eventOf) }
+      return { events: await eventsOf(pieces, eventOf, owner) }
     }
-    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
+    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece, owner) : parseSmall(piece)
     const { value, texts } = parsed
     if (!isRecord(value) || !('events' in value) || 'fact' in value) {
       return { events: [eventOf(parsed, 0)] }
@@ -85,7 +87,11 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
       'durability',
     ])
     return {
-      events: await eventsOf(await cut(Buffer.from(texts.get('events') as string)), eventOf),
+      events: await eventsOf(
+        await cut(Buffer.from(texts.get('events') as string), owner),
+        eventOf,
+        owner,
+      ),
       expect,
       durability,
       unless: unless && conditionsOf(withExactNumbers(unless, parsed.jsonOf('unless') as string)),
@@ -99,10 +105,11 @@ export async function readPosted(body: Buffer): Promise<AppendBody> {
 export async function readEach<T>(
   body: Buffer,
   read: (parsed: ParsedJson, index: number) => T,
+  owner: TurnOwner,
 ): Promise<T[]> {
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   try {
-    return await eventsOf(await cut(body), read)
+    return await eventsOf(await cut(body, owner), read, owner)
   } catch (error) {
     throw inBody(error)
   }
@@ -122,10 +129,10 @@ function withoutNulls(object: object, names: readonly string[] = Object.keys(obj
   )
 }
 
-async function cut(bytes: Buffer): Promise<EventText[]> {
+async function cut(bytes: Buffer, owner: TurnOwner): Promise<EventText[]> {
   async function* slices(): AsyncGenerator<Buffer> {
     for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
-      if (at > 0 && resultBudget.isSpent()) await resultBudget.nextTurn()
+      if (at > 0 && resultBudget.isSpent()) await resultBudget.nextTurn(owner)
       yield bytes.subarray(at, at + SLICE_BYTES)
     }
   }
@@ -140,12 +147,13 @@ async function cut(bytes: Buffer): Promise<EventText[]> {
 async function eventsOf<T>(
   pieces: readonly EventText[],
   read: (parsed: ParsedJson, index: number) => T,
+  owner: TurnOwner,
 ): Promise<T[]> {
   const events: T[] = []
   for (const piece of pieces) {
-    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece) : parseSmall(piece)
+    const parsed = piece.size > SLICE_BYTES ? await parseLarge(piece, owner) : parseSmall(piece)
     events.push(read(parsed, events.length))
-    if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
+    if (resultBudget.isSpentSampled()) await resultBudget.nextTurn(owner)
   }
   return events
 }

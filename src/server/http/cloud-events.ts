@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer'
 import type { IncomingHttpHeaders } from 'node:http'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
+import type { TurnOwner } from '../../base/loop/turn-budget.js'
 import { attributesOf, readCloudEvent } from '../../features/transfer/cloud-events.js'
 import type { ImportedEvent } from '../../features/transfer/format.js'
 import { JsonScanner } from '../../features/transfer/json-scanner.js'
@@ -38,7 +39,7 @@ export const hasCloudEvents = ({ headers }: Exchange): boolean =>
 
 export async function readCloudEvents(exchange: Exchange): Promise<ImportedEvent[]> {
   const { headers } = exchange
-  if (!isStructured(headers)) return [await readBinary(headers, await exchange.body())]
+  if (!isStructured(headers)) return [await readBinary(exchange, await exchange.body())]
   const type = mediaTypeOf(headers)
   if (type !== CLOUD_EVENT && type !== CLOUD_EVENTS) {
     const detail = `Only the JSON format of CloudEvents is known: send ${CLOUD_EVENT} or ${CLOUD_EVENTS}, or use binary mode.`
@@ -48,7 +49,7 @@ export async function readCloudEvents(exchange: Exchange): Promise<ImportedEvent
   const [start, shape] = type === CLOUD_EVENT ? ['{', 'object'] : ['[', 'list']
   if (body.toString('utf8', 0, SLICE_BYTES).trimStart()[0] !== start)
     throw invalidArgument('body', `must be a JSON ${shape} for ${type}`)
-  return readEach(body, readStructured)
+  return readEach(body, readStructured, exchange.turns)
 }
 
 function readStructured({ value, jsonOf }: ParsedJson, index: number): ImportedEvent {
@@ -81,22 +82,22 @@ function incomingOf(
   }
 }
 
-async function readBinary(headers: IncomingHttpHeaders, body: Buffer): Promise<ImportedEvent> {
+async function readBinary({ headers, turns }: Exchange, body: Buffer): Promise<ImportedEvent> {
   const attributes = Object.entries(headers)
     .filter(([name]) => name.startsWith(HEADER))
     .map(([name, value]) => [name.slice(HEADER.length), decodeHeader(String(value), name)])
   const incoming = incomingOf(Object.fromEntries(attributes), () => undefined, HEADER)
   if (body.length === 0) return incoming
   const contentType = headers['content-type'] || BYTES
-  const payload = await payloadOf(body, contentType)
+  const payload = await payloadOf(body, contentType, turns)
   return { ...incoming, event: { ...incoming.event, contentType, payload } }
 }
 
-async function payloadOf(body: Buffer, contentType: string): Promise<unknown> {
+async function payloadOf(body: Buffer, contentType: string, owner: TurnOwner): Promise<unknown> {
   const kind = kindOf(contentType)
   if (kind !== PAYLOAD_KIND.json)
     return kind === PAYLOAD_KIND.text && isUtf8(body) ? body.toString() : body
-  if (isUtf8(body) && (await scanInTurns(new JsonScanner(body))))
+  if (isUtf8(body) && (await scanInTurns(new JsonScanner(body), owner)))
     return new JsonText(body.toString().trim())
   throw invalidArgument('body', `must be JSON for the content type ${describe(contentType)}`)
 }

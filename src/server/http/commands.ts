@@ -146,7 +146,7 @@ export async function showCommand(call: Call): Promise<void> {
 
 export async function appendCommand(call: Call): Promise<void> {
   const { key, entity } = commandOf(call)
-  const body = await readPosted(await call.exchange.body())
+  const body = await readPosted(call.exchange)
   if (Array.isArray(body.events) && body.events.length === 0)
     throw invalidArgument(
       'events',

@@ -12,7 +12,7 @@ import {
   stringifyJson,
   wait,
 } from '../../base/platform.js'
-import { readInTurns } from '../../log/read/read-turns.js'
+import { type ReadTurns, readInTurns } from '../../log/read/read-turns.js'
 import type { Share } from '../../rpc/share.js'
 import type { Connection } from '../core/connection.js'
 import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
@@ -87,11 +87,16 @@ export class Exchange {
     this.#reservation.holder = share
   }
 
+  /** The turns of the call's token. */
+  get turns(): ReadTurns | undefined {
+    return this.#share?.turns
+  }
+
   /** Aborts when the response is abandoned. */
   get signal(): AbortSignal {
     if (this.#abandoned === undefined) {
       this.#abandoned = new AbortController()
-      if (this.#share !== undefined) readInTurns(this.#abandoned.signal, this.#share.turns)
+      readInTurns(this.#abandoned.signal, this.turns)
     }
     if (this.isAbandoned) this.#abandoned.abort(null)
     return this.#abandoned.signal

@@ -3,6 +3,7 @@ import { invalidArgument } from '../../base/errors.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
 import { writeCloudEvent } from '../../features/transfer/cloud-events.js'
 import { contentBytes } from '../../log/read/event.js'
+import { readInTurns } from '../../log/read/read-turns.js'
 import { subscribeOptions } from '../../log/subscribe/options.js'
 import { missedUpTo } from '../../log/subscribe/subscription.js'
 import type { Filter, RecordedEvent, SubscribeOptions, Subscription } from '../../types/index.js'
@@ -94,6 +95,7 @@ async function follow(
 
   const end = new AbortController()
   const { signal } = end
+  readInTurns(signal, exchange.turns)
   exchange.signal.addEventListener('abort', () => end.abort(null))
   // When a client stalls, its subscription is dropped. A new one later resumes from `start`.
   let start = given

@@ -1,6 +1,6 @@
 // Parses one JSON value of a request body, at a cost that depends only on its size, however it is nested.
 import { isRecord } from '../../base/describe.js'
-import { resultBudget } from '../../base/loop/turn-budget.js'
+import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import type { EventText } from '../../features/transfer/event-texts.js'
 import { findMistake, JsonScanner, type Member } from '../../features/transfer/json-scanner.js'
@@ -37,22 +37,22 @@ export function parseSmall(piece: EventText): ParsedJson {
 }
 
 /** Returns whether the scanner's bytes are JSON. */
-export async function scanInTurns(scanner: JsonScanner): Promise<boolean> {
+export async function scanInTurns(scanner: JsonScanner, owner: TurnOwner): Promise<boolean> {
   for (;;) {
     const isJson = scanner.scan(SLICE_BYTES)
-    if (resultBudget.isSpent()) await resultBudget.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn(owner)
     if (isJson !== undefined) return isJson
   }
 }
 
 /** Takes several turns of the event loop. In `value`, the lists and objects of `TEXT_MEMBERS` are left empty. */
-export async function parseLarge(piece: EventText): Promise<ParsedJson> {
+export async function parseLarge(piece: EventText, owner: TurnOwner): Promise<ParsedJson> {
   const { bytes } = piece
   const members: Member[] = []
   const scanner = new JsonScanner(bytes, (member) => {
     if (members.push(member) > MAX_MEMBERS) throw tooMany('members', MAX_MEMBERS)
   })
-  if (!(await scanInTurns(scanner))) throw piece.locate(scanner.mistake())
+  if (!(await scanInTurns(scanner, owner))) throw piece.locate(scanner.mistake())
   if (members.length === 0) return parseSmall(piece)
 
   const entries: [string, unknown][] = []
@@ -71,7 +71,7 @@ export async function parseLarge(piece: EventText): Promise<ParsedJson> {
       if (parsedValues > MAX_VALUES) throw tooMany('values outside of payloads', MAX_VALUES)
     }
     entries.push([name, parseJson(json)])
-    if (resultBudget.isSpent()) await resultBudget.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn(owner)
   }
   return { value: Object.fromEntries(entries), texts, jsonOf: (name) => texts.get(name) }
 }

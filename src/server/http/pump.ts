@@ -71,7 +71,7 @@ async function pumpUntilStall<T>(
       const written = exchange.write(text)
       text = ''
       if (!(await isTaken(written)) || exchange.isAbandoned || source.isDone?.()) return undefined
-      if (at < items.length && resultBudget.isSpent()) await resultBudget.nextTurn()
+      if (at < items.length && resultBudget.isSpent()) await resultBudget.nextTurn(exchange.turns)
     } while (at < items.length)
   }
   return undefined
@@ -93,7 +93,7 @@ export async function sendList<T>(
     if (exchange.method === 'HEAD') return exchange.end()
     await exchange.write(text)
     text = ''
-    if (resultBudget.isSpent()) await resultBudget.nextTurn()
+    if (resultBudget.isSpent()) await resultBudget.nextTurn(exchange.turns)
   }
   if (exchange.hasBegun) exchange.end(`${text}]\n`)
   else exchange.send(200, `${text}]\n`, headers)

@@ -1,20 +1,23 @@
 // Pull consumers over HTTP: workers lease events, append their effects, and settle.
 import { hasCode } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
+import { SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
 import { EventDelivery } from '../../features/consumers/handler/delivery.js'
-import { receiveEvents as receiveLeases } from '../../features/consumers/pull/client.js'
+import { type LeasedEvents, passOnEvents } from '../../features/consumers/pull/leased-events.js'
 import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
 import { generationOf } from '../../features/consumers/run/start.js'
 import { readRecord } from '../../features/consumers/state/records.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
+import { contentBytes } from '../../log/read/event.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, Filter, Lease, PullOptions, Settlement } from '../../types/index.js'
 import { stopping } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
 import { consumerOf, noConsumer, sendInfo } from './consumers.js'
+import type { Exchange } from './exchange.js'
 import { matchOf } from './filters.js'
-import { sendList } from './pump.js'
+import { pump } from './pump.js'
 import { eventOf } from './reading.js'
 import type { Call } from './route.js'
 
@@ -41,20 +44,40 @@ export async function receiveEvents(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
   const name = parameters.get('name') as string
   const options = await readObject(exchange, ['limit', 'waitMs', 'worker'], { allowsNull: true })
-  const textOf = ({ event, attempt, lease }: Lease): string =>
-    `{"event":${writeLine(event)},"attempt":${attempt},"lease":"${lease}"}`
-  const send = async (leases: Lease[]): Promise<void> => {
-    exchange.session?.saw(Math.max(-1, ...leases.map(({ event }) => event.position)))
-    if (!exchange.isAbandoned) await sendList(exchange, leases, textOf)
-    // The client received none of these events, so release them. Once part of the response is sent, the leases must expire
-    // instead.
-    if (!exchange.hasBegun && leases.length > 0)
-      await store.consumers.settle(name, { release: leases.map(({ lease }) => lease) })
-  }
-  const leases = await untilOver(call, (signal) =>
-    receiveLeases(contextOf(store, 'receive'), name, { ...options, signal }, send),
+  await untilOver(call, (signal) =>
+    passOnEvents(contextOf(store, 'receive'), name, { ...options, signal }, (events) =>
+      sendLeases(exchange, events),
+    ),
   ).catch((error) => refuse(call, error))
-  if (leases.length === 0) await send(leases)
+  if (!exchange.hasBegun) exchange.json(200, [])
+}
+
+/** Sends leased events at the worker's pace. Returns false, and sends nothing, if they were all deleted. */
+async function sendLeases(exchange: Exchange, events: LeasedEvents): Promise<boolean> {
+  const { signal } = exchange
+  const headers = { 'content-type': 'application/json' }
+  exchange.session?.saw(Math.max(...events.left.keys()))
+  let count = 0
+  const textOf = (one: Lease): string => {
+    const text = `{"event":${writeLine(one.event)},"attempt":${one.attempt},"lease":"${one.lease}"}`
+    events.take(one)
+    return (count++ === 0 ? '[' : ',') + text
+  }
+  const few = await events
+    .first(SMALL_CALL_BYTES, signal)
+    .then(({ leases, fits }) => fits && leases)
+  if (exchange.isAbandoned) return true
+  if (few) {
+    if (few.length > 0) exchange.send(200, `${few.map(textOf).join('')}]\n`, headers)
+    return few.length > 0
+  }
+  await pump(
+    exchange,
+    { read: () => events.read(signal), bytesOf: ({ event }) => contentBytes(event), textOf },
+    () => exchange.begin(200, headers),
+  )
+  exchange.end(count === 0 ? '[]\n' : ']\n')
+  return true
 }
 
 /** Runs a long poll, which ends when its client leaves or the server stops. */
@@ -85,7 +108,7 @@ export async function settleEvents(call: Call): Promise<void> {
 /** Appends as a handler of `consume()` does, so an effect is stored once whichever kind of worker repeats the event. */
 export async function appendEffects(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
-  const body = await admitAppend(call, await readPosted(await exchange.body()))
+  const body = await admitAppend(call, await readPosted(exchange))
   const cause = await eventOf(call)
   const name = parameters.get('name') as string
   const context = contextOf(store, 'append')

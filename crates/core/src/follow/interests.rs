@@ -1,5 +1,8 @@
 //! Matches new events against waiting followers. Each event is checked once for all of them, so
 //! followers that it does not match cost little, however many there are.
+//!
+//! Every follower waits for that check, so its work is limited. Beyond the limit, a follower that an
+//! event may concern is woken unchecked. It then searches with its own read, in its caller's turn.
 
 use hashbrown::HashMap;
 
@@ -11,6 +14,39 @@ use crate::query::matches_at;
 
 /// Maximum number of records to check before releasing the lock for other threads.
 const STEP_RECORDS: u32 = 256;
+/// The work that one check may do, in bytes of records searched.
+const CHECK_BYTES: usize = 8 << 20;
+/// The work of evaluating a filter, and of comparing one name in it, in the same unit.
+const FILTER_BYTES: usize = 128;
+const NAME_BYTES: usize = 16;
+
+/// The work of matching one event against a follower's filters.
+#[derive(Debug, Clone, Copy)]
+struct Cost {
+    fixed: usize,
+    /// The number of filters that search the event's content.
+    searches: usize,
+}
+
+impl Cost {
+    fn of(filters: &[Filter]) -> Self {
+        let fixed = |filter: &Filter| {
+            let lists = [&filter.entity, &filter.fact, &filter.scope];
+            let names: usize = lists.into_iter().flatten().map(Vec::len).sum();
+            FILTER_BYTES + NAME_BYTES * (names + filter.tags().count())
+        };
+        let searches = filters.iter().filter(|filter| filter.reads_content()).count();
+        Self { fixed: filters.iter().map(fixed).sum(), searches }
+    }
+
+    /// Returns the work for one event. `length` caches the length of its record.
+    fn at(self, view: &View, position: u64, length: &mut Option<usize>) -> Result<usize> {
+        if self.searches > 0 && length.is_none() {
+            *length = Some(view.record(position)?.bytes().len());
+        }
+        Ok(self.fixed + self.searches * length.unwrap_or(0))
+    }
+}
 
 /// The position and filters of a waiting follower.
 #[derive(Debug)]
@@ -18,6 +54,7 @@ struct Interest {
     /// The first position that the follower has not read yet.
     next: u64,
     filters: Vec<Filter>,
+    cost: Cost,
 }
 
 /// All waiting followers of one listener, by id.
@@ -27,8 +64,10 @@ pub(crate) struct Interests {
     /// The first position that has not been checked. It never decreases, because followers have already
     /// been told that nothing before it matches.
     next: u64,
-    /// Followers that have matching events and have not been reported yet.
+    /// Followers that may have matching events and have not been reported yet.
     woken: Vec<u32>,
+    /// The work that was called for since woken followers were last reported.
+    work: usize,
 }
 
 impl Interests {
@@ -42,8 +81,13 @@ impl Interests {
         view: &View,
         waiting_followers: &WaitingFollowers,
     ) -> Result<bool> {
+        let (cost, mut work) = (Cost::of(filters), 0);
         for position in next..view.end() {
-            if needs_reading(view, position) || matches_at(view, position, filters)? {
+            if needs_reading(view, position) {
+                return Ok(false);
+            }
+            work += cost.at(view, position, &mut None)?;
+            if work > CHECK_BYTES || matches_at(view, position, filters)? {
                 return Ok(false);
             }
         }
@@ -56,7 +100,7 @@ impl Interests {
             self.next = view.end();
         }
         waiting_followers.add(id, filters);
-        self.waiting.insert(id, Interest { next: view.end(), filters: filters.to_vec() });
+        self.waiting.insert(id, Interest { next: view.end(), filters: filters.to_vec(), cost });
         Ok(true)
     }
 
@@ -99,14 +143,18 @@ impl Interests {
                 break;
             }
             let candidates = match found {
-                Some(ids) => ids,
-                None => wanted_by(view, position, waiting_followers)?,
+                // Beyond the limit, most of the followers that the writer has found are woken already.
+                Some(ids) if self.work <= CHECK_BYTES => ids,
+                _ => wanted_by(view, position, waiting_followers)?,
             };
+            let mut length = None;
             for id in candidates {
-                if let Some(interest) = self.waiting.get(&id)
-                    && interest.next <= position
-                    && matches_at(view, position, &interest.filters)?
-                {
+                let Some(interest) = self.waiting.get(&id).filter(|one| one.next <= position)
+                else {
+                    continue;
+                };
+                self.work += interest.cost.at(view, position, &mut length)?;
+                if self.work > CHECK_BYTES || matches_at(view, position, &interest.filters)? {
                     self.remove(id, waiting_followers);
                     self.woken.push(id);
                 }
@@ -134,6 +182,7 @@ impl Interests {
     /// Returns the position before which nothing matches the remaining followers, and takes the ids of
     /// the woken ones. They are sorted, because the order of a hash map differs from run to run.
     pub(crate) fn take_woken(&mut self) -> (u64, Vec<u32>) {
+        self.work = 0;
         self.woken.sort_unstable();
         (self.next, std::mem::take(&mut self.woken))
     }

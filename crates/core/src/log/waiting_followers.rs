@@ -97,7 +97,12 @@ impl WaitingFollowers {
 
     pub(crate) fn add(&self, id: u32, filters: &[Filter]) {
         let mut names = self.names.lock();
-        names.change(filters, |ids| ids.push(id));
+        // A follower is listed once, however many of its filters have the same name.
+        names.change(filters, |ids| {
+            if ids.last() != Some(&id) {
+                ids.push(id);
+            }
+        });
         // Events that were compared earlier may match the new follower, so discard those results.
         names.clear_all();
         self.is_any.store(true, Ordering::Relaxed);

@@ -73,16 +73,28 @@ function beforeClosing<T>(shutdown: ShutdownSteps, call: Promise<T>): Promise<T>
   return call.finally(shutdown.add('consumers', wait))
 }
 
-/**
- * Leases events and reads them. The leases are renewed during the read, and also while `deliver` runs, which the HTTP
- * server uses to send its response.
- */
-export async function receiveEvents(
+/** Leases events and reads them. */
+export function receiveEvents(
   context: StoreContext,
   name: unknown,
   options: unknown = {},
-  deliver?: (leases: Lease[]) => Promise<void>,
 ): Promise<Lease[]> {
+  return withLeases(context, name, options, (checked, received, signal) =>
+    leasesOf(context, checked, received, signal),
+  )
+}
+
+/** Leases events, and renews the leases while `use` runs. If that returns nothing, it leases again. */
+export async function withLeases<T>(
+  context: StoreContext,
+  name: unknown,
+  options: unknown,
+  use: (
+    request: ReceiveRequest,
+    received: ReceiveReply,
+    signal: AbortSignal | undefined,
+  ) => Promise<T[]>,
+): Promise<T[]> {
   const given = readFields(options, 'options', ['limit', 'waitMs', 'worker', 'signal'])
   const { limit, waitMs, worker: caller = receptionsOf(context).worker } = given
   const receive = checkReceive({ name, limit, waitMs, caller })
@@ -99,12 +111,7 @@ export async function receiveEvents(
       const waitMs = Math.min(Math.max(Math.ceil(until - now()), 0), receive.waitMs)
       const received = await context.writer.call(RECEIVE, { ...receive, waitMs }, { signal })
       if (!received?.grants.length) return []
-      const reading = leasesOf(context, receive, received, deliver !== undefined, signal).then(
-        async (leases) => {
-          if (leases.length > 0) await deliver?.(leases)
-          return leases
-        },
-      )
+      const reading = use(receive, received, signal)
       const leases = await whileRenewing(context, receive.name, received, reading)
       if (leases.length > 0) return leases
     }
@@ -113,18 +120,35 @@ export async function receiveEvents(
   }
 }
 
-async function leasesOf(
+/** Who handles received events, and who settles them. */
+export type Handling = 'here' | 'settled here' | 'elsewhere'
+
+export function noteReceived(
   context: StoreContext,
   { name, caller: worker }: ReceiveRequest,
+  grants: Iterable<Grant>,
+  handling: Handling,
+): void {
+  const [receptions, erasedUpTo] = [receptionsOf(context), context.session.keys?.erasedUpTo]
+  const uses = handling === 'here' ? allUses.count : undefined
+  for (const [position, , id] of grants)
+    receptions.add(name, position, {
+      lease: handling === 'elsewhere' ? undefined : id,
+      worker,
+      erasedUpTo,
+      uses,
+    })
+}
+
+async function leasesOf(
+  context: StoreContext,
+  request: ReceiveRequest,
   received: ReceiveReply,
-  isSent: boolean,
   signal?: AbortSignal,
 ): Promise<Lease[]> {
+  const { name } = request
   const events = await readLeased(context, name, received, signal)
-  const [receptions, erasedUpTo] = [receptionsOf(context), context.session.keys?.erasedUpTo]
-  const uses = isSent ? undefined : allUses.count
-  for (const [position, , id] of events.keys())
-    receptions.add(name, position, { lease: isSent ? undefined : id, worker, erasedUpTo, uses })
+  noteReceived(context, request, events.keys(), 'here')
   return [...events].map(([[position, attempt, id], event]) => ({
     event,
     attempt,

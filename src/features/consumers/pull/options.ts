@@ -68,8 +68,16 @@ export function pullOptions(
 function metadataText(value: unknown): string {
   const argument = 'options.metadata'
   let text: string | undefined
+  let least = 0
+  // This stops early, because a small object can have a huge text if it repeats its parts.
+  const measured = (_: string, member: unknown): unknown => {
+    least += typeof member === 'string' ? member.length + 2 : Number(member !== undefined)
+    if (least > MAX_METADATA_BYTES)
+      throw limitExceeded(argument, 'bytes', MAX_METADATA_BYTES, least)
+    return member
+  }
   try {
-    text = stringifyJson(value)
+    text = stringifyJson(value, measured)
   } catch (error) {
     throw wrapThrown(argument, error)
   }

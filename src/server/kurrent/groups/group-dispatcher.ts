@@ -3,8 +3,10 @@
 import { crc32 } from 'node:zlib'
 import { within } from '../../../base/loop/time.js'
 import { clearInterval, now, setInterval } from '../../../base/platform.js'
+import { passOnEvents } from '../../../features/consumers/pull/leased-events.js'
 import { storedBytes } from '../../../log/read/event.js'
-import type { Store } from '../../../store.js'
+import { readInTurns } from '../../../log/read/read-turns.js'
+import { contextOf, type Store } from '../../../store.js'
 import type { Lease, RecordedEvent } from '../../../types/index.js'
 import { kurrentErrorOf } from '../errors.js'
 import { textOf } from '../messages/shared.js'
@@ -25,6 +27,8 @@ import { LINGER_MS, Settlements, type Verdict } from './settlements.js'
 /** How many events to lease at a time until their size is known. */
 const FIRST_RECEIVED = 10
 const MAX_RECEIVED = 1000
+/** Ends a round whose events are far larger than those of the last one. */
+const MAX_RECEIVED_BYTES = 4 * MAX_UNSENT_BYTES
 const WAIT_MS = 60_000
 /** How often it checks for an Update or Delete through another server, and for events behind those of a full reader. */
 const CHECK_MS = 1000
@@ -152,7 +156,6 @@ export class GroupDispatcher {
   }
 
   async #run(): Promise<void> {
-    const { signal } = this.#stop
     /** Events to receive beyond the room, to get past those that are filtered out or pinned to a full reader. */
     let extra = 0
     let most = FIRST_RECEIVED
@@ -166,11 +169,7 @@ export class GroupDispatcher {
       let isStuck = room === 0
       if (room > 0) {
         const limit = Math.min(room + extra, most)
-        const leases = await this.#store.consumers.receive(this.#name, {
-          limit,
-          waitMs: WAIT_MS,
-          signal,
-        })
+        const leases = await this.#receive(limit)
         const { skipped, blocked } = await this.#distribute(inOrderOf(answered, leases))
         if (leases.length > 0) most = eventsPerRound(leases)
         extra = 2 * (skipped + blocked)
@@ -182,6 +181,20 @@ export class GroupDispatcher {
         })
       }
     }
+  }
+
+  /** Reads in the turn of the longest-connected reader's token. */
+  async #receive(limit: number): Promise<Lease[]> {
+    const { signal } = this.#stop
+    readInTurns(signal, this.readers[0]?.call.exchange.turns)
+    const options = { limit, waitMs: WAIT_MS, signal, handling: 'settled here' } as const
+    let leases: Lease[] = []
+    await passOnEvents(contextOf(this.#store, 'receive'), this.#name, options, async (events) => {
+      leases = (await events.first(MAX_RECEIVED_BYTES, signal)).leases
+      for (const lease of leases) events.take(lease)
+      return leases.length > 0
+    })
+    return leases
   }
 
   /** Waits briefly for a reader's buffer to be half empty, because each round has the overhead of many events. */

@@ -4,6 +4,7 @@
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { now, pause } from '../../../base/platform.js'
 import { storedBytes } from '../../../log/read/event.js'
+import { turnsOf } from '../../../log/read/read-turns.js'
 import type { Store } from '../../../store.js'
 import type { Filter, RecordedEvent } from '../../../types/index.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
@@ -154,7 +155,7 @@ async function matching(
     if (test(nameOf(event))) found.push(event)
     const ms = now() - start
     if (ms > SLOW_NAME_MS) await pause(ms * REST_FACTOR)
-    else if (resultBudget.isSpent()) await resultBudget.nextTurn()
+    else if (resultBudget.isSpent()) await resultBudget.nextTurn(turnsOf(reader.signal))
     reader.signal.throwIfAborted()
   }
   return found

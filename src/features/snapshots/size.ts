@@ -1,0 +1,25 @@
+// Measures a snapshot before it is serialised, because V8's serialiser cannot be stopped, and writes a string again for each use.
+import { isAnyArrayBuffer, isMap, isProxy, isSet } from 'node:util/types'
+
+/** Returns a lower bound of a value's serialised size. It stops counting beyond `limit`. */
+export function leastSerialisedBytes(root: unknown, limit: number): number {
+  let bytes = 0
+  const objects = new Set<object>()
+  const count = (value: unknown): void => {
+    bytes += typeof value === 'string' ? value.length : 1
+    if (typeof value === 'object' && value !== null && bytes <= limit) objects.add(value)
+  }
+  count(root)
+  for (const object of objects) {
+    if (bytes > limit) break
+    if (isProxy(object)) continue
+    if (ArrayBuffer.isView(object) || isAnyArrayBuffer(object)) bytes += object.byteLength
+    else if (Array.isArray(object) || isSet(object)) object.forEach(count)
+    else if (isMap(object)) for (const entry of object) entry.forEach(count)
+    // A getter must run only once, so it is left to the serialiser.
+    else
+      for (const key of Object.keys(object))
+        count(Object.getOwnPropertyDescriptor(object, key)?.value)
+  }
+  return bytes
+}

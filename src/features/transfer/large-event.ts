@@ -1,0 +1,80 @@
+// Measures a large event of an import before it is parsed, because parsed JSON can take thirty times the memory of its text.
+import { limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import { BACKSLASH } from '../../log/codec/json-members.js'
+import { hasId } from './content-id.js'
+import { JsonScanner, type Member } from './json-scanner.js'
+import { InputError, removeSpaces } from './json-text.js'
+
+export const LARGE_EVENT_BYTES = 1024 * 1024
+
+/** The names of the payload in the formats that can be imported. */
+const PAYLOADS = ['payload', 'data', 'data_base64', 'detail']
+const MAX_MEMBERS = 65_536
+/** The most JSON values outside the payload and metadata. */
+const MAX_VALUES = 1_000_000
+/** The number of JSON values in `{"base64":"…"}`. */
+const BYTES_VALUES = 2
+/** Base64 with line breaks has this many bytes in each character. */
+const BASE64_YIELD = 0.7
+
+/**
+ * Parses an object, unless it is certain to exceed a limit. The append checks the exact sizes. The lists and objects of the
+ * payload and metadata are stored as text, so in `value` they are left empty, unless an id must be derived from them.
+ */
+export function parseLargeEvent(
+  bytes: Buffer,
+  maxPayloadBytes: number,
+): { value: object; json: string } {
+  const members: Member[] = []
+  const scanner = new JsonScanner(bytes, (member) => {
+    if (members.push(member) > MAX_MEMBERS)
+      throw new InputError(`this is not an event, because it has more than ${MAX_MEMBERS} members`)
+  })
+  if (!scanner.scan()) throw scanner.mistake()
+  let [contentBytes, otherValues] = [0, 0]
+  const measured = members.map(({ nameStart, nameEnd, start, end, values }) => {
+    const name = parseJson(bytes.toString('utf8', nameStart, nameEnd)) as string
+    const given = bytes.subarray(start, end)
+    const text =
+      given.includes('\n') || given.includes('\r') ? removeSpaces(Buffer.from(given)) : given
+    const isPayload = PAYLOADS.includes(name)
+    const isContent = isPayload || name === 'metadata'
+    const least = values > BYTES_VALUES ? text.length : unescapedLength(text) * BASE64_YIELD
+    if (isPayload && least > maxPayloadBytes)
+      throw tooLarge(name, 'payload', maxPayloadBytes, text.length)
+    contentBytes += least
+    if (!isContent) otherValues += values
+    if (otherValues > MAX_VALUES) {
+      const problem = `${name} has more than ${MAX_VALUES} values: if it has the events, pass only their list`
+      throw new InputError(problem, name)
+    }
+    if (contentBytes > PAYLOAD_MAX_BYTES + LARGE_EVENT_BYTES)
+      throw tooLarge(name, 'metadata', PAYLOAD_MAX_BYTES, Math.ceil(contentBytes))
+    return { key: stringifyJson(name), text, staysText: isContent && values > BYTES_VALUES }
+  })
+  const json = `{${measured.map(({ key, text }) => `${key}:${text}`).join()}}`
+  const hollow = measured.map(
+    ({ key, text, staysText }) => `${key}:${staysText ? emptied(text) : text}`,
+  )
+  const value = parseJson(`{${hollow.join()}}`) as object
+  const isEnough = hasId(value) || !measured.some(({ staysText }) => staysText)
+  return { value: isEnough ? value : (parseJson(json) as object), json }
+}
+
+const emptied = (text: Buffer): string => (text.toString('utf8', 0, 1) === '[' ? '[]' : '{}')
+
+/** Returns the length of JSON if each escape counts as one byte. */
+function unescapedLength(text: Buffer): number {
+  let length = 0
+  for (let at = 0; at < text.length; length++)
+    at += text[at] !== BACKSLASH ? 1 : text[at + 1] === 0x75 ? 6 : 2
+  return length
+}
+
+/** Words the error as an append would for `field`. */
+function tooLarge(name: string, field: string, limit: number, actual: number): InputError {
+  const argument = `event.${field}`
+  const { message } = limitExceeded(argument, 'bytes', limit, actual)
+  return new InputError(name + message.slice(argument.length).replace(/\.$/, ''), name)
+}
