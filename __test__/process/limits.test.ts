@@ -90,7 +90,7 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
   'entities in one call of `latest()`': [['store.latest(many(long))', 'limit of 65536']],
   'events in a lineage': [
     [
-      "each({ metadata: { correlationId: 'c' } }).then(({ position }) => store.lineage(position))",
+      "each({ metadata: { correlationId: 'c' } }).then(async () => store.lineage(await store.latest(event.entity)))",
       'limit of 10000',
     ],
   ],

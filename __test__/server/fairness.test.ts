@@ -280,3 +280,12 @@ test("a slow worker's events are read as it takes them, and released if it leave
   expect(json.length).toBeGreaterThan(200)
   expect(json.at(-1)).toMatchObject({ attempt: 1, event: { position: 399 } })
 })
+
+test('one event is not searched with many filters on the event loop', async () => {
+  const store = await memoryStore()
+  await store.append({ ...user(0), payload: { text: 'x'.repeat(20_000), email: -1 } })
+  const reads = vi.spyOn(contextOf(store, 'subscribe').session.addon, 'readNow')
+  const filters = Array.from({ length: 100 }, (_, email) => ({ payload: { email } }))
+  for await (const events of store.subscribe(filters).batches()) if (events.length === 0) break
+  expect(reads.mock.results[0]?.value).toBeLessThan(0)
+})

@@ -279,3 +279,14 @@ test('payloads that make an asynchronous check throw neither stop the server nor
     expect(message).toMatch(/^A promise was rejected.*schemas-module\.mjs/s)
   expect(JSON.stringify(serve.logs())).not.toContain('PRIVATE')
 })
+
+test('a payload over the limit is refused before its schema sees it', async () => {
+  const store = await memoryStore({ maxPayloadBytes: 1000 })
+  const { url, token } = await store.serve({ port: 0, schemas })
+  await using client = await Store.connect(url, { token })
+  const event = { ...PLACED, payload: { total: -1, note: 'x'.repeat(1000) } }
+  const refusal = { code: 'ERR_LIMIT_EXCEEDED', argument: 'events[0].payload', limit: 1000 }
+  await expect(client.append(event)).rejects.toMatchObject(refusal)
+  const request = { method: 'POST', headers: bearer(token as string), body: JSON.stringify(event) }
+  expect(await (await fetch(`${url}/events`, request)).json()).toMatchObject(refusal)
+})

@@ -96,9 +96,10 @@ describe('an append', () => {
       '😀'.repeat(500),
       '\0',
     ]) {
-      expect(encodeOne({ scope: text, tags: [text], payload: text })).toMatchObject({
+      const tags = [text.slice(0, 128)]
+      expect(encodeOne({ scope: text, tags, payload: text })).toMatchObject({
         scope: text,
-        tags: [text],
+        tags,
         payload: Buffer.from(text, 'utf8'),
       })
     }

@@ -37,6 +37,7 @@ export type ServerThreadData = {
 export interface AttachedEngine extends Pick<StoreContext, 'path' | 'integrity'> {
   readonly key: string
   readonly port: MessagePort
+  readonly maxPayloadBytes: number
 }
 
 export interface ServerMessage {
@@ -132,7 +133,16 @@ function startServer(
     context.queue.declarations.own.size > 0 ? context.queue.declarations.own : undefined
   const served: ServerThreadData =
     shared === undefined
-      ? { settings, logLevel, personal, key: session.addon.key(), path, integrity, port }
+      ? {
+          settings,
+          logLevel,
+          personal,
+          key: session.addon.key(),
+          path,
+          integrity,
+          port,
+          maxPayloadBytes: context.queue.maxPayloadBytes,
+        }
       : { settings, logLevel, personal, shared: options as typeof shared, node }
   const worker = startThread(
     'server',

@@ -39,10 +39,10 @@ const PROGRAM = singleConnection({
 
 /** Attaches to the program's engine for reads and appends. All other changes are sent to the program's thread. */
 async function attachTo(
-  { key, path, integrity, port }: AttachedEngine,
+  { key, path, integrity, port, maxPayloadBytes }: AttachedEngine,
   schemas: PayloadSchemas | undefined,
 ): Promise<StoreContext> {
-  const queue = new AppendQueue(Number.NaN, path, schemas)
+  const queue = new AppendQueue(maxPayloadBytes, path, schemas)
   const established = await handshake(
     new Channel(overPort(port), LOCAL_MAX_BYTES),
     {},
@@ -100,6 +100,7 @@ async function run(served: ServerThreadData): Promise<ServerMessage> {
   const payloadSchemas = await loadSchemas(settings.schemas, served.personal)
   if (settings.schemas !== undefined) surviveRejections()
   const context = await open(served, payloadSchemas)
+  if (payloadSchemas) payloadSchemas.maxPayloadBytes = context.queue.maxPayloadBytes
   context.queue.declarations.setOwn(payloadSchemas?.personal ?? new Map())
   const store = storeOf(context)
   try {

@@ -6,12 +6,18 @@ import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { describe, isRecord } from '../../base/describe.js'
-import { CodedError, invalidArgument, payloadRefused } from '../../base/errors.js'
+import {
+  CodedError,
+  invalidArgument,
+  limitExceeded,
+  PAYLOAD_MAX_BYTES,
+  payloadRefused,
+} from '../../base/errors.js'
 import { packingBudget } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
 import { isThenable } from '../../base/thenable.js'
-import { isBytes } from '../../base/validate/bytes.js'
+import { isBytes, isUint8 } from '../../base/validate/bytes.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
@@ -68,6 +74,8 @@ export interface EnvelopeRules {
 export class PayloadSchemas {
   /** Errors must not quote the payloads of declared facts. */
   declarations: KnownDeclarations | undefined
+  /** A server lowers this to its store's limit. */
+  maxPayloadBytes = PAYLOAD_MAX_BYTES
   /** Undefined in a server that has declared facts but no schemas, and so accepts any other payload. */
   readonly #byFact: ReadonlyMap<string, StandardSchemaV1> | undefined
   readonly #rules: EnvelopeRules | undefined
@@ -132,7 +140,7 @@ export class PayloadSchemas {
     }
     const argument = `${event}.payload`
     if (this.#isOpaque(fact, given, contentType, argument)) return plain(given)
-    const value = readable(plain(given), contentType, argument)
+    const value = this.#readable(plain(given), contentType, argument)
     const result = validate(schema, value, argument, isEncrypted)
     if (!isThenable(result)) return outcome(result, value, given, fact, argument, isEncrypted)
     // This promise is discarded. append() runs the schema again, and awaits it.
@@ -144,6 +152,14 @@ export class PayloadSchemas {
     )
     asyncSchemaErrors.add(error)
     throw error
+  }
+
+  /** Decodes a payload for its schema, unless it is too large to be stored. */
+  #readable(payload: unknown, contentType: unknown, argument: string): unknown {
+    const encoded = isRawJson(payload) ? payload.rawJSON : isUint8(payload) ? payload : ''
+    if (encoded.length > this.maxPayloadBytes)
+      throw limitExceeded(argument, 'bytes', this.maxPayloadBytes, Buffer.byteLength(encoded))
+    return readable(payload, contentType, argument)
   }
 
   /** The facts that a server declares itself. Their envelopes pass without a schema. */
@@ -224,7 +240,7 @@ export class PayloadSchemas {
       return event
     const isEncrypted =
       encrypt !== undefined || this.declarations?.personal?.facts.has(fact as string) === true
-    const value = readable(plain(payload), contentType, argument)
+    const value = this.#readable(plain(payload), contentType, argument)
     try {
       const result = await validate(schema, value, argument, isEncrypted)
       const answer = outcome(result, value, payload, fact as string, argument, isEncrypted)

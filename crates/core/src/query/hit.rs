@@ -9,6 +9,7 @@ use crate::chain::MetadataKind;
 use crate::error::Result;
 use crate::filter::{Coordinates, Filter};
 use crate::format::record::Record;
+use crate::fs::wait_policy;
 use crate::index::Part;
 use crate::log::{FoundRecord, View, record_of};
 use crate::segment::Segment;
@@ -111,6 +112,11 @@ pub(super) fn matches_parsed(
     stored: (&Segment, &[u8], &Record<'_>),
     filters: &[Filter],
 ) -> Result<bool> {
+    // Reading the record has paid for one search of it.
+    if filters.len() > 1 && wait_policy::must_not_wait() {
+        let searches = filters.iter().filter(|filter| filter.reads_content()).count();
+        wait_policy::spend(searches.saturating_sub(1) * stored.1.len())?;
+    }
     let segment = stored.0;
     as_seen(view, position, stored, |_, record, _| {
         // A string is looked up only if a filter asks for it.
