@@ -18,8 +18,10 @@ import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { randomOf } from '../rpc/random.mjs'
 import { eventually, served, TOKENS, tokensFile } from '../server/servers.js'
 import { fileWith, inSeconds, SECRET, signed } from '../server/signing.js'
+import { interceptFetch, loseResponse } from './fetches.js'
 
 const count: Fold<number> = { initial: () => 0, apply: (events) => events + 1 }
+const UNKNOWN: object = { written: 'unknown' }
 const upTo = (length: number): number[] => Array.from({ length }, (_, nth) => nth)
 
 /** A client whose connections all break after some bytes of answers. */
@@ -207,7 +209,7 @@ test("an append waits for a subscription from 'now', even if another one was jus
   const client = connect(url)
   client.subscribe({}, { from: 'now' }).close()
   client.subscribe({}, { from: 'now' })
-  await rejected(() => client.append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT')
+  await rejected(() => client.append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT', UNKNOWN)
   expect([steps[0], steps.at(-1)]).toEqual(['head', 'append'])
 })
 
@@ -217,7 +219,7 @@ test('an older server, and something that is no server, get ERR_FORMAT', async (
   )
   await rejected(() => connect(page).latest('a'), 'ERR_FORMAT')
   const moved = await mock((_, response) => response.writeHead(301, { location: page }).end())
-  await rejected(() => connect(moved).append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT')
+  await rejected(() => connect(moved).append({ entity: 'a', fact: 'f' }), 'ERR_FORMAT', UNKNOWN)
   const { message } = await rejected(
     async () => connect(`${(await served()).url}/older`).latest('a'),
     'ERR_FORMAT',
@@ -243,33 +245,8 @@ test('a token function is asked again when its token expires, also by a subscrip
   const next = events.next()
   await eventually(() => expect(asked).toBeGreaterThan(3))
   await client.execute(count, 'acme/1', () => ({ fact: 'f' }))
-  expect([(await next).value?.position, asked]).toEqual([2, 4])
+  expect([(await next).value?.position, asked]).toEqual([2, 5])
   await events.return?.()
-})
-
-test('a call does not go on with a token that has other limits, and calls share a request for one', async () => {
-  const { store, url } = await served({ jwt: { secret: fileWith(SECRET) } })
-  const exp = Math.ceil(inSeconds(3))
-  let asked = 0
-  const token = async () =>
-    asked++ === 0
-      ? signed({ exp, tetralog: { right: 'append', entity: 'acme/*' } })
-      : signed({ tetralog: { right: 'append', entity: ['acme/*', 'team/*'] } })
-  const client = connect(url, { token })
-  await Promise.all(upTo(5).map(() => client.latest('acme/1')))
-  expect(asked).toBe(1)
-  const decide = async () => {
-    await eventually(async () => {
-      await client.latest('acme/1')
-      expect(asked).toBe(2)
-    })
-    return { fact: 'f' }
-  }
-  const error = await rejected(
-    () => client.execute(count, [{}], async () => ({ ...(await decide()), entity: 'acme/1' })),
-    'ERR_FORBIDDEN',
-  )
-  expect([error.written, await store.head()]).toEqual([false, -1])
 })
 
 test('a limited token sees its own events and commands', async () => {
@@ -298,6 +275,11 @@ test('a wrong token is refused at once, and appears in no error', async () => {
   )
   await rejected(
     () => connect(url, { token: TOKENS.read }).append(eventsOf('a', 1)),
+    'ERR_FORBIDDEN',
+    { needed: 'append' },
+  )
+  await rejected(
+    () => connect(url, { token: TOKENS.read }).execute(count, 'a', () => expect.unreachable()),
     'ERR_FORBIDDEN',
     { needed: 'append' },
   )
@@ -407,4 +389,105 @@ test('a reader that stalls gets every event once', async () => {
     expect(seen).toEqual(upTo(290))
   }
   expect((await client.latest(names)).map((event) => event?.entity)).toEqual(names)
+})
+
+test.each([
+  [200, 'text/html'],
+  [200, 'application/json'],
+  [403, 'text/html'],
+])('a write whose response is replaced by %i %s may be stored', async (status, type) => {
+  const client = connect((await served()).url)
+  interceptFetch(async (send, path) => {
+    const response = await send()
+    return path === '/folds'
+      ? response
+      : new Response('{}\n', { status, headers: { 'content-type': type } })
+  })
+  await rejected(() => client.append(eventsOf('a', 1)), 'ERR_FORMAT', UNKNOWN)
+  await rejected(() => client.execute(count, 'a', () => ({ fact: 'f' })), 'ERR_FORMAT', UNKNOWN)
+  await rejected(() => client.consumers.create('jobs'), 'ERR_FORMAT', UNKNOWN)
+  await rejected(() => client.consumers.settle('jobs', { done: [0] }), 'ERR_FORMAT', UNKNOWN)
+})
+
+test('a decision with ids is stored once if its response is lost', async () => {
+  const { store, url } = await served()
+  loseResponse('/events')
+  const events = upTo(2).map((nth) => ({ fact: 'f', id: uuidFrom(`${nth}`) }))
+  const { state } = await connect(url).execute(count, 'a', () => events)
+  expect([state, await store.head()]).toEqual([2, 1])
+})
+
+test('appends to one entity keep their order, also if one is repeated, aborted or refused', async () => {
+  const { store, url } = await served()
+  let requests = 0
+  interceptFetch((send) =>
+    requests++ === 0 ? Promise.reject(new TypeError('fetch failed')) : send(),
+  )
+  const client = connect(url)
+  const options = [{}, { signal: AbortSignal.abort() }, {}, { expect: 99 }, {}]
+  await Promise.allSettled(
+    options.map((one, payload) => client.append({ entity: 'a', fact: 'f', payload }, one)),
+  )
+  expect((await store.all().toArray()).map(({ payload }) => payload)).toEqual([0, 2, 4])
+})
+
+test('appends that wait for one which gives up are not sent, but a later one is', async () => {
+  const client = connect(await mock(() => {}), { timeoutMs: 100 })
+  const append = () =>
+    client.append(eventsOf('a', 1)).catch(({ code, written }) => `${code} ${written}`)
+  expect(await Promise.all([append(), append()])).toEqual([
+    'ERR_UNREACHABLE unknown',
+    'ERR_UNREACHABLE false',
+  ])
+  expect(await append()).toBe('ERR_UNREACHABLE unknown')
+})
+
+test('latest() is one consistent read, even if it is interrupted', async () => {
+  const { store, url } = await served()
+  const appendTo = (...entities: string[]) =>
+    store.append(entities.map((entity) => ({ entity, fact: 'f' })))
+  await appendTo('a', 'b')
+  let requests = 0
+  interceptFetch(async (send) => {
+    const response = await send()
+    if (requests++ > 0) return response
+    const [first] = (await response.text()).split('\n')
+    await appendTo('a', 'b', 'c')
+    return new Response(`${first}\n`, response)
+  })
+  expect((await connect(url).latest(['a', 'b', 'c'])).map((event) => event?.position)).toEqual([
+    0,
+    1,
+    undefined,
+  ])
+})
+
+test.each([true, false])(
+  "a lost response to settle() by position never ends another worker's lease (own lease: %s)",
+  async (isOwn) => {
+    const { store, url } = await served()
+    const { consumers } = connect(url)
+    await store.append(eventsOf('a', 1))
+    await consumers.create('jobs')
+    await (isOwn ? consumers : store.consumers).receive('jobs', { waitMs: 20_000 })
+    let renew: string[] = []
+    loseResponse('/settle', async () => {
+      renew = (await store.consumers.receive('jobs', { waitMs: 20_000 })).map(({ lease }) => lease)
+    })
+    const settle = () => consumers.settle('jobs', { release: [0] })
+    if (isOwn) expect(await settle()).toEqual({ ignored: [0] })
+    else await rejected(settle, 'ERR_UNREACHABLE', UNKNOWN)
+    expect([renew.length, await store.consumers.settle('jobs', { renew })]).toEqual([
+      1,
+      { ignored: [] },
+    ])
+  },
+)
+
+test.each([undefined, 5, '', '.', '..'])('the consumer name %j is refused', async (name) => {
+  const { consumers } = connect((await served()).url)
+  for (const call of [consumers.create, consumers.get, consumers.receive] as ((
+    name: never,
+  ) => Promise<unknown>)[])
+    await rejected(() => call(name as never), 'ERR_INVALID_ARGUMENT', { argument: 'name' })
 })

@@ -97,6 +97,11 @@ describe.each(['Store', 'client'])('%s', (kind) => {
         payload: new TextEncoder().encode('{"id":12345678901234567890}'),
         contentType: 'application/x+json',
       },
+      ...['{\n  "a": 1\r\n}\n', ' [1, 2]\t', '\ufeff{}', '{\n', ''].map((text) => ({
+        payload: Buffer.from(text),
+        contentType: 'application/json',
+      })),
+      { payload: '\ufefftext\u2028' },
       { payload: new Uint8Array(), id: '00000000-0000-0000-0000-000000000000' },
     ]
     const reference = await memoryStore()
@@ -402,6 +407,48 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     expect(states).toHaveLength(5)
   })
 
+  test.each([
+    ['a', undefined, 'ERR_WRONG_EXPECTED_VERSION'],
+    ['a', uuidFrom('own'), 'ERR_WRONG_EXPECTED_VERSION'],
+    [[{ entity: 'a' }], undefined, 'ERR_CONDITION_FAILED'],
+  ] as const)(
+    'execute() over %j, with the event id %s, conflicts with a deletion of its input',
+    async (over, id, code) => {
+      const { api, store } = await open()
+      await store.append(
+        [1, 2, 4, 8].map((n) => ({ ...added(n === 4 ? 'b' : 'a', n), tags: [`${n}`] })),
+      )
+      const deleting =
+        (...tags: string[]) =>
+        async (state: number) => {
+          await store.delete({ tags: { all: tags.splice(0, 1) } })
+          return { ...added('a', state), id }
+        }
+      await rejected(() => api.execute(sum, over as 'a', deleting('1'), { attempts: 1 }), code)
+      expect((await api.execute(sum, over as 'a', deleting('2', '4'), { attempts: 2 })).state).toBe(
+        16,
+      )
+    },
+  )
+
+  test("the events of a decision keep their ids, which cannot be combined with the command's", async () => {
+    const { api } = await open()
+    const id = uuidFrom('own')
+    const decide = () => ({ ...add(1)(), id })
+    for (const duplicate of [false, true])
+      expect(await api.execute(sum, 'a', decide)).toMatchObject({
+        state: 1,
+        version: 0,
+        receipt: { duplicate },
+      })
+    expect((await api.latest('a'))?.id).toBe(id)
+    await rejected(() => api.execute(sum, 'b', decide, { id }), 'ERR_INVALID_ARGUMENT')
+    await rejected(
+      () => api.execute(sum, 'b', () => ({ ...added('c', 1), id })),
+      'ERR_INVALID_ARGUMENT',
+    )
+  })
+
   test('concurrent commands on one entity all succeed', async () => {
     const { api } = await open()
     const results = await Promise.all(
@@ -481,7 +528,11 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     const waiting = api.consumers.receive(name, { waitMs: 20_000 })
     await store.append([
       { entity: 'a', fact: 'f0', payload: { event: '{"event":' } },
-      ...eventsOf('b', 2, 1),
+      ...eventsOf('b', 2, 1).map((event) => ({
+        ...event,
+        contentType: 'application/json',
+        payload: Buffer.from('[\n]'),
+      })),
     ])
     const leases = await waiting
     while (leases.length < 2) leases.push(...(await api.consumers.receive(name, { waitMs: 100 })))

@@ -30,6 +30,7 @@ test.runIf(hasChromium)(
           .end(readFileSync('dist/src/client/index.js'))
       const program = blocks('guides/browser-client.md', 'js')
         .replace('tetralog/client', '/client.js')
+        .replace('10_000', '300')
         .replace('https://events.example.org', url)
       response
         .setHeader('content-type', 'text/html')

@@ -49,6 +49,8 @@ export async function client(total: Fold<number, OrderEvent>) {
   type Shared = 'append' | 'stream' | 'query' | 'latest' | 'subscribe' | 'load' | 'execute'
   expectTypeOf<Pick<Client<OrderEvent>, Shared>>().toEqualTypeOf<Pick<Store<OrderEvent>, Shared>>()
   const orders = connect<OrderEvent>('/events', { token: async () => 'token' })
+  orders satisfies Client<OrderEvent>
+  orders.subscribe({ fact: 'placed' }, { decrypt: false })
   for await (const { payload } of orders.subscribe({ fact: 'placed' }))
     expectTypeOf(payload.total).toBeNumber()
   expectTypeOf(

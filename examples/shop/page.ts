@@ -100,8 +100,15 @@ export const pageFor = (shops: string[], stores: string[]): string => `<!doctype
     post('/orders', { ...order, quantity: Number(order.quantity) })
   }
 
+  // The client asks for a token at every call and reconnection, so keep it for a few seconds.
+  let cached
+  async function token() {
+    if (!cached || Date.now() > cached.until) cached = { answer: call('POST', '/tokens'), until: Date.now() + 10_000 }
+    return (await cached.answer).token
+  }
+
   // The client reconnects on its own, with a new token, and misses nothing. Its first batch comes at once, even if it is empty.
-  const store = connect(${JSON.stringify(stores)}, { token: async () => (await call('POST', '/tokens')).token })
+  const store = connect(${JSON.stringify(stores)}, { token })
   for await (const batch of store.subscribe({}, { from: 'now' }).batches()) await draw()
 </script>
 `

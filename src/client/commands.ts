@@ -2,7 +2,7 @@
 // does, so each recognises a command that the other has executed.
 import { applyEvent } from '../base/apply-event.js'
 import { CodedError, invalidArgument } from '../base/coded-error.js'
-import { describe } from '../base/describe.js'
+import { describe, isRecord } from '../base/describe.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import {
   boolean,
@@ -12,10 +12,12 @@ import {
   readFields,
   syncResult,
 } from '../base/validate/options.js'
+import { wellFormed } from '../base/validate/text.js'
 import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
 import { filtersFrom, receiptOf } from './decode.js'
 import {
   checkUuid,
+  copyOf,
   encodeConditions,
   encodeEvent,
   encodeMatch,
@@ -25,14 +27,19 @@ import {
   randomUuid,
   timeOf,
 } from './encode.js'
-import { keyMissing } from './errors.js'
+import { errorOf, keyMissing } from './errors.js'
+import { AppendOrder } from './order.js'
 import { batchesOf } from './reads.js'
-import { type CallClaims, type Request, sleep, type Transport } from './transport.js'
+import { CallToken } from './tokens.js'
+import type { Request, Transport } from './transport.js'
+import { sleep, throwIfAborted } from './waiting.js'
 
 const APPEND_KEYS = ['expect', 'unless', 'durability', 'signal'] as const
 const EXECUTE_KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability'] as const
 /** How long a command waits, at most, for each of this client's earlier commands on the same input. */
 const TURN_MS = 1000
+/** A command returns this header of its load with its append, which then conflicts with deletions in between. */
+const GUARD = 'tetralog-guard'
 
 type Input = { readonly entity: string } | { readonly match: RawJson }
 
@@ -47,6 +54,8 @@ interface FoldEnd {
   readonly receipt?: Receipt
   /** Set for a command if that is the store's default. */
   readonly durability?: 'bucket'
+  /** Set for a command whose token can only read. */
+  readonly mayAppend?: false
 }
 
 interface FoldRequest {
@@ -55,16 +64,35 @@ interface FoldRequest {
   readonly partial: unknown
   readonly command?: string
   readonly signal?: AbortSignal | undefined
-  readonly view?: CallClaims
+  readonly token?: CallToken
+  readonly onResponse?: (headers: Headers) => void
 }
 
 function inputOf(fold: Fold<unknown>, over: unknown): Input {
   if (typeof fold?.initial !== 'function' || typeof fold.apply !== 'function')
     throw invalidArgument('fold', 'must be an object with the functions initial and apply')
-  return typeof over === 'string' ? { entity: over } : { match: encodeMatch(over, 'over') }
+  return typeof over === 'string'
+    ? { entity: wellFormed(over, 'entity') }
+    : { match: encodeMatch(over, 'over') }
+}
+
+const hasId = (event: unknown): boolean => Object(event).id !== undefined
+
+/** Returns the events of a decision, which must not name another entity than the command's. */
+function eventsOf(decision: unknown, input: Input): readonly unknown[] {
+  return listOf(decision === undefined ? [] : decision).map((event, index) => {
+    if (!('entity' in input) || !isRecord(event)) return event
+    const { entity = input.entity } = Object(event)
+    if (entity === input.entity) return event
+    throw invalidArgument(
+      `events[${index}].entity`,
+      `is not '${input.entity}', the entity that the command loaded: leave it out, or decide over a query`,
+    )
+  })
 }
 
 export class Commands {
+  readonly #order = new AppendOrder()
   readonly #transport: Transport
   /** For each input, the newest command and the number of commands in progress. */
   readonly #turns = new Map<string, { newest: Promise<unknown> | undefined; length: number }>()
@@ -75,13 +103,13 @@ export class Commands {
 
   async append(given: unknown, options: unknown = {}): Promise<Receipt> {
     const events = listOf(given)
-    const hasIds = events.some((event) => Object(event).id !== undefined)
+    const hasIds = events.some(hasId)
     const headers = hasIds ? {} : { 'idempotency-key': randomUuid() }
-    const receipt = await this.#send(
-      '/events',
-      events,
-      readFields(options, 'options', APPEND_KEYS),
-      { headers },
+    const fields = readFields(options, 'options', APPEND_KEYS)
+    const token = new CallToken(this.#transport.tokens, 'write')
+    const receipt = await this.#order.run(
+      events.map((event) => Object(event).entity),
+      (turn) => this.#send('/events', events, fields, { headers, token, turn }),
     )
     // The key is new, so a duplicate can only come from the client's own retry. To the caller, that is not a duplicate.
     return hasIds ? receipt : { ...receipt, duplicate: false }
@@ -108,13 +136,18 @@ export class Commands {
         'options.unless',
         'cannot be set over a query, which is the condition itself',
       )
+    const signal = optionalSignal(given.signal)
+    const token = new CallToken(this.#transport.tokens, 'write')
+    const appends = unlessAborted(
+      this.#order.after('entity' in input ? [input.entity] : []),
+      signal,
+    )
     // Concurrent commands on one input would only make each other retry, so they take turns.
     const key = jsonOf(input, 'over')
     const turns = this.#turns.get(key) ?? { newest: undefined, length: 0 }
-    const turn =
-      turns.newest && sleep(turns.length * TURN_MS, optionalSignal(given.signal), turns.newest)
-    const done = Promise.resolve(turn).then(() =>
-      this.#decideUntilStored(fold, input, decide as never, given),
+    const turn = turns.newest && sleep(turns.length * TURN_MS, signal, turns.newest)
+    const done = Promise.all([appends, turn]).then(() =>
+      this.#decideUntilStored(fold, input, decide as never, token, given),
     )
     turns.newest = done
     turns.length++
@@ -126,6 +159,7 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     decide: (state: unknown, offset: number) => unknown,
+    token: CallToken,
     {
       id,
       attempts: maxAttempts = 10,
@@ -138,6 +172,7 @@ export class Commands {
     const reading = {
       partial: boolean(partial, 'options.partial'),
       signal: optionalSignal(options.signal),
+      token,
     }
     const isEntity = 'entity' in input
     const result = (state: unknown, offset: number | undefined, receipt?: Receipt) => ({
@@ -151,20 +186,38 @@ export class Commands {
     }
     for (let attempt = 1; ; attempt++) {
       const startedAt = Date.now()
-      const view = {}
-      const loaded = await this.#fold(fold, input, fold.initial(), { ...reading, command, view })
+      let headers: Record<string, string> | undefined
+      const onResponse = (response: Headers): void => {
+        const guard = response.get(GUARD)
+        headers ??= guard === null ? {} : { [GUARD]: guard }
+      }
+      const loaded = await this.#fold(fold, input, fold.initial(), {
+        ...reading,
+        command,
+        onResponse,
+      })
+      if (loaded.mayAppend === false) {
+        const detail =
+          "A command needs a token with the permission 'append': use load() to only read."
+        throw errorOf({ code: 'ERR_FORBIDDEN', detail, needed: 'append' })
+      }
       const { durability = options.durability } = loaded
       // An empty append waits until the bucket has the events on which the outcome rests.
       const confirm = async () =>
-        durability === 'bucket' && this.append([], { durability, signal: reading.signal })
+        durability === 'bucket' &&
+        this.#send('/events', [], { durability, signal: reading.signal }, { token })
       const earlier = loaded.receipt
       if (earlier) return confirm().then(() => repeated(receiptOf(earlier)))
       const offset = (loaded.version ?? loaded.head) as number
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
-      const events = decision === undefined ? [] : listOf(decision)
+      const events = eventsOf(decision, input)
       if (events.length === 0) return confirm().then(() => result(loaded.state, offset))
-      reading.signal?.throwIfAborted()
-      const path = `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
+      throwIfAborted(reading.signal)
+      // Events with ids are safe to repeat as they are. The server derives the ids of others from the command's.
+      const hasIds = id === undefined && events.some(hasId)
+      const path = hasIds
+        ? '/events'
+        : `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
       const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
       let receipt: Receipt | undefined
       try {
@@ -172,12 +225,13 @@ export class Commands {
           path,
           events,
           { ...options, ...condition, signal: undefined },
-          { view },
+          { token, headers: { ...headers } },
+          isEntity ? input.entity : undefined,
         )
-        if (receipt.duplicate && id !== undefined) return await repeated(receipt)
+        if (receipt.duplicate && (hasIds || id !== undefined)) return await repeated(receipt)
         // Only the command's own events are needed for the new state, because the append's condition ruled out any
         // others.
-        const own = { after: offset, asOf: receipt.lastPosition, partial: true }
+        const own = { after: offset, asOf: receipt.lastPosition, partial: reading.partial, token }
         const { state } = await this.#fold(fold, input, loaded.state, own)
         return result(state, isEntity ? receipt.lastVersion : receipt.lastPosition, {
           ...receipt,
@@ -201,11 +255,12 @@ export class Commands {
     path: string,
     events: readonly unknown[],
     options: Fields<(typeof APPEND_KEYS)[number]>,
-    more: Pick<Request, 'headers' | 'view'>,
+    more: Pick<Request, 'headers' | 'token' | 'turn'>,
+    entity?: string,
   ): Promise<Receipt> {
     const { signal, unless, ...rest } = options
     const given = {
-      events: Array.from(events, encodeEvent),
+      events: Array.from(events, (event, index) => encodeEvent(event, index, entity)),
       ...rest,
       unless: encodeConditions(unless),
     }
@@ -217,6 +272,7 @@ export class Commands {
       body: () => body,
       signal: optionalSignal(signal),
       isWrite: true,
+      member: 'versions',
     } as const
     return receiptOf(JSON.parse(await this.#transport.call(request)))
   }
@@ -226,9 +282,9 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     initial: unknown,
-    { signal, view, ...reading }: FoldRequest,
+    { signal, token, onResponse, ...reading }: FoldRequest,
   ): Promise<FoldEnd & { readonly state: unknown }> {
-    const body = { ...input, facts: fold.facts, name: fold.name, ...reading }
+    const body = { ...input, facts: copyOf(fold.facts), name: fold.name, ...reading }
     let state = initial
     let end: FoldEnd = {}
     const onEnd = (last: FoldEnd): void => {
@@ -238,7 +294,7 @@ export class Commands {
     }
     for await (const events of batchesOf(
       this.#transport,
-      { path: '/folds', body: () => body, signal, view },
+      { path: '/folds', body: () => body, signal, token, ...(onResponse && { onResponse }) },
       onEnd,
       false,
     )) {

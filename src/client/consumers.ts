@@ -1,5 +1,8 @@
 // The client's `consumers`: pull consumers over HTTP.
+import { invalidArgument } from '../base/coded-error.js'
+import { isRecord } from '../base/describe.js'
 import { optionalSignal, readFields } from '../base/validate/options.js'
+import { wellFormed } from '../base/validate/text.js'
 import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
 import { eventOf, filtersFrom, memberAfter } from './decode.js'
 import { encodeMatch, jsonOf, RawJson, randomUuid } from './encode.js'
@@ -11,12 +14,25 @@ export type PullConsumers<Events extends EventType> = Pick<
   'create' | 'receive' | 'settle' | 'get'
 >
 
-const pathOf = (name: string, action = ''): string =>
-  `/consumers/${encodeURIComponent(name)}${action}`
+/** How many of its newest leases a client remembers. */
+const KEPT_LEASES = 10_000
+/** The lists of a settlement that hand an event on, so that its position may soon name another worker's lease. */
+const HANDING_ON = ['retry', 'park', 'release']
+
+function pathOf(name: string, action = ''): string {
+  if (/^\.{0,2}$/.test(wellFormed(name, 'name')))
+    throw invalidArgument(
+      'name',
+      "must not be empty, '.' or '..', because it becomes part of a URL",
+    )
+  return `/consumers/${encodeURIComponent(name)}${action}`
+}
 
 export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
   // Created on first use, because some runtimes provide no random numbers while a module is loading.
   let ownWorker: string | undefined
+  /** The ids of the leases that this client has received, by position and consumer. */
+  const leases = new Map<string, string>()
   const send = (path: string, given: unknown, more?: Partial<Request>) => {
     const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
@@ -26,7 +42,7 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
       await send(
         pathOf(name),
         { ...options, match: encodeMatch(match, 'filter') },
-        { method: 'PUT' },
+        { method: 'PUT', isWrite: true, member: 'name' },
       )
     },
 
@@ -45,12 +61,32 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
       return (JSON.parse(text) as Lease[]).map((lease) => {
         const [start, after] = memberAfter(text, '{"event":', end)
         end = after
+        leases.set(`${lease.event.position} ${name}`, lease.lease)
+        if (leases.size > KEPT_LEASES) leases.delete(leases.keys().next().value as string)
         return { ...lease, event: eventOf(text.slice(start, end)) }
       })
     },
 
-    settle: async (name: string, settlement: unknown) =>
-      JSON.parse(await send(pathOf(name, '/settle'), settlement)),
+    async settle(name: string, given: unknown) {
+      const settlement = isRecord(given) ? { ...given } : given
+      // A lease id makes the request safe to repeat. It is translated back in the result.
+      const positions = new Map<unknown, number>()
+      let isOnce = false
+      for (const list of HANDING_ON) {
+        const ids: unknown = Object(settlement)[list]
+        if (!Array.isArray(ids)) continue
+        Object(settlement)[list] = ids.map((id) => {
+          if (typeof id !== 'number') return id
+          const lease = leases.get(`${id} ${name}`)
+          if (lease === undefined) isOnce = true
+          else positions.set(lease, id)
+          return lease ?? id
+        })
+      }
+      const request = { isWrite: true, isOnce, member: 'ignored' } as const
+      const { ignored } = JSON.parse(await send(pathOf(name, '/settle'), settlement, request))
+      return { ignored: ignored.map((id: unknown) => positions.get(id) ?? id) }
+    },
 
     async get(name) {
       const text = await transport.call({ method: 'GET', path: pathOf(name) }).catch((error) => {

@@ -15,6 +15,8 @@ const ENVELOPE_TYPE = /^application\/vnd\.tetralog\.encrypted(\+json)?$/
 
 interface Line extends EventJson {
   readonly payloadIs?: 'bytes'
+  /** The stored text, if `payload` lacks its line breaks. */
+  readonly payloadText?: string
   readonly metadataIs?: 'json'
 }
 
@@ -54,6 +56,17 @@ export function memberAfter(line: string, name: string, from = 0): [start: numbe
   return [start, at]
 }
 
+const isBytes = ({ payload, payloadIs, contentType }: Line): boolean =>
+  payloadIs === 'bytes' || (typeof payload === 'object' && !JSON_TYPE.test(contentType))
+
+function undecodable({ position, contentType }: ClientEvent, problem: string): Error {
+  const detail = `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() returns it as it is stored.`
+  return errorOf({ code: 'ERR_PAYLOAD_DECODE', detail, position, contentType })
+}
+
+/** Takes the place of private fields, which methods cannot reach through a proxy such as Vue's. */
+const SOURCE = Symbol()
+
 /**
  * An event that was read over HTTP. Its common fields are plain properties, so that it can be logged, spread and
  * cloned.
@@ -75,27 +88,28 @@ class ClientEvent implements EventView<string, unknown, unknown> {
   declare readonly redacted: boolean
   declare readonly subject: string | undefined
   declare readonly erased: boolean
-  readonly #text: string
-  readonly #line: Line
+  declare readonly [SOURCE]: { readonly text: string; readonly line: Line }
 
   constructor(text: string, decrypt: boolean) {
     const line: Line = JSON.parse(text)
-    this.#text = text
-    this.#line = line
+    Object.defineProperty(this, SOURCE, {
+      value: Object.freeze({ text, line }),
+      configurable: true,
+    })
     const { position, version, entity, fact, scope, id, tags, contentType, occurredAt } = line
     const [recordedAt, metadata] = [
       new Date(`${line.recordedAt.slice(0, 23)}Z`),
       Object(line.metadata),
     ]
     const hasBytes = line.metadataIs === undefined && Object.keys(metadata).join() === 'base64'
-    let payload = this.#isBytes ? this.bytes() : line.payload
+    let payload = isBytes(line) ? this.bytes() : line.payload
     let subject: string | undefined
     if (ENVELOPE_TYPE.test(contentType) && payload !== undefined) {
-      const { $encrypted, ...clear } = this.#isBytes
+      const { $encrypted, ...clear } = isBytes(line)
         ? { $encrypted: Object(line.payload).base64 }
         : Object(payload)
       subject = $encrypted === undefined ? undefined : subjectOf($encrypted)
-      payload = this.#isBytes ? undefined : clear
+      payload = isBytes(line) ? undefined : clear
     }
     Object.assign(this, {
       ...{ position, version, entity, fact, scope, id, tags, contentType, recordedAt },
@@ -107,7 +121,7 @@ class ClientEvent implements EventView<string, unknown, unknown> {
     const refusal =
       subject !== undefined && decrypt
         ? () => keyMissing(`The encrypted payload at position ${position}`, subject)
-        : line.payloadIs && (() => this.#undecodable('does not fit its content type'))
+        : line.payloadIs && (() => undecodable(this, 'does not fit its content type'))
     if (refusal === undefined) Object.assign(this, { payload })
     else
       Object.defineProperty(this, 'payload', {
@@ -117,44 +131,40 @@ class ClientEvent implements EventView<string, unknown, unknown> {
       })
   }
 
-  get #isBytes(): boolean {
-    const { payload, payloadIs, contentType } = this.#line
-    return payloadIs === 'bytes' || (typeof payload === 'object' && !JSON_TYPE.test(contentType))
-  }
-
   get clock(): Bytes {
-    return fromHex(this.#line.clock)
+    return fromHex(this[SOURCE].line.clock)
   }
 
   get link(): Bytes {
-    return fromHex(this.#line.link)
+    return fromHex(this[SOURCE].line.link)
   }
 
   get previousLink(): Bytes {
-    return fromHex(this.#line.previousLink)
+    return fromHex(this[SOURCE].line.previousLink)
   }
 
   get checkpoint(): Checkpoint {
-    return `${String(this.position).padStart(16, '0')}:${this.#line.link.slice(0, 16)}`
+    return `${String(this.position).padStart(16, '0')}:${this[SOURCE].line.link.slice(0, 16)}`
   }
 
   bytes(): Bytes {
-    return this.#isBytes
-      ? fromBase64(Object(this.#line.payload).base64)
+    return isBytes(this[SOURCE].line)
+      ? fromBase64(Object(this[SOURCE].line.payload).base64)
       : (new TextEncoder().encode(this.text()) as Bytes)
   }
 
   text(): string {
-    const { payload, contentType } = this.#line
+    const { payload, payloadText, contentType } = this[SOURCE].line
+    if (payloadText !== undefined) return payloadText
     if (payload === undefined) return ''
-    if (!this.#isBytes)
+    if (!isBytes(this[SOURCE].line))
       return JSON_TYPE.test(contentType)
-        ? this.#text.slice(...memberAfter(this.#text, ',"payload":'))
+        ? this[SOURCE].text.slice(...memberAfter(this[SOURCE].text, ',"payload":'))
         : (payload as string)
     try {
       return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(this.bytes())
     } catch {
-      throw this.#undecodable('is not valid UTF-8')
+      throw undecodable(this, 'is not valid UTF-8')
     }
   }
 
@@ -163,7 +173,7 @@ class ClientEvent implements EventView<string, unknown, unknown> {
     try {
       return JSON.parse(text)
     } catch {
-      throw this.#undecodable('is not valid JSON')
+      throw undecodable(this, 'is not valid JSON')
     }
   }
 
@@ -172,14 +182,13 @@ class ClientEvent implements EventView<string, unknown, unknown> {
   }
 
   toJSON(): EventJson {
-    const { payloadIs: _, metadataIs: __, ...fields }: Line = JSON.parse(this.#text)
+    const {
+      payloadIs: _,
+      metadataIs: __,
+      payloadText: ___,
+      ...fields
+    }: Line = JSON.parse(this[SOURCE].text)
     return fields
-  }
-
-  #undecodable(problem: string): Error {
-    const { position, contentType } = this
-    const detail = `The payload of the event at position ${position} (${contentType}) ${problem}. event.bytes() returns it as it is stored.`
-    return errorOf({ code: 'ERR_PAYLOAD_DECODE', detail, position, contentType })
   }
 }
 

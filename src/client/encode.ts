@@ -87,8 +87,18 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
       path,
       `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
     )
+  if (Object(value).__v_isRef === true) throw invalidArgument(path, 'is a ref: pass its value')
   const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)
   return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
+}
+
+/** Copies an argument that is used after its call, when the caller may have changed it. */
+export function copyOf<T>(value: T): T {
+  if (Array.isArray(value)) return Array.from(value, copyOf) as T
+  if (value instanceof Date) return new Date(value) as T
+  if (isBytes(value)) return new Uint8Array(value) as T
+  if (!isRecord(value) || Object(JSON).isRawJSON?.(value)) return value
+  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, copyOf(one)])) as T
 }
 
 /** Converts a `Date` to ISO 8601, and returns any other value unchanged. */
@@ -110,7 +120,10 @@ export function filtersOf(match: unknown, argument: string): readonly Filter[] {
     if (!isRecord(one)) throw invalidArgument(argument, `must be a filter, not ${describe(one)}`)
     if (!('filters' in one)) return [one]
     if (Object(one).hasWindow)
-      throw invalidArgument(argument, 'must be a query without a start, limit, order or signal')
+      throw invalidArgument(
+        argument,
+        'must be a query without a start, limit, order, signal or decrypt',
+      )
     return one.filters as Filter[]
   })
 }
@@ -136,12 +149,24 @@ export function encodeConditions(unless: unknown): unknown {
       })
 }
 
-export function encodeEvent(event: unknown, index: number): RawJson {
+/** `ofCommand` is the entity of an event that names none. */
+export function encodeEvent(event: unknown, index: number, ofCommand?: string): RawJson {
   const argument = `events[${index}]`
   if (!isRecord(event)) throw invalidArgument(argument, `must be an object, not ${describe(event)}`)
   refuseUnknownKeys(event, argument, EVENT_KEYS)
-  const { entity, fact, scope, clock, id, tags, contentType, payload, metadata, expect, encrypt } =
-    event as Fields<(typeof EVENT_KEYS)[number]>
+  const {
+    entity = ofCommand,
+    fact,
+    scope,
+    clock,
+    id,
+    tags,
+    contentType,
+    payload,
+    metadata,
+    expect,
+    encrypt,
+  } = event as Fields<(typeof EVENT_KEYS)[number]>
   if (encrypt !== undefined) throw keyMissing(`${argument}.encrypt`)
   // The server reads `{ base64 }` as bytes and a date's string as text, unless the event marks them as JSON.
   const isJson = (value: unknown): boolean => value === Object(value) && !isBytes(value)

@@ -22,10 +22,22 @@ export function isOwnProblem(body: unknown): body is Problem {
   return /^ERR_/.test(Object(body).code)
 }
 
+export const problemOf = (error: CodedError): Problem => ({
+  ...error,
+  detail: error.message,
+  retryable: error.retryable,
+})
+
+/** It does not say whether anything was written, because a proxy may have replaced the server's response. */
+export function foreignResponse(url: string, status: number): Problem {
+  const detail = `The response from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
+  return { code: 'ERR_FORMAT', detail, status, path: url }
+}
+
 /** Corrects `written` in an error that was raised without knowledge of the call's earlier attempts. */
 export function withWritten(error: unknown, written: boolean | 'unknown'): unknown {
   if (!(error instanceof CodedError) || error.written === written) return error
-  return errorOf({ ...error, detail: error.message, retryable: error.retryable, written }, error)
+  return errorOf({ ...problemOf(error), written }, error)
 }
 
 /** Translates ERR_NOT_FOUND, which exists only in HTTP, to the code that a `Store` uses for the same mistake. */
@@ -39,7 +51,7 @@ export function withStoreErrorCode(problem: Problem, url: string): Problem {
 export const keyMissing = (what: string, subject?: string): CodedError =>
   errorOf({
     code: 'ERR_KEY',
-    detail: `${what} needs the keys, which only a Store with the option encryption has. A fold with decrypt: false gets the clear fields.`,
+    detail: `${what} needs the keys, which only a Store with the option encryption has. For the clear fields, set decrypt: false in the fold, query(), stream() or subscribe(), or call event.json().`,
     reason: 'missing',
     ...(subject !== undefined && { subject }),
   })

@@ -1,20 +1,22 @@
 // The entry 'tetralog/client': access to a server from any runtime that has `fetch()`, such as a browser.
 //
-// It has to behave like a `Store` without the addon or Node.js, in a bundle of at most 12,000 bytes gzipped. So it
+// It has to behave like a `Store` without the addon or Node.js, in a bundle of at most 16,000 bytes gzipped. So it
 // leaves validation and most rules to the server. Messages count towards that size, but comments do not.
 // docs/internals/client.md explains the design.
 /// <reference lib="esnext.disposable" preserve="true" />
 import { invalidArgument } from '../base/coded-error.js'
 import { integer, readFields } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
-import type { AnyEvents, EventType, OneOrMore, RecordedEvent } from '../types/index.js'
+import type { AnyEvents, EventType, OneOrMore } from '../types/index.js'
 import { Commands } from './commands.js'
 import { consumersOf } from './consumers.js'
 import { encodeMatch, filtersOf, listOf } from './encode.js'
-import { batchesOf, ClientQuery, ClientReading, READ_KEYS, windowOf } from './reads.js'
+import { latestOf } from './latest.js'
+import { ClientQuery, ClientReading, READ_KEYS, windowOf } from './reads.js'
 import { ClientSubscription } from './subscription.js'
-import { type Token, Transport } from './transport.js'
-import type { Client, ClientOptions } from './types.js'
+import type { Token } from './tokens.js'
+import { Transport } from './transport.js'
+import type { Client, ClientOptions, DecryptOption } from './types.js'
 
 export { type ErrorCode, type ErrorDetails, TetralogError } from '../base/coded-error.js'
 export type {
@@ -49,7 +51,7 @@ export type {
   Subscription,
   WithPersonal,
 } from '../types/index.js'
-export type { Client, ClientOptions }
+export type { Client, ClientOptions, DecryptOption }
 
 /**
  * Creates a client for a Tetralog server. It needs only `fetch()`, so it also works in browsers and serverless
@@ -78,7 +80,7 @@ export type { Client, ClientOptions }
 export function connect<Events extends EventType = AnyEvents>(
   url: OneOrMore<string | URL>,
   options: ClientOptions = {},
-): Client<Events> {
+): Client<Events, DecryptOption> {
   const { token, timeoutMs = 30_000 } = readFields(options, 'options', ['token', 'timeoutMs'])
   const urls = listOf(url).map(addressOf)
   if (urls.length === 0) throw invalidArgument('url', 'must have an address')
@@ -104,22 +106,15 @@ export function connect<Events extends EventType = AnyEvents>(
       new ClientSubscription(
         transport,
         encodeMatch(match, 'filter'),
-        windowOf(start, ['from', 'after', 'signal']),
+        windowOf(start, ['from', 'after', 'signal', 'decrypt']),
       ),
     async latest(given: unknown) {
-      const entities = listOf(given).map(checkName)
-      const found = new Map<string, RecordedEvent>()
-      // After a broken connection, ask only for the entities that are still missing.
-      const body = () => ({ entities: entities.filter((entity) => !found.has(entity)) })
-      for await (const events of batchesOf(transport, { path: '/queries/latest', body }))
-        for (const event of events) found.set(event.entity, event)
-      return Array.isArray(given)
-        ? entities.map((entity) => found.get(entity))
-        : found.get(given as string)
+      const events = await latestOf(transport, listOf(given).map(checkName))
+      return Array.isArray(given) ? events : events[0]
     },
     consumers: consumersOf(transport),
   }
-  return client as unknown as Client<Events>
+  return client as unknown as Client<Events, DecryptOption>
 }
 
 const checkName = (entity: unknown): string => wellFormed(entity, 'entity')

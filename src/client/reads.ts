@@ -1,7 +1,7 @@
 // The client's readings and queries. After a broken connection, a read resumes after its last event, and still ends at
 // the head that it started with.
 import { invalidArgument } from '../base/coded-error.js'
-import { optionalSignal, readFields, syncResult } from '../base/validate/options.js'
+import { boolean, optionalSignal, readFields, syncResult } from '../base/validate/options.js'
 import type {
   AppendCondition,
   ClockInput,
@@ -12,11 +12,24 @@ import type {
   Reducer,
 } from '../types/index.js'
 import { eventOf } from './decode.js'
-import { encodeMatch, type RawJson, timeOf } from './encode.js'
+import { copyOf, encodeMatch, type RawJson, timeOf } from './encode.js'
 import type { Request, Transport } from './transport.js'
+import type { DecryptOption } from './types.js'
+import { Unproxied } from './unproxied.js'
+import { throwIfAborted } from './waiting.js'
 
-export const READ_KEYS = ['from', 'after', 'asOf', 'limit', 'backwards', 'signal'] as const
+export const READ_KEYS = [
+  'from',
+  'after',
+  'asOf',
+  'limit',
+  'backwards',
+  'signal',
+  'decrypt',
+] as const
 const BATCH_EVENTS = 512
+
+type Window = QueryOptions & DecryptOption
 
 const isEnd = (line: string): boolean => line.startsWith('{"end":')
 
@@ -31,28 +44,30 @@ export async function* batchesOf<End>(
     if (isEnd(lines.at(-1) as string)) onEnd?.(JSON.parse(lines.at(-1) as string).end)
     const events = lines.filter((line) => !isEnd(line))
     for (let at = 0; at < events.length; at += BATCH_EVENTS) {
-      request.signal?.throwIfAborted()
+      throwIfAborted(request.signal)
       yield events.slice(at, at + BATCH_EVENTS).map((line) => eventOf(line, decrypt))
     }
   }
 }
 
-export function windowOf(options: unknown, keys: readonly string[]): QueryOptions {
+export function windowOf(options: unknown, keys: readonly string[]): Window {
   const window = readFields(options ?? {}, 'options', keys)
   optionalSignal(window.signal)
+  boolean(window.decrypt ?? true, 'options.decrypt')
   return window
 }
 
-export class ClientReading implements Reading<RecordedEvent> {
+export class ClientReading extends Unproxied implements Reading<RecordedEvent> {
   readonly #transport: Transport
   readonly #source: { readonly entity: string } | { readonly match: RawJson }
-  readonly #window: QueryOptions
+  readonly #window: Window
 
   constructor(
     transport: Transport,
     source: { readonly entity: string } | { readonly match: RawJson },
-    window: QueryOptions,
+    window: Window,
   ) {
+    super()
     this.#transport = transport
     this.#source = source
     this.#window = window
@@ -61,7 +76,7 @@ export class ClientReading implements Reading<RecordedEvent> {
   async *[Symbol.asyncIterator](): AsyncGenerator<RecordedEvent, undefined> {
     for await (const events of this.batches()) {
       for (const event of events) {
-        this.#window.signal?.throwIfAborted()
+        throwIfAborted(this.#window.signal)
         yield event
       }
     }
@@ -113,7 +128,7 @@ export class ClientReading implements Reading<RecordedEvent> {
       if (head !== null) body.asOf = Number(head)
     }
     const request = { path: '/queries', signal: this.#window.signal, body: () => body, onResponse }
-    for await (const events of batchesOf(this.#transport, request, onEnd)) {
+    for await (const events of batchesOf(this.#transport, request, onEnd, this.#window.decrypt)) {
       const { version, position } = events.at(-1) as RecordedEvent
       body.from = undefined
       body.after = 'entity' in this.#source ? version : position
@@ -123,7 +138,7 @@ export class ClientReading implements Reading<RecordedEvent> {
   }
 
   #body() {
-    const { signal: _, asOf, ...window } = this.#window
+    const { signal: _, decrypt: __, asOf, ...window } = this.#window
     return { ...this.#source, ...window, asOf: timeOf(asOf, 'options.asOf') }
   }
 }
@@ -131,16 +146,16 @@ export class ClientReading implements Reading<RecordedEvent> {
 export class ClientQuery extends ClientReading {
   readonly filters: readonly Filter[]
   readonly #transport: Transport
-  readonly #window: QueryOptions
+  readonly #window: Window
 
-  constructor(transport: Transport, filters: readonly Filter[], window: QueryOptions) {
+  constructor(transport: Transport, filters: readonly Filter[], window: Window) {
     super(transport, { match: encodeMatch(filters, 'filter') }, window)
-    this.filters = filters.map((filter) => ({ ...filter }))
+    this.filters = copyOf(filters)
     this.#transport = transport
     this.#window = window
   }
 
-  /** Whether the query has a start, limit, order or signal. If so, it cannot be used in place of its filters. */
+  /** Whether the query has any options. If so, it cannot be used in place of its filters. */
   get hasWindow(): boolean {
     const { backwards, orderBy, ...rest } = this.#window
     return backwards === true || orderBy === 'clock' || Object.keys(rest).length > 0
@@ -208,7 +223,7 @@ export class ClientQuery extends ClientReading {
   }
 
   async boundary(): Promise<{ events: RecordedEvent[]; head: number; unless: AppendCondition }> {
-    const { signal: _, orderBy: __, backwards, ...window } = this.#window
+    const { signal: _, orderBy: __, decrypt: ___, backwards, ...window } = this.#window
     const [key] = backwards ? ['backwards'] : Object.keys(window)
     if (key !== undefined) throw invalidArgument(key, 'cannot be used with boundary()')
     const events: RecordedEvent[] = []
@@ -221,7 +236,7 @@ export class ClientQuery extends ClientReading {
     return this.ask('/queries/plan')
   }
 
-  #withWindow(change: QueryOptions): ClientQuery {
+  #withWindow(change: Window): ClientQuery {
     const [[key, value]] = Object.entries(change) as [[string, unknown]]
     if (value == null) throw invalidArgument(key, `must not be ${value}`)
     return new ClientQuery(this.#transport, this.filters, { ...this.#window, ...change })

@@ -6,7 +6,11 @@ import type { Checkpoint, RecordedEvent, SubscribeOptions, Subscription } from '
 import { eventOf } from './decode.js'
 import type { RawJson } from './encode.js'
 import { errorOf } from './errors.js'
+import { CallToken } from './tokens.js'
 import type { Transport } from './transport.js'
+import type { DecryptOption } from './types.js'
+import { Unproxied } from './unproxied.js'
+import { throwIfAborted } from './waiting.js'
 
 const BATCH_EVENTS = 512
 
@@ -32,7 +36,7 @@ const positionOf = (checkpoint: number | Checkpoint): number =>
       ? -1
       : Number.parseInt(checkpoint, 10)
 
-export class ClientSubscription implements Subscription {
+export class ClientSubscription extends Unproxied implements Subscription {
   missed = 0
   readonly caughtUp: Promise<void>
   readonly #batches: AsyncGenerator<Batch, void>
@@ -42,6 +46,8 @@ export class ClientSubscription implements Subscription {
     caughtUp: new Set(),
     fellBehind: new Set(),
   }
+  readonly #transport: Transport
+  #token: CallToken | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
   /** How far the caller has read. It is a position until the server has sent a checkpoint. */
   #at: number | Checkpoint
@@ -53,7 +59,13 @@ export class ClientSubscription implements Subscription {
   #wasLive = false
   #isClosed = false
 
-  constructor(transport: Transport, match: RawJson, { signal, ...start }: SubscribeOptions) {
+  constructor(
+    transport: Transport,
+    match: RawJson,
+    { signal, decrypt, ...start }: SubscribeOptions & DecryptOption,
+  ) {
+    super()
+    this.#transport = transport
     this.#signal = signal
     this.#at = start.after ?? (typeof start.from === 'number' ? start.from - 1 : -1)
     this.caughtUp = new Promise((resolve, reject) => {
@@ -64,7 +76,7 @@ export class ClientSubscription implements Subscription {
     onAbort(signal, this.#abort)
     if (signal?.aborted) this.#abort()
     const isNow = start.from === 'now' && start.after === undefined
-    this.#batches = this.#receive(transport, match, isNow ? this.#findHead(transport) : start)
+    this.#batches = this.#receive(match, isNow ? this.#findHead() : start, decrypt)
   }
 
   get position(): number {
@@ -157,6 +169,7 @@ export class ClientSubscription implements Subscription {
       this.#filling ??= this.#fill().finally(() => (this.#filling = undefined))
       if (!(await this.#filling)) return undefined
     }
+    if (this.#token?.isInDoubt && !(await this.#confirmUser(this.#token))) return undefined
     const { events, checkpoint } = this.#batch as Batch
     const taken = events.slice(this.#taken, this.#taken + count)
     this.#taken += taken.length
@@ -166,19 +179,52 @@ export class ClientSubscription implements Subscription {
 
   async #fill(): Promise<boolean> {
     try {
-      this.#ending.signal.throwIfAborted()
+      throwIfAborted(this.#ending.signal)
       if (this.#batch?.live) this.#noteLive(true)
       this.#batch = (await this.#batches.next()).value as Batch
-      this.#ending.signal.throwIfAborted()
+      throwIfAborted(this.#ending.signal)
       this.#taken = 0
       this.missed += this.#batch.missed
       if (!this.#batch.live) this.#noteLive(false)
       return true
     } catch (error) {
-      if (this.#isClosed) return false
-      this.#end(error)
-      throw error
+      return this.#fail(error)
     }
+  }
+
+  /**
+   * Ends the subscription if its user has changed. Another call's token does not prove that, because a backend's token
+   * function may return a different token for each incoming request. So this makes a request with a fresh one.
+   */
+  #confirmUser(token: CallToken): Promise<boolean> {
+    token.forget()
+    return this.#readHead().then(
+      () => true,
+      (error) => this.#fail(error),
+    )
+  }
+
+  #fail(error: unknown): false {
+    if (this.#isClosed) return false
+    this.#end(error)
+    throw error
+  }
+
+  #ownToken(): CallToken {
+    this.#token ??= new CallToken(this.#transport.tokens, 'subscription')
+    return this.#token
+  }
+
+  async #readHead(): Promise<number> {
+    const line = await this.#transport.call({
+      path: '/queries',
+      body: () => ({ limit: 0 }),
+      member: 'end',
+      signal: this.#ending.signal,
+      token: this.#ownToken(),
+      isPatient: this.#batch !== undefined,
+    })
+    return JSON.parse(line).end.head
   }
 
   #noteLive(isLive: boolean): void {
@@ -192,10 +238,10 @@ export class ClientSubscription implements Subscription {
   /**
    * Asks for the head immediately, because `'now'` means the time of the call, and the caller may start reading later.
    */
-  #findHead(transport: Transport): Promise<SubscribeOptions> {
-    const request = { path: '/queries', body: () => ({ limit: 0 }), signal: this.#ending.signal }
-    const found = transport.call(request).then((line) => {
-      this.#at = JSON.parse(line).end.head
+  #findHead(): Promise<SubscribeOptions> {
+    const transport = this.#transport
+    const found = this.#readHead().then((head) => {
+      this.#at = head
       return { after: this.#at }
     })
     const forget = (): boolean => transport.starting.delete(found)
@@ -205,11 +251,19 @@ export class ClientSubscription implements Subscription {
   }
 
   async *#receive(
-    transport: Transport,
     match: RawJson,
     given: SubscribeOptions | Promise<SubscribeOptions>,
+    decrypt: boolean | undefined,
   ): AsyncGenerator<Batch, void> {
+    const transport = this.#transport
     let start = await given
+    // A `fetch()` without streams would wait for the end of an endless response, so try it on a short one first.
+    if (!transport.hasStreams) await this.#readHead()
+    if (!transport.hasStreams)
+      throw invalidArgument(
+        'fetch',
+        'returns responses without a body stream, which subscribe() needs: install one that streams, or poll with query().after()',
+      )
     let events: RecordedEvent[] = []
     // An announcement of missed events counts only once a checkpoint follows. If the connection breaks before that, the
     // server announces them again.
@@ -229,6 +283,7 @@ export class ClientSubscription implements Subscription {
       path: '/subscriptions',
       body: () => ({ match, ...start }),
       signal: this.#ending.signal,
+      token: this.#ownToken(),
       isEndless: true,
       onFailure,
       isLast: () => false,
@@ -239,7 +294,7 @@ export class ClientSubscription implements Subscription {
       for (const data of part.flatMap((line) =>
         /^data: \{"(position|missed)"/.test(line) ? line.slice(6) : [],
       )) {
-        const event = data.startsWith('{"position"') ? eventOf(data) : undefined
+        const event = data.startsWith('{"position"') ? eventOf(data, decrypt) : undefined
         const progress: Progress = event
           ? { missed: 0, checkpoint: event.checkpoint }
           : JSON.parse(data)

@@ -1,26 +1,28 @@
-// Sends the client's requests, and retries them during an outage. Every request is safe to repeat. This file also
-// handles the access token, the timeouts, and failover between addresses.
-import { CodedError, invalidArgument } from '../base/coded-error.js'
+// Sends the client's requests, and retries them during an outage. This file also handles
+// the timeouts, and failover between addresses.
+import { CodedError } from '../base/coded-error.js'
 import { messageOf } from '../base/describe.js'
 import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
 import { jsonOf } from './encode.js'
-import { errorOf, isOwnProblem, type Problem, withStoreErrorCode, withWritten } from './errors.js'
+import {
+  errorOf,
+  foreignResponse,
+  isOwnProblem,
+  type Problem,
+  problemOf,
+  withStoreErrorCode,
+  withWritten,
+} from './errors.js'
+import { hasStream, textsOf, uncached, type Watch } from './fetching.js'
+import { CallToken, type Token, type TokenSource, tokenFailed } from './tokens.js'
+import { sleep, throwIfAborted } from './waiting.js'
 
 const FIRST_DELAY_MS = 50
 const LONGEST_DELAY_MS = 2000
 /** An idle subscription gets a heartbeat at this interval. */
 const HEARTBEAT_MS = 15_000
-/** How long a call waits for a token that another call has requested. In workerd, that other call may never resume. */
-const SHARING_MS = 2000
 const SESSION = 'tetralog-session'
 const CONFLICT = /^ERR_(?:WRONG_EXPECTED_VERSION|CONDITION_FAILED)$/
-
-export type Token = string | (() => string | PromiseLike<string>) | undefined
-
-/** The claims of the token with which a call has already read or written. A renewed token must have the same claims. */
-export interface CallClaims {
-  claims?: string
-}
 
 export interface Request {
   readonly method?: 'GET' | 'PUT'
@@ -29,12 +31,20 @@ export interface Request {
   body?(): object
   readonly headers?: Readonly<Record<string, string>>
   readonly signal?: AbortSignal | undefined
-  /** Set for an append, whose errors must report whether it may have been stored. */
+  /** Set for a write, whose errors must report whether it may have been stored. */
   readonly isWrite?: true
+  /** Set for a write that must not be sent again if it may have arrived. */
+  readonly isOnce?: boolean
   /** Set for a subscription, which retries for ever once it has had a response. */
   readonly isEndless?: true
-  /** Shared by the requests of one command, which must all use tokens with the same limits. */
-  readonly view?: CallClaims | undefined
+  /** Set for a further request of a subscription that has connected, which retries for ever too. */
+  readonly isPatient?: boolean
+  /** Set if the call has several requests, or has begun before this one. */
+  readonly token?: CallToken | undefined
+  /** The request is sent only after this has resolved. */
+  readonly turn?: Promise<void>
+  /** A member that the server's response always has. */
+  readonly member?: string
   /** How long the server may wait for events, in addition to the timeout. */
   readonly waitMs?: number
   onResponse?(headers: Headers): void
@@ -50,47 +60,20 @@ interface Failure {
   readonly cause?: unknown
 }
 
-/** Resolves after `ms`, or as soon as `early` settles. It always clears its timer. */
-export async function sleep(
-  ms: number,
-  signal?: AbortSignal,
-  early?: Promise<unknown>,
-): Promise<void> {
-  let timer: ReturnType<typeof setTimeout> | undefined
-  const elapsed = new Promise((resolve) => {
-    timer = setTimeout(resolve, ms)
-    early?.then(resolve, resolve)
-  })
-  await Promise.resolve(unlessAborted(elapsed, signal)).finally(() => clearTimeout(timer))
-}
-
-/** Returns the claims of a JWT, without those that change at every renewal. */
-function claimsOf(bearer = ''): string {
-  try {
-    const payload = bearer.split('.')[1] ?? ''
-    return atob(payload.replace(/-/g, '+').replace(/_/g, '/')).replace(
-      /"(?:exp|iat|nbf|jti)":[^,}]*/g,
-      '',
-    )
-  } catch {
-    return ''
-  }
-}
-
 export class Transport {
   /**
    * Subscriptions from `'now'` that are still asking for the head. Appends wait for them, so that they get the new
    * events.
    */
   readonly starting = new Set<Promise<unknown>>()
+  readonly tokens: TokenSource
+  /** Whether the latest response had a stream. */
+  hasStreams = false
   readonly #urls: readonly string[]
-  readonly #token: Token
   readonly #timeoutMs: number
   /** The index of the address that is in use. */
   #current = 0
-  #bearer: string | undefined
-  /** The request for a token that is in progress. */
-  #asking: Promise<unknown> | undefined
+  #uncached: object | undefined
   /**
    * The newest cluster state that this client has seen. It is sent with each request, so that no node responds from an
    * older copy.
@@ -99,7 +82,7 @@ export class Transport {
 
   constructor(urls: readonly string[], token: Token, timeoutMs: number) {
     this.#urls = urls
-    this.#token = token
+    this.tokens = { token, changes: 0 }
     this.#timeoutMs = timeoutMs
   }
 
@@ -107,38 +90,36 @@ export class Transport {
   async call(request: Omit<Request, 'isLast'>): Promise<string> {
     const lines: string[] = []
     for await (const part of this.lines({ ...request, isLast: () => true })) lines.push(...part)
-    return lines[0] as string
+    const text = lines[0] as string
+    if (request.member === undefined || text.includes(`"${request.member}":`)) return text
+    const problem = foreignResponse(this.#urls[this.#current] as string, 200)
+    throw errorOf({ ...problem, written: request.isWrite ? 'unknown' : false })
   }
 
   /** Sends a request, and yields the lines of its response as they arrive, retrying as often as necessary. */
   async *lines(request: Request): AsyncGenerator<string[], void> {
-    const { signal, isWrite, view = {}, waitMs = 0 } = request
+    const { signal, isWrite, waitMs = 0 } = request
+    const token = request.token ?? new CallToken(this.tokens, isWrite ? 'write' : 'read')
     let failures = 0
     let refusals = 0
-    let since = Date.now()
     let written: boolean | 'unknown' = false
-    let isEndless = false
-    let claims = ''
+    let isEndless = request.isPatient === true
     try {
+      await unlessAborted(request.turn, signal)
+      let since = Date.now()
       if (isWrite && this.starting.size > 0)
         await sleep(this.#timeoutMs, signal, Promise.allSettled(this.starting))
       for (;;) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         const index = this.#current
         const wasWritten: boolean | 'unknown' = written
-        const attempt = this.#attempt(this.#urls[index] as string, request, (bearer) => {
-          claims = claimsOf(bearer)
-          // A token with other limits would see other events, and have other idempotency keys.
-          if ((view.claims ?? claims) !== claims) {
-            const detail = 'The token was renewed with other claims during the call.'
-            throw errorOf({ code: 'ERR_FORBIDDEN', detail, written, needed: 'read' })
-          }
+        const attempt = this.#attempt(this.#urls[index] as string, request, token, () => {
           if (isWrite) written ||= 'unknown'
         })
         let step = await attempt.next()
         try {
           for (; !step.done; step = await attempt.next()) {
-            if (!request.isEndless) view.claims = claims
+            token.isUsed = true
             yield step.value
             failures = refusals = 0
             since = Date.now()
@@ -154,17 +135,21 @@ export class Transport {
         if (CONFLICT.test(problem.code)) written = false
         else if (isWrite)
           written = problem.written === true || wasWritten || (problem.written ?? 'unknown')
-        if (written) view.claims = claims
+        if (written) token.isUsed = true
+        const isRefused = problem.status === 401
         // The server ends a subscription when its token expires, so get a new one before reconnecting.
-        if (problem.status === 401 || isEndless) this.#bearer = undefined
+        if (isRefused || isEndless) token.forget()
         if (isTransient) this.#current = (index + 1) % this.#urls.length
+        // A function may return a refused token from its cache for a while. An outage does not count towards that time.
+        if (isEndless && isTransient) since = Date.now()
         const mayRenew =
-          problem.status === 401 &&
-          typeof this.#token === 'function' &&
-          (refusals++ === 0 || /expired/.test(problem.detail))
+          isRefused &&
+          token.isRenewable &&
+          (refusals++ === 0 || isEndless || /expired/.test(problem.detail))
         const leftMs =
           isEndless && isTransient ? Infinity : since + this.#timeoutMs + waitMs - Date.now()
-        if (!(isTransient || mayRenew) || leftMs <= 0) throw errorOf({ ...problem, written }, cause)
+        if (!(isTransient || mayRenew) || leftMs <= 0 || (request.isOnce && written))
+          throw errorOf({ ...problem, written }, cause)
         const delayMs = Math.min(FIRST_DELAY_MS * 2 ** failures++, LONGEST_DELAY_MS)
         await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
       }
@@ -182,13 +167,14 @@ export class Transport {
   async *#attempt(
     url: string,
     request: Request,
-    onSending: (bearer: string | undefined) => void,
+    token: CallToken,
+    onSending: () => void,
   ): AsyncGenerator<string[], Failure | undefined> {
     const { path, signal, waitMs = request.isEndless ? HEARTBEAT_MS : 0 } = request
     const body = request.body && jsonOf(request.body(), 'options')
     const connection = new AbortController()
     const cut = (): void => connection.abort()
-    const watched = <T>(step: Promise<T>): Promise<T> => {
+    const watched: Watch = (step) => {
       // With several addresses, each gets an equal share of the timeout.
       const timer = setTimeout(cut, this.#timeoutMs / this.#urls.length + waitMs)
       return Promise.resolve(unlessAborted(step, connection.signal)).finally(() =>
@@ -196,21 +182,34 @@ export class Transport {
       )
     }
     onAbort(signal, cut)
-    let isSent = false
     let isComplete = false
     try {
-      const bearer = await watched(this.#authorize())
+      let bearer: string | undefined
+      try {
+        bearer = await watched(token.bearer())
+      } catch (thrown) {
+        throwIfAborted(signal)
+        token.forget()
+        const error = connection.signal.aborted
+          ? tokenFailed('it timed out', thrown)
+          : (thrown as CodedError)
+        const isTransient = error.retryable || (token.isRenewable && token.kind === 'subscription')
+        return { problem: problemOf(error), isTransient, cause: error.cause }
+      }
+      token.accept(bearer)
       const headers = {
+        accept: '*/*;payload=exact',
         ...(body && { 'content-type': 'application/json' }),
         ...(bearer && { authorization: `Bearer ${bearer}` }),
         ...(this.#session.length > 0 && { [SESSION]: this.#session.join('.') }),
         ...request.headers,
       }
       const method = request.method ?? 'POST'
-      isSent = true
-      onSending(bearer)
+      this.#uncached ??= uncached(url)
+      onSending()
       const response = await watched(
         fetch(url + path, {
+          ...this.#uncached,
           method,
           headers,
           body: body ?? null,
@@ -224,35 +223,33 @@ export class Transport {
       const counts = response.headers.get(SESSION)?.split('.')
       if (counts)
         this.#session = counts.map((count, nth) => Math.max(+count, this.#session[nth] ?? 0))
-      const details: unknown = type.includes('problem+json') && (await watched(response.json()))
+      const details: unknown =
+        type.includes('problem+json') && JSON.parse(await watched(response.text()))
       if (isOwnProblem(details)) {
         const problem = withStoreErrorCode(details, url)
         isComplete = true
         const isTransient =
-          status === 503 && (request.isEndless || problem.retryable || this.#urls.length > 1)
+          status === 503 &&
+          (token.kind === 'subscription' || problem.retryable || this.#urls.length > 1)
         return { problem, isTransient: isTransient || status === 408 }
       }
       if (status >= 500 || status === 408 || status === 429)
         throw new Error(`a proxy returned status ${status}`)
-      if (!response.ok || !/json|event-stream/.test(type) || !response.body) {
-        const detail = `The response from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
-        return {
-          problem: { code: 'ERR_FORMAT', detail, status, path: url, written: false },
-          isTransient: false,
-        }
-      }
+      if (!response.ok || !/json|event-stream/.test(type))
+        return { problem: foreignResponse(url, status), isTransient: false }
+      this.hasStreams = hasStream(response)
       request.onResponse?.(response.headers)
-      const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
+      const texts = textsOf(response, watched)
       for (let rest = ''; !isComplete; ) {
-        const { done, value } = await watched(reader.read())
+        const { done, value } = await texts.next()
         if (done) throw new Error('its response was cut off')
-        const lines = decoder.decode(value, { stream: true }).split('\n')
+        const lines = value.split('\n')
         lines[0] = rest + lines[0]
         rest = lines.pop() as string
         if (lines.length === 0) continue
         // Reading the body to its end lets the runtime reuse the connection.
         isComplete = request.isLast(lines.at(-1) as string)
-        if (isComplete) await watched(reader.read()).catch(() => {})
+        if (isComplete) await texts.next().catch(() => {})
         yield lines
       }
       return undefined
@@ -260,20 +257,10 @@ export class Transport {
       if (cause instanceof CodedError || signal?.aborted) throw cause
       const { code = messageOf(cause) } = Object(Object(cause).cause)
       const reason = connection.signal.aborted ? 'it timed out' : code
-      const problem = isSent
-        ? {
-            code: 'ERR_UNREACHABLE',
-            detail: `The server at ${url} cannot be reached: ${reason}. Check that it runs, and that it allows this page's origin.`,
-            url,
-          }
-        : {
-            code: 'ERR_FORBIDDEN',
-            detail: `The token function failed: ${reason}.`,
-            needed: 'read',
-          }
-      const isUnsent = !isSent || code === 'ECONNREFUSED'
+      const detail = `The server at ${url} cannot be reached: ${reason}. Check that it runs, and that it allows this page's origin.`
+      const written = code !== 'ECONNREFUSED' && 'unknown'
       return {
-        problem: { ...problem, retryable: true, written: !isUnsent && 'unknown' },
+        problem: { code: 'ERR_UNREACHABLE', detail, url, retryable: true, written },
         isTransient: true,
         cause,
       }
@@ -281,26 +268,5 @@ export class Transport {
       offAbort(signal, cut)
       if (!isComplete) cut()
     }
-  }
-
-  async #authorize(): Promise<string | undefined> {
-    const token = this.#token
-    if (this.#asking) await sleep(SHARING_MS, undefined, this.#asking)
-    if (token === undefined || this.#bearer !== undefined) return this.#bearer
-    const asked = Promise.resolve(typeof token === 'function' ? token() : token)
-    const answered = asked.then((bearer) => this.#accept(bearer))
-    this.#asking = answered
-    return answered.finally(() => (this.#asking = undefined))
-  }
-
-  #accept(bearer: unknown): string {
-    // Check the token here, because the error from `fetch()` would quote it.
-    if (typeof bearer !== 'string' || !/^\s*[!-~]+\s*$/.test(bearer))
-      throw invalidArgument(
-        'options.token',
-        'must be, or return, a string of visible ASCII characters',
-      )
-    this.#bearer = bearer.trim()
-    return this.#bearer
   }
 }

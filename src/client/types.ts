@@ -30,11 +30,11 @@ import type { PullConsumers } from './consumers.js'
 /** The options of {@link connect}. */
 export interface ClientOptions {
   /**
-   * The access token, or a function that returns one. The function is called when a token is first needed, after the
-   * server has rejected one, and whenever a subscription reconnects.
+   * The access token, or a function that returns that of the current user. The function is called once for each call,
+   * after the server has rejected a token, and whenever a subscription reconnects. It should cache its token.
    *
-   * If a new token arrives during a call and differs in more than its times and `jti`, that call rejects with
-   * ERR_FORBIDDEN. A subscription instead continues from its checkpoint, with the limits of the new token.
+   * A call or subscription that would have to continue with other limits, or a write with another user's token, fails
+   * with ERR_FORBIDDEN.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
   /**
@@ -45,18 +45,28 @@ export interface ClientOptions {
   readonly timeoutMs?: number | undefined
 }
 
+/** The option with which a client, which has no keys, reads the clear fields of encrypted events. */
+export interface DecryptOption {
+  /**
+   * With `false`, an encrypted event looks erased: its `payload` has only the fields that are in the clear. Otherwise,
+   * reading that `payload` throws ERR_KEY.
+   */
+  readonly decrypt?: boolean | undefined
+}
+
 /**
  * A store on a server, as {@link connect} returns it. Its methods have the same arguments, results and error codes as
  * those of `Store`, with these differences:
  *
- * - Each call is a separate HTTP request, so concurrent calls may be stored in any order.
+ * - Each call is a separate HTTP request, so concurrent appends to different entities may be stored in any order.
  * - The server validates most arguments. An invalid argument of a read therefore rejects when you consume the read.
  * - There are no snapshots, no upcasting and no encryption. Reading an encrypted payload throws ERR_KEY.
  * - A call rejects with ERR_UNREACHABLE if the server cannot be reached within `timeoutMs`.
  *
  * @typeParam Events The union of the store's event types.
+ * @typeParam Reads The options that its reads take beyond those of a `Store`.
  */
-export interface Client<Events extends EventType = AnyEvents> {
+export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
   /**
    * Appends one event, or a batch of events atomically. They are stored once, however often the client has to send
    * them.
@@ -80,7 +90,7 @@ export interface Client<Events extends EventType = AnyEvents> {
    */
   stream<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entity: string,
-    options?: ReadOptions,
+    options?: ReadOptions & Reads,
   ): Reading<RecordedEvent<E>>
 
   // The type parameter `_` is never passed. It makes calls with one type argument skip the overloads that have it.
@@ -92,17 +102,16 @@ export interface Client<Events extends EventType = AnyEvents> {
    */
   query<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
-    options?: QueryOptions,
+    options?: QueryOptions & Reads,
   ): Query<MatchingEvents<StoreEvents<Events>, F>>
   /** Reads the events that match, with the event type that you pass. Without a filter, all events match. */
   query<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
-    options?: QueryOptions,
+    options?: QueryOptions & Reads,
   ): Query<E>
 
   /**
    * Returns the newest event of each entity, in the order of the list, with `undefined` for an entity without events.
-   * If the response was interrupted and resumed, the events may come from different moments.
    */
   latest<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     entities: readonly string[],
@@ -123,19 +132,19 @@ export interface Client<Events extends EventType = AnyEvents> {
    */
   subscribe<E extends EventType = StoreEvents<Events>>(
     query: Query<E>,
-    options?: SubscribeOptions,
+    options?: SubscribeOptions & Reads,
   ): Subscription<E>
   /**
    * Subscribes to the events that match a filter, or any filter of a list. The filter narrows the type of the events.
    */
   subscribe<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
     filter: F,
-    options?: SubscribeOptions,
+    options?: SubscribeOptions & Reads,
   ): Subscription<MatchingEvents<StoreEvents<Events>, F>>
   /** Subscribes with the event type that you pass. Without a filter, all events match. */
   subscribe<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
     filter?: OneOrMore<Filter<E>>,
-    options?: SubscribeOptions,
+    options?: SubscribeOptions & Reads,
   ): Subscription<E>
 
   /**

@@ -59,9 +59,22 @@ const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
 
 /** Serialises an event like its `toJSON()`, but keeps the stored text of the payload and metadata. */
 export function writeLine(event: RecordedEvent): string {
+  return closedLine(storedFields(event), '')
+}
+
+/** Like `writeLine()`, but adds the stored text as `payloadText` if a JSON payload loses line breaks in the line. */
+export function writeExactLine(event: RecordedEvent): string {
   const stored = storedFields(event)
+  const { kind, payload } = stored
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length)
+  const hasBreaks = kind === PAYLOAD_KIND.json && (bytes.includes(0x0a) || bytes.includes(0x0d))
+  const text = hasBreaks && textValue(payload)
+  return closedLine(stored, text ? `,"payloadText":${text}` : '')
+}
+
+function closedLine(stored: StoredFields, members: string): string {
   const { link, previousLink } = stored.fields
-  return `${openLine(stored)},"link":"${link}","previousLink":"${previousLink}"}`
+  return `${openLine(stored)}${members},"link":"${link}","previousLink":"${previousLink}"}`
 }
 
 /** Serialises an event without its chain hashes and the closing brace. */

@@ -37,9 +37,14 @@ export async function receiptFor(
   }
 }
 
+export interface Appender {
+  readonly session: Session
+  readonly queue: Pick<AppendQueue, 'append' | 'durability'>
+}
+
 /** Appends, unless an append with this idempotency key exists. Then it returns that append's receipt. */
 export async function appendOnce(
-  { session, queue }: { readonly session: Session; readonly queue: AppendQueue },
+  { session, queue }: Appender,
   idempotencyKey: Uint8Array,
   events: unknown,
   options: unknown,

@@ -20,6 +20,17 @@ export async function countMissed(
   }
 }
 
+/** Counts those of the missed events that a compaction has purged. Only their entity and fact are matched. */
+export function countPurged(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  range: Pick<Window, 'after' | 'asOf'>,
+): Promise<number> {
+  // An empty list of scopes rules out every event whose scope is still known.
+  const withoutScope = filters.map((filter) => ({ ...filter, scope: [] }))
+  return countMissed(session, withoutScope, range)
+}
+
 /** A run of missed events between two delivered ones. */
 export interface Gap {
   /** Position of the last of them. */

@@ -58,6 +58,9 @@ export function mayOverlap(
   return ones.some((one) => others.some((other) => overlap(one, other)))
 }
 
+/** Whether a pattern is a full name. */
+export const isExact = (pattern: Pattern): boolean => literalStart(pattern).endsWith('\0')
+
 /**
  * Returns the prefix that all matching names share. An exact name gets a final NUL, so that it is not a prefix of
  * longer names.

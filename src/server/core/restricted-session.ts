@@ -4,7 +4,9 @@ import { fromData, toData } from '../../base/error-data.js'
 import { forbiddenIfLimited, fromNative, TetralogError } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { Info } from '../../log/info.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import type { Health } from '../../log/read/health.js'
+import { countPurged } from '../../log/read/missed.js'
 import { ReadTurns } from '../../log/read/read-turns.js'
 import { Session, type WaitingRead } from '../../log/read/session.js'
 import { readLatest } from '../../log/read/single-events.js'
@@ -55,6 +57,12 @@ export class RestrictedSession extends Session {
       .run(() => addon.fingerprint(narrowed(streamSpec(entity, {}, version + 1), packed)))
       .then((json) => parseJson(json) as { intact: number; hash: string }, throwWithoutNames)
     return !hasScopes && intact === version + 1 ? undefined : hash
+  }
+
+  /** Whether expired events that `countMissed()` leaves out, because their owner is unknown, may have matched. */
+  async mayOwnPurged(filters: readonly CheckedFilter[]): Promise<boolean> {
+    const count = () => countPurged(this.#whole, this.restriction.ofUnknownOwner(filters), {})
+    return (await this.turns.once(count).catch(throwWithoutNames)) > 0
   }
 
   /**

@@ -6,10 +6,13 @@ import { fromNative } from '../../base/errors.js'
 import { Packer } from '../../log/codec/packer.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { writeFilter } from '../../log/read/filter-packer.js'
-import { admits } from '../../log/read/patterns.js'
+import { admits, isExact, mayOverlap } from '../../log/read/patterns.js'
 import { canonicalLimits, isEntityWithin } from '../../native/binding.js'
 
 const packer = new Packer()
+
+/** Matches the placeholders that a compaction leaves for the names of entities without events. */
+const NAMELESS = [{ prefix: '\u{10FFFF}' }]
 
 /** Describes the events that a limited token can see and append. */
 export class Restriction {
@@ -49,6 +52,20 @@ export class Restriction {
   /** Whether it allows appending an event with these names. */
   allows(entity: string, scope: string): boolean {
     return this.names(entity) && admits(this.#patterns, 'scope', scope)
+  }
+
+  /**
+   * Returns filters for the purged events that may have matched `filters` within this restriction, but whose owner is
+   * no longer known. They contain no entity names, so the caller cannot test for those of other tenants.
+   */
+  ofUnknownOwner(filters: readonly CheckedFilter[]): CheckedFilter[] {
+    const open = ({ entity }: CheckedFilter): CheckedFilter[] => [
+      entity ? { entity: entity.filter((one) => !isExact(one)) } : {},
+    ]
+    const own = open(this.#patterns)
+    return filters
+      .filter((filter) => !this.hasEntities || mayOverlap(open(filter), own))
+      .map(({ fact }) => ({ ...(fact && { fact }), ...(this.hasEntities && { entity: NAMELESS }) }))
   }
 
   /** Whether it covers all events of an entity. */

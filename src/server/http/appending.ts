@@ -15,6 +15,7 @@ import { type AppendBody, readPosted } from './bodies.js'
 import { hasCloudEvents, readCloudEvents, withIdsBySource } from './cloud-events.js'
 import { admittedConditions } from './conditions.js'
 import { asFailedPrecondition, etagAfter, expectedByHeaders } from './entity-tags.js'
+import { guardedAppender } from './guards.js'
 import { numberOrText } from './parameters.js'
 import type { Call } from './route.js'
 
@@ -44,7 +45,7 @@ export async function appendEvents(call: Call): Promise<void> {
   const options = { expect, unless, durability: body.durability } as AppendOptions
   try {
     let receipt = await (key === undefined
-      ? store.append(events, options)
+      ? (guardedAppender(call)?.queue.append(events, options) ?? store.append(events, options))
       : appendWithKey(store, key, events, options))
     if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
     const others =

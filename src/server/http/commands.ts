@@ -1,5 +1,5 @@
 // Folds and commands over HTTP. The caller applies the events and decides; the server does the other steps of `execute()`.
-import { coded, invalidArgument, type TetralogError } from '../../base/errors.js'
+import { invalidArgument } from '../../base/errors.js'
 import { boolean, integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { eventsOfDecision } from '../../features/folds/commands/decision.js'
@@ -9,7 +9,6 @@ import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../feat
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
 import { checkFilters } from '../../log/read/filter.js'
-import { countMissed } from '../../log/read/missed.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { contextOf } from '../../store.js'
 import type { EventType, NewEvent, RecordedEvent } from '../../types/index.js'
@@ -17,6 +16,8 @@ import { HttpError } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { FILTERED_BODY, readObject, readPosted } from './bodies.js'
 import { matchOf } from './filters.js'
+import { guardedAppender, guardHeaders } from './guards.js'
+import { hiddenIn } from './hidden-history.js'
 import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
 import type { Call } from './route.js'
 
@@ -41,6 +42,7 @@ export async function sendFoldEvents(call: Call): Promise<void> {
     const hidden = partial ? undefined : await hiddenIn(context, input, name, bounds)
     if (hidden !== undefined) throw hidden
   }
+  const headers = key && guardHeaders(context)
   await refuseHidden()
 
   const range = await input.rangeAfter(after, bounds)
@@ -62,7 +64,7 @@ export async function sendFoldEvents(call: Call): Promise<void> {
       cursor.cancel()
     }
   }
-  await sendLines(exchange, read, async () => {
+  const end = async (): Promise<object> => {
     // Events may have expired during the read. The response is then aborted, and the next request gets the error.
     await refuseHidden()
     // Look for the receipt after the read. If the events include those of an earlier attempt of this command, the caller
@@ -71,13 +73,15 @@ export async function sendFoldEvents(call: Call): Promise<void> {
     const awaitsBucket = key !== undefined && context.durability.level === 'default'
     if (awaitsBucket && receipt) await context.durability.after(() => receipt)
     return {
+      ...(key !== undefined && call.right === 'read' && { mayAppend: false }),
       ...(awaitsBucket && { durability: 'bucket' }),
       ...(entity === undefined
         ? { head: offset, ...input.condition(offset) }
         : { version: offset }),
       receipt,
     }
-  })
+  }
+  await sendLines(exchange, read, end, headers)
 }
 
 function foldInputOf(
@@ -98,29 +102,6 @@ function foldInputOf(
       )
   }
   return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')
-}
-
-/**
- * Returns an error if the fold needs expired or lost events. Unlike `store.load()`, it also refuses a query with expired
- * events: `store.load()` may have them in a snapshot, but folds over HTTP have no snapshots.
- */
-async function hiddenIn(
-  { session }: StoreContext,
-  input: FoldInput<EventType>,
-  name: string | undefined,
-  bounds: Bounds,
-): Promise<TetralogError | undefined> {
-  if (!session.native.hasExpired) return undefined
-  const { filters } = input
-  const hidden = await input.hiddenAfter(-1, bounds, filters === undefined ? name : undefined)
-  if (hidden === undefined && (await countMissed(session, filters ?? [], bounds)) === 0)
-    return undefined
-  const { entity = '', version = -1 } = (hidden ?? {}) as Partial<
-    TetralogError<'ERR_HISTORY_HIDDEN'>
-  >
-  const which = entity === '' ? 'Events' : `Events of '${entity}' up to version ${version}`
-  const message = `${which} have expired or were lost, and the fold needs them. Over HTTP it has no snapshots: load it with a Store, or use partial: true to make a state from the events that are left.`
-  return coded('ERR_HISTORY_HIDDEN', message, { entity, version })
 }
 
 function commandOf({ parameters }: Call): {
@@ -154,5 +135,6 @@ export async function appendCommand(call: Call): Promise<void> {
     )
   const decision = eventsOfDecision(body.events, entity) as readonly NewEvent[]
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
-  sendReceipt(call, await appendOnce(contextOf(call.store, 'execute'), key, events, options), '../')
+  const appender = guardedAppender(call) ?? contextOf(call.store, 'execute')
+  sendReceipt(call, await appendOnce(appender, key, events, options), '../')
 }

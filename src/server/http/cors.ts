@@ -18,7 +18,7 @@ export function corsHeaders(
   return {
     'access-control-allow-origin': origin,
     'access-control-expose-headers':
-      'etag, location, retry-after, tetralog-head, tetralog-session, tetralog-stale',
+      'etag, location, retry-after, tetralog-guard, tetralog-head, tetralog-session, tetralog-stale',
     vary: 'origin, accept',
   }
 }

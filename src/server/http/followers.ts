@@ -26,16 +26,18 @@ export class Followers {
     for (const end of this.#ends) end.abort()
   }
 
-  messageOf(event: RecordedEvent, isLimited: boolean): string {
+  messageOf(event: RecordedEvent, isLimited: boolean, write = writeLine): string {
     // An event is encoded alike for all subscribers, with two exceptions: a redaction changes it, and a limited token
     // may get its `previousLink` blanked.
     const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
-    const kept = isShared ? this.#messages.get(event.position) : undefined
+    // The two forms of a line are kept under different keys.
+    const key = write === writeLine ? event.position : -1 - event.position
+    const kept = isShared ? this.#messages.get(key) : undefined
     if (kept !== undefined) return kept
-    const message = `id: ${event.checkpoint}\ndata: ${writeLine(event)}\n\n`
+    const message = `id: ${event.checkpoint}\ndata: ${write(event)}\n\n`
     if (isShared && message.length <= KEPT_LENGTH) {
       if (this.#messages.size === KEPT_MESSAGES) this.#messages.clear()
-      this.#messages.set(event.position, message)
+      this.#messages.set(key, message)
     }
     return message
   }

@@ -9,6 +9,7 @@ import { missedUpTo } from '../../log/subscribe/subscription.js'
 import type { Filter, RecordedEvent, SubscribeOptions, Subscription } from '../../types/index.js'
 import { httpErrorOf, stopping } from '../core/problem.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
+import { lineWriterOf } from './event-lines.js'
 import { filterOf, matchOf } from './filters.js'
 import { countOf } from './parameters.js'
 import { pump, type Source } from './pump.js'
@@ -58,6 +59,7 @@ export async function followPosted(call: Call): Promise<void> {
     FILTERED_BODY,
   )
   subscribeOptions(start)
+  const write = lineWriterOf(call.exchange)
   const reported = new WeakMap<Subscription, number>()
   const newlyMissed = (subscription: Subscription, total: number): number => {
     const before = reported.get(subscription) ?? 0
@@ -69,7 +71,8 @@ export async function followPosted(call: Call): Promise<void> {
     event(event, subscription) {
       const missed = newlyMissed(subscription, missedUpTo(subscription, event.position))
       return (
-        (missed > 0 ? progress({ missed }) : '') + call.followers.messageOf(event, call.isLimited)
+        (missed > 0 ? progress({ missed }) : '') +
+        call.followers.messageOf(event, call.isLimited, write)
       )
     },
     afterBatch(subscription) {

@@ -3,7 +3,6 @@
 import { invalidArgument } from '../../base/errors.js'
 import { entityNames } from '../../base/validate/entity-name.js'
 import type { Fields } from '../../base/validate/options.js'
-import { writeLine } from '../../features/transfer/ndjson.js'
 import { contentBytes } from '../../log/read/event.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import { PlainReading } from '../../log/read/reading.js'
@@ -12,6 +11,7 @@ import { checkWindow, queryWindow, type Window } from '../../log/read/window.js'
 import { contextOf } from '../../store.js'
 import type { Filter, Query, QueryOptions, Reading, RecordedEvent } from '../../types/index.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
+import { lineWriterOf } from './event-lines.js'
 import type { Exchange } from './exchange.js'
 import { dateOf, matchOf, withHexClocks } from './filters.js'
 import { pump } from './pump.js'
@@ -42,6 +42,7 @@ export async function sendLines(
 ): Promise<void> {
   // Keep only these fields, because the event itself would keep its whole batch in memory while the client stalls.
   let last: LastSent | undefined
+  const writeLine = lineWriterOf(exchange)
   const textOf = (event: RecordedEvent): string => {
     const { position, version, entity } = event
     last = { position, version, entity, count: (last?.count ?? 0) + 1 }
@@ -139,12 +140,12 @@ export async function sendLatest(call: Call): Promise<void> {
   const { entities } = await readObject(exchange, ['entities'], FILTERED_BODY)
   if (!Array.isArray(entities)) throw invalidArgument('entities', 'must be a list of names')
   const names = [...new Set(entityNames(entities, 'latest'))]
-  await endOfRead(call, undefined, -1)
+  const head = await endOfRead(call, undefined, -1)
   const { session } = contextOf(store, 'latest')
   async function* read(last: LastSent | undefined) {
     const rest = last === undefined ? names : names.slice(names.indexOf(last.entity) + 1)
     const request = eventRequest(session, { signal: exchange.signal }, () => latestSpec(rest))
     if (rest.length > 0) yield* new PlainReading(request).batches()
   }
-  await sendLines(exchange, read, () => ({}))
+  await sendLines(exchange, read, () => ({}), { 'tetralog-head': head })
 }

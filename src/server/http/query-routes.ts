@@ -168,6 +168,7 @@ export const QUERY_ROUTES: readonly Route[] = [
           'head?': POSITION,
           'unless?': { type: 'object' },
           'receipt?': ref('Receipt'),
+          'mayAppend?': { const: false },
           'durability?': { const: 'bucket' },
         }),
       ),

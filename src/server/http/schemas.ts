@@ -169,6 +169,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     contentType: TEXT,
     'payload?': PAYLOAD,
     'payloadIs?': { type: 'string', enum: ['bytes'] },
+    'payloadText?': about(
+      TEXT,
+      'The stored text of JSON with line breaks, if Accept has payload=exact.',
+    ),
     'metadata?': {},
     'metadataIs?': { type: 'string', enum: ['json'] },
     'redacted?': FLAG,

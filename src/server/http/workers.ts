@@ -7,7 +7,6 @@ import { type LeasedEvents, passOnEvents } from '../../features/consumers/pull/l
 import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
 import { generationOf } from '../../features/consumers/run/start.js'
 import { readRecord } from '../../features/consumers/state/records.js'
-import { writeLine } from '../../features/transfer/ndjson.js'
 import { contentBytes } from '../../log/read/event.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, Filter, Lease, PullOptions, Settlement } from '../../types/index.js'
@@ -15,6 +14,7 @@ import { stopping } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
 import { consumerOf, noConsumer, sendInfo } from './consumers.js'
+import { lineWriterOf } from './event-lines.js'
 import type { Exchange } from './exchange.js'
 import { matchOf } from './filters.js'
 import { pump } from './pump.js'
@@ -57,6 +57,7 @@ async function sendLeases(exchange: Exchange, events: LeasedEvents): Promise<boo
   const { signal } = exchange
   const headers = { 'content-type': 'application/json' }
   exchange.session?.saw(Math.max(...events.left.keys()))
+  const writeLine = lineWriterOf(exchange)
   let count = 0
   const textOf = (one: Lease): string => {
     const text = `{"event":${writeLine(one.event)},"attempt":${one.attempt},"lease":"${one.lease}"}`

@@ -150,10 +150,13 @@ fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     let entity = |patterns: &Vec<Pattern>| {
         patterns.iter().flat_map(|pattern| [pattern.clone(), nameless(pattern)]).collect()
     };
-    // A limited token counts only events that are known to belong to its entities.
-    let own = |within: &Restriction| {
+    // A limited token counts only events that are known to belong to its entities. A placeholder is
+    // known by its full name, which the token or the filter may supply.
+    let own = |within: &Restriction, filter: &Filter| {
         let patterns = within.entity.iter().flatten();
-        let placeholders = patterns.clone().filter(|pattern| pattern.is_exact()).map(nameless);
+        let is_own = |one: &&Pattern| within.entity.is_some() && within.has_entity(one.prefix());
+        let named = patterns.clone().chain(filter.entity.iter().flatten().filter(is_own));
+        let placeholders = named.filter(|pattern| pattern.is_exact()).map(nameless);
         Arc::new(Restriction {
             entity: Some(patterns.cloned().chain(placeholders).collect()),
             scope: None,
@@ -161,7 +164,7 @@ fn by_entity(part: &Part, filters: &[Filter]) -> Vec<Filter> {
     };
     let only = |filter: &Filter| Filter {
         entity: filter.entity.as_ref().map(entity),
-        within: filter.within.as_deref().map(own),
+        within: filter.within.as_deref().map(|within| own(within, filter)),
         ..Filter::default()
     };
     filters.iter().map(only).collect()

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use hashbrown::HashMap;
+
 use super::hit::matches_at;
 use super::matching::may_match;
 use crate::error::Result;
@@ -19,8 +21,8 @@ pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Res
     let found = may_match(view, filters, &tombstones.expired, range)?;
     let is_known_by_index =
         !filters.iter().any(|filter| filter.reads_content() || filter.clock.is_some());
-    let facts: Option<Vec<_>> = filters.iter().map(|filter| filter.fact.as_ref()).collect();
-    let facts = facts.filter(|_| !filters.is_empty());
+    let names_facts = filters.iter().any(|filter| filter.fact.is_some());
+    let mut purged_by_fact: HashMap<String, Vec<u64>> = HashMap::new();
     let mut missed = Vec::new();
     for part in view.parts().iter().filter(|_| !found.is_empty()) {
         let base = part.base();
@@ -30,19 +32,34 @@ pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Res
         }
         let removed = part.removed()?;
         for (local, position) in own.iter().map(|local| (local, base + u64::from(local))) {
-            let matches = if !removed.contains(local) {
-                is_known_by_index || matches_at(view, position, filters)?
-            } else if let Some(facts) = &facts {
+            if !tombstones.is_expired(position) {
+                continue;
+            }
+            if !removed.contains(local) {
+                if is_known_by_index || matches_at(view, position, filters)? {
+                    missed.push(position);
+                }
+                continue;
+            }
+            let fact = if names_facts { view.fact_at(position)? } else { None };
+            match fact {
+                Some(fact) => purged_by_fact.entry(fact).or_default().push(position),
                 // Older releases did not keep the fact of a purged event, so assume that it matches.
-                let fact = view.fact_at(position)?;
-                fact.is_none_or(|fact| facts.iter().any(|names| admits(Some(names), &fact)))
-            } else {
-                true
-            };
-            if matches && tombstones.is_expired(position) {
-                missed.push(position);
+                None => missed.push(position),
             }
         }
     }
-    Ok(Positions::from_sorted(missed.into_iter()))
+    let mut missed = Positions::from_sorted(missed.into_iter());
+    // The entity and the fact must match in the same filter.
+    for (fact, purged) in purged_by_fact {
+        let purged = Positions::from_sorted(purged.into_iter());
+        let with_fact: Vec<Filter> =
+            filters.iter().filter(|one| admits(one.fact.as_deref(), &fact)).cloned().collect();
+        if with_fact.len() == filters.len() {
+            missed.add(&purged);
+        } else if !with_fact.is_empty() {
+            missed.add(&may_match(view, &with_fact, &purged, range)?);
+        }
+    }
+    Ok(missed)
 }

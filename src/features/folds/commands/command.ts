@@ -278,7 +278,7 @@ export class Command<S> implements Candidate<S> {
 }
 
 /** Reports a guard that has failed with the code of any other conflict, so that callers handle both alike. */
-function inputChanged(entity: string | undefined, offset: number): Error {
+export function inputChanged(entity: string | undefined, offset: number): Error {
   const events = entity === undefined ? 'Events of the query' : `Events of '${entity}'`
   const message = `${events} were deleted, redacted, restored or expired after the command had loaded them: run it again.`
   return entity === undefined

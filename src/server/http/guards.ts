@@ -1,0 +1,55 @@
+// Lets a command over HTTP conflict with deletions, as that of a `Store` does. The response with a fold's events has
+// the deletion epoch in a header, and the caller sends that header back with its append.
+import { integer } from '../../base/validate/options.js'
+import { guardsDeletions } from '../../features/folds/commands/basis.js'
+import { inputChanged } from '../../features/folds/commands/command.js'
+import { isGuardConflict, UNSET } from '../../log/append/guard.js'
+import type { Appender } from '../../log/append/idempotency.js'
+import type { StoreContext } from '../../log/context.js'
+import { contextOf } from '../../store.js'
+import type { AppendOptions, NewEvent } from '../../types/index.js'
+import { numberOrText } from './parameters.js'
+import type { Call } from './route.js'
+
+const HEADER = 'tetralog-guard'
+const UNCHECKED = { expiries: UNSET, token: UNSET, follows: UNSET, correction: UNSET }
+
+/** Call this before reading the events. */
+export const guardHeaders = (context: StoreContext): object =>
+  guardsDeletions(context) ? { [HEADER]: context.session.native.deletionEpoch } : {}
+
+/** Returns an appender that checks the request's guard, or undefined if the request has none. */
+export function guardedAppender({ store, exchange }: Call): Appender | undefined {
+  const header = exchange.headers[HEADER]
+  if (header === undefined) return undefined
+  const context = contextOf(store, 'execute')
+  if (!guardsDeletions(context)) return undefined
+  const { session, queue, durability } = context
+  const deletionEpoch = integer(
+    numberOrText(String(header)),
+    'Tetralog-Guard',
+    0,
+    Number.MAX_SAFE_INTEGER,
+  )
+  const guard = { ...UNCHECKED, deletionEpoch, facts: undefined }
+  const append: Appender['queue']['append'] = async (events, options, key) => {
+    const send = () =>
+      queue
+        .append(events, options, key, { guard, readBack: undefined, packed: undefined })
+        .catch((error) => {
+          throw isGuardConflict(error)
+            ? conflictOf(events as NewEvent[], options as AppendOptions)
+            : error
+        })
+    if (!durability.appliesToAppend(options)) return send()
+    durability.refuseIfUnavailable()
+    return durability.after(send)
+  }
+  return { session, queue: { append, durability: queue.durability } }
+}
+
+function conflictOf([first]: NewEvent[], { expect, unless }: AppendOptions): Error {
+  if (typeof expect === 'number') return inputChanged(first?.entity, expect)
+  const after = [unless].flat()[0]?.after
+  return inputChanged(undefined, typeof after === 'number' ? after : -1)
+}
