@@ -1,8 +1,9 @@
 // What the client does about events that it cannot read in full: purged and encrypted ones.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
+import { Store } from '../../index.js'
 import { connect, type Filter, type Fold } from '../../src/client/index.js'
-import { encryptingStore, keys, memoryVault } from '../helpers/encryption.js'
+import { keys, memoryVault } from '../helpers/encryption.js'
 import { refused, rejected } from '../helpers/refusals.js'
 import { served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
@@ -53,9 +54,10 @@ test('after a compaction, a fold is refused unless its filters rule out the purg
 
 test('reads show the clear fields on request, and filters on encrypted fields are refused', async () => {
   const personal = { issued: { subject: 'entity', except: ['cents'] } } as const
-  const { store } = await encryptingStore({
-    encryption: { keys, vault: await memoryVault(), personal },
+  const store = await Store.memory({
+    encryption: { keys, vault: await memoryVault(), personal: personal as never },
   })
+  onTestFinished(() => store.close())
   const issued = { entity: 'a', fact: 'issued', payload: { cents: 500, name: 'Ada' } }
   await store.append(issued)
   const client = connect((await served({ store })).url)
