@@ -1,6 +1,7 @@
 // A position in `settle()` stands for the caller's own lease.
 import { expect, test } from 'vitest'
 import { Store } from '../../index.js'
+import { connect } from '../../src/client/index.js'
 import { memoryStore } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 
@@ -17,7 +18,7 @@ test.each(['retry', 'release', 'park'])(
     const store = await withJob()
     const { url, token } = await store.serve({ port: 0 })
     await using connected = await Store.connect(url, { token })
-    for (const { consumers } of [connected]) {
+    for (const { consumers } of [connected, connect(url, { token })]) {
       await consumers.receive('c')
       expect(await consumers.settle('c', { retry: [0] })).toEqual({ ignored: [] })
       expect(await store.consumers.receive('c')).toHaveLength(1)

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
-import { startCommand } from '../helpers/command.js'
+import { startCommand, tetralog } from '../helpers/command.js'
 import { keys, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
@@ -47,6 +47,18 @@ test('the command reads a vault without master keys', async () => {
   await store.erase('c')
   expect(await ask(url)).toEqual([200, { erased: ['c'] }])
   expect(await statusAt(url)).toEqual({ id: encryption.vault.id, backup: 'unknown' })
+})
+
+test("serve refuses another store's vault", async () => {
+  const [path, other] = [temporaryFolder(), temporaryFolder()]
+  const store = await openStore(path, {
+    encryption: { keys, vault: await openStore(temporaryFolder()) },
+  })
+  await store.append(secretOf('a'))
+  await store.close()
+  await openStore(other)
+  const { stderr } = await tetralog(['serve', path, '--port', '0', '--vault', other])
+  expect(stderr).toContain("is not this store's vault")
 })
 
 test.each<[string, string, () => Promise<Store>]>([

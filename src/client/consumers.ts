@@ -1,6 +1,7 @@
 // The client's `consumers`: pull consumers over HTTP.
 import { invalidArgument } from '../base/coded-error.js'
 import { isRecord } from '../base/describe.js'
+import { ReceivedEvents } from '../base/received-events.js'
 import { optionalSignal, readFields } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
 import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
@@ -14,8 +15,6 @@ export type PullConsumers<Events extends EventType> = Pick<
   'create' | 'receive' | 'settle' | 'get'
 >
 
-/** How many of its newest leases a client remembers. */
-const KEPT_LEASES = 10_000
 /** The lists of a settlement that hand an event on, so that its position may soon name another worker's lease. */
 const HANDING_ON = ['retry', 'park', 'release']
 
@@ -31,8 +30,7 @@ function pathOf(name: string, action = ''): string {
 export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
   // Created on first use, because some runtimes provide no random numbers while a module is loading.
   let ownWorker: string | undefined
-  /** The ids of the leases that this client has received, by position and consumer. */
-  const leases = new Map<string, string>()
+  const received = new ReceivedEvents<{ lease: string; worker: unknown }>()
   const send = (path: string, given: unknown, more?: Partial<Request>) => {
     const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
@@ -61,8 +59,7 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
       return (JSON.parse(text) as Lease[]).map((lease) => {
         const [start, after] = memberAfter(text, '{"event":', end)
         end = after
-        leases.set(`${lease.event.position} ${name}`, lease.lease)
-        if (leases.size > KEPT_LEASES) leases.delete(leases.keys().next().value as string)
+        received.add(name, lease.event.position, { lease: lease.lease, worker: given.worker })
         return { ...lease, event: eventOf(text.slice(start, end)) }
       })
     },
@@ -77,7 +74,7 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
         if (!Array.isArray(ids)) continue
         Object(settlement)[list] = ids.map((id) => {
           if (typeof id !== 'number') return id
-          const lease = leases.get(`${id} ${name}`)
+          const lease = received.get(name, id)?.lease
           if (lease === undefined) isOnce = true
           else positions.set(lease, id)
           return lease ?? id

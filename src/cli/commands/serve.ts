@@ -3,6 +3,7 @@ import { messageOf } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
 import { LOG_LEVELS, Logger } from '../../base/logger.js'
 import { pid } from '../../base/platform.js'
+import { READ_BINDING } from '../../features/encryption/calls.js'
 import { serve as serveInThread } from '../../open/serve.js'
 import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { isUnfinishedClone } from '../../open/staging.js'
@@ -309,6 +310,9 @@ async function serveStore(
   let vault: Store | undefined
   try {
     if (values.vault !== undefined) vault = await Store.open(values.vault, { readOnly: true })
+    const bound = vault && (await contextOf(store, 'serve').writer.call(READ_BINDING, ''))?.vault
+    if (bound !== undefined && bound !== vault?.id)
+      throw new Error(`${values.vault} is not this store's vault, which has the id ${bound}`)
     const { serving, failure } = await serveInThread(
       contextOf(store, 'serve'),
       { ...settings, nodeToken: link?.token },
