@@ -192,6 +192,8 @@ export type {
   TransferOptions,
   Transferred,
   Upcast,
+  UpToOptions,
+  UpToTarget,
   VaultStore,
   VerifyOptions,
   VerifyReport,

@@ -1,4 +1,5 @@
 // Runs seeds in this process, and reports each to its parent. scripts/simulation/runs.mjs bundles and starts it.
+
 import { SIZES } from '../../src/base/sizes.js'
 import { MODES, type Mode } from './machines.js'
 import { chance, pick } from './random.js'
@@ -10,6 +11,7 @@ import { declarations } from './workloads/declarations.js'
 import { encryption } from './workloads/encryption.js'
 import { operator } from './workloads/operator.js'
 import { resets } from './workloads/resets.js'
+import { tables } from './workloads/tables.js'
 
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   consumers: consumers('consumers'),
@@ -21,6 +23,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   contention,
   operator,
   declarations,
+  tables,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

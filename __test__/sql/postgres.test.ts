@@ -237,6 +237,11 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
 
       const reset = (trx: typeof db) => trx.schema.dropTable('counts')
       await rejectedArgument(() => counting(store, adapter, { name: 'unsent', reset }), 'options')
+      const later = async (trx: typeof db) => [reset(trx)]
+      await rejectedArgument(
+        () => counting(store, adapter, { name: 'unsent', reset: later }),
+        'options',
+      )
     },
   )
 })

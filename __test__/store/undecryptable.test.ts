@@ -68,6 +68,23 @@ describe.each([
     await eventually(async () => expect((await store.consumers.list().first())?.missed).toBe(1))
   })
 
+  test('repeats a SQL transaction once, however many there are', async () => {
+    const [store, database] = [await filled(), memoryDatabase()]
+    const bad = (await store.event(1)) as RecordedEvent
+    const copy = { entity: 'bad', fact: 'f', contentType: bad.contentType, payload: bad.bytes() }
+    await store.append([...Array(30).fill(copy), { ...copy, entity: 'unread' }])
+    const seen: string[] = []
+    async function apply(sql: typeof database, event: RecordedEvent) {
+      seen.push(event.entity)
+      sql.exec(countSql(event.entity))
+      return event.entity === 'unread' || event.payload
+    }
+    await warnsOnce(async () => (await counting(store, database, { apply })).upTo())
+    expect(countsIn(database)).toEqual({ a: 1, b: 1, unread: 1 })
+    expect(seen.filter((entity) => entity === 'a')).toHaveLength(2)
+    await eventually(async () => expect((await store.consumers.list().first())?.missed).toBe(31))
+  })
+
   test.each([
     [{}, { parked: 1 }],
     [{ distribute: true }, { parked: 1 }],

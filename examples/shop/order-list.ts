@@ -51,7 +51,7 @@ export async function openOrderList(store: Store<ShopEvent>, file: string) {
   return {
     /** Returns the orders, oldest first. It waits for the table to catch up, so callers find their own writes. */
     async read() {
-      await projection.upTo()
+      await projection.upTo({ signal: AbortSignal.timeout(30_000) })
       return database.all('SELECT * FROM orders ORDER BY rowid')
     },
     async close() {

@@ -56,7 +56,7 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
       await store.sync() // for writes that another node has acknowledged
       return send(response, 200, {
         orders: await orders.read(),
-        items: Object.fromEntries(await items.upTo()),
+        items: Object.fromEntries(await items.upTo({ signal: AbortSignal.timeout(30_000) })),
       })
     case 'POST orders': {
       const order = newOrder(await json(request))

@@ -115,6 +115,12 @@ export const races = [
     edits: [[STORING, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
   },
   {
+    name: 'statement-outlives-its-rollback',
+    workload: 'tables',
+    mode: 'embedded',
+    edits: [['sql/guard.ts', 'guarded(this, connection)', 'connection']],
+  },
+  {
     name: 'command-follows-a-rival',
     workload: 'contention',
     mode: 'connected',

@@ -21,18 +21,32 @@ export interface TargetState {
  */
 export type Steps<Result = void> = Generator<unknown, Result, unknown>
 
+export interface SavedState {
+  readonly state: TargetState
+  /** How the definition that wrote the state differs from this one. Earlier releases do not record theirs. */
+  readonly difference: 'none' | 'match' | 'schema' | 'unknown'
+}
+
+/** Calls the program's functions inside a transaction. */
+export interface Transaction<Sql> {
+  /** Returns a promise, which must be yielded, unless the work is already done. */
+  call(work: (sql: Sql) => unknown): Promise<void> | undefined
+  /** If `work` throws an error for which `isSkipped` is true, this undoes only its writes, and returns false. */
+  callOrUndo(work: (sql: Sql) => unknown, isSkipped: (error: unknown) => boolean): Steps<boolean>
+}
+
+export type Work<Sql> = (transaction: Transaction<Sql>) => Steps
+
 export interface ProjectionTarget<Sql> {
   /** Reads the state, and creates it if it is missing. */
-  read(): Promise<TargetState>
+  read(): Promise<SavedState>
   /**
-   * Runs the steps and stores `next` in one transaction. Returns false without running them if the state is not
-   * `expected`.
+   * Does the work and stores `next` in one transaction. Returns false without doing it if the state is not `expected`,
+   * or belongs to another definition.
    */
-  commit(
-    expected: Partial<TargetState>,
-    next: TargetState,
-    steps: (sql: Sql) => Steps,
-  ): Promise<boolean>
+  commit(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
+  /** Like `commit()`, for work that replaces the tables, whichever definition has built them. */
+  reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
   /** Whether an error means that the database is down or busy, as opposed to refusing a statement. */
   isOutage(error: unknown): boolean
   /** Whether the program has closed the database. */
@@ -41,5 +55,5 @@ export interface ProjectionTarget<Sql> {
   close(): void
 }
 
-/** Opens the target of the projection with this name. */
-export type OpenTarget<Sql> = (name: string) => ProjectionTarget<Sql>
+/** Opens the target of the projection with this name. `match` is the same text for equal filters. */
+export type OpenTarget<Sql> = (name: string, match: string) => ProjectionTarget<Sql>

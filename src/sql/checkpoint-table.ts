@@ -1,12 +1,25 @@
-// The table in which a database keeps the checkpoints of its projections. The statements use only basic SQL, so that
-// they work in any database.
+// The table in which a database keeps the checkpoints of its projections. Unless the database is known to be
+// PostgreSQL, the statements use only basic SQL.
+import { messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { randomUUID } from '../base/platform.js'
-import type { ProjectionTarget, Steps, TargetState } from '../base/projection-target.js'
-import { type Driver, isOutage } from './drivers.js'
+import type {
+  ProjectionTarget,
+  SavedState,
+  Steps,
+  TargetState,
+  Work,
+} from '../base/projection-target.js'
+import { warn } from '../base/warnings.js'
+import { NO_TRANSACTION } from './adapter.js'
+import { nextTurn } from './guard.js'
+import { digestOf, type Location, locate, signedWith, TABLE } from './location.js'
+import { isOutage } from './outages.js'
+import { Program } from './program.js'
+import { type Driver, drive, type Row, rowsOf, select, write } from './steps.js'
+import { misuse } from './transaction-control.js'
 
-const TABLE = 'tetralog_projections'
-const CREATE = `CREATE TABLE IF NOT EXISTS ${TABLE} (
+const COLUMNS = `(
   name varchar(200) PRIMARY KEY,
   id varchar(36) NOT NULL,
   store varchar(36) NOT NULL,
@@ -15,12 +28,27 @@ const CREATE = `CREATE TABLE IF NOT EXISTS ${TABLE} (
   attempt varchar(36) NOT NULL
 )`
 
-interface Row extends TargetState {
+interface Values extends Partial<TargetState> {
   /**
-   * A random id that each transaction writes and reads back, to find out whether its conditional update took effect.
+   * The signature of the definition, and a random id. Each transaction writes this and reads it back, to find out
+   * whether its conditional update took effect. Earlier releases write only an id, which has no colon.
    */
-  readonly attempt: string
+  readonly attempt?: string
 }
+
+/**
+ * Readers queue behind a `reset` that waits for a lock, so it gives up and tries again. The limit is above the second
+ * after which PostgreSQL cancels an autovacuum that is in the way.
+ */
+const LIMIT_LOCK_WAITS =
+  "SELECT set_config('lock_timeout', '1500ms', true) WHERE current_setting('lock_timeout')::interval NOT BETWEEN '1ms' AND '1500ms'"
+
+const randomId = (): string => randomUUID().slice(-12)
+
+const isMissingTable = (error: unknown): boolean =>
+  [error, Object(error).cause].some(
+    (one) => Object(one).code === '42P01' || messageOf(one).startsWith('no such table'),
+  )
 
 /**
  * Drivers differ in their syntax for parameters, so values are written into the statement. These characters need no
@@ -34,7 +62,7 @@ function literal(value: string | number, argument: string): string {
   throw invalidArgument(argument, 'may only have up to 200 letters, digits, and any of _ - . : /')
 }
 
-const equations = (values: Partial<Row>): string[] =>
+const equations = (values: Values): string[] =>
   Object.entries(values).map(
     ([column, value]) => `${column} = ${literal(value, `${TABLE}.${column}`)}`,
   )
@@ -42,11 +70,19 @@ const equations = (values: Partial<Row>): string[] =>
 export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   readonly isOutage = isOutage
   readonly #name: string
+  readonly #match: string
   readonly #driver: Driver<Sql>
+  readonly #program: Program<Sql>
+  readonly #warnings = new Set<string>()
+  /** Set by the first `read()`. */
+  #location!: Location
+  #isChecked = false
 
-  constructor(name: string, openDriver: () => Driver<Sql>) {
+  constructor(name: string, match: string, openDriver: () => Driver<Sql>) {
     this.#name = literal(name, 'options.name')
+    this.#match = digestOf(match)
     this.#driver = openDriver()
+    this.#program = new Program(this.#driver, (problem) => this.#warnOnce(problem))
   }
 
   get isClosed(): boolean {
@@ -57,86 +93,156 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     this.#driver.close()
   }
 
-  async read(): Promise<TargetState> {
+  async read(): Promise<SavedState> {
+    this.#location ??= await locate(this.#driver, this.#name)
     // Try reading first, so that a role without permission to create tables can use an existing one.
     const found = await this.#read().catch((error: unknown) => {
       if (isOutage(error)) throw error
-      return this.#createAndRead(CREATE)
+      return this.#createAndRead(`CREATE TABLE IF NOT EXISTS ${this.#location.table} ${COLUMNS}`)
     })
-    if (found !== undefined) return found
-    const values = `${this.#name}, '${randomUUID().slice(-12)}', '', -1, '', ''`
-    const insert = `INSERT INTO ${TABLE} (name, id, store, revision, checkpoint, attempt) VALUES (${values})`
-    const created = await this.#createAndRead(insert, true)
-    if (created !== undefined) return created
+    if (!this.#isChecked) {
+      if (this.#driver.kind === 'adapter') await this.#proveRollback()
+      this.#driver.checkJournal?.((problem) => this.#warnOnce(problem))
+      this.#isChecked = true
+    }
+    const state = found ?? (await this.#createAndRead(this.#insert(this.#name), true))
+    if (state !== undefined) return state
     throw invalidArgument(
       'database',
       `has no row in ${TABLE} after inserting one: does it commit its transactions?`,
     )
   }
 
-  commit(
-    expected: Partial<TargetState>,
-    next: TargetState,
-    steps: (sql: Sql) => Steps,
-  ): Promise<boolean> {
-    return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, steps(sql)))
+  commit(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean> {
+    return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, work, false))
+  }
+
+  reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean> {
+    return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, work, true))
+  }
+
+  get #signature(): string {
+    return `${this.#location.schema}:${this.#match}:`
   }
 
   *#transaction(
     sql: Sql,
     expected: Partial<TargetState>,
     next: TargetState,
-    steps: Steps,
+    work: Work<Sql>,
+    isReset: boolean,
   ): Steps<boolean> {
-    const claim = { attempt: randomUUID() }
-    // A migration script in `reset` may commit and then fail. Revision -1 ensures that the tables are then reset again.
-    const reset = next.revision === expected.revision ? {} : { revision: -1 }
+    const attempt = this.#signature + randomId()
     // This locks the row. A competing process waits here, and then finds that the checkpoint is not the one it expects.
-    yield this.#update(sql, { ...claim, ...reset }, expected)
-    if ((yield* this.#select(sql))?.attempt !== claim.attempt) return false
-    yield* steps
-    // If `apply` caught a statement's error, PostgreSQL rejects this update. A COMMIT would roll back but report
-    // success.
-    yield this.#update(sql, next, claim)
+    // A migration script in `reset` may commit and then fail. Revision -1 ensures that the tables are then reset again.
+    const before = yield* isReset
+      ? this.#update(sql, { attempt, revision: -1 }, equations(expected))
+      : this.#update(sql, { attempt }, [...equations(expected), signedWith(this.#signature)])
+    if (before?.attempt !== attempt) return false
+    if (isReset && this.#location.isPostgres) yield this.#driver.query(sql, LIMIT_LOCK_WAITS)
+    const isIntact = () => this.#isIntact(sql, attempt)
+    yield* this.#program.run(sql, { isReset, isIntact }, work)
+    const after = yield* this.#save(sql, next, attempt)
+    if (after.path !== before.path) {
+      // The connection goes back to its pool, where that path would lead later statements to other tables.
+      const path = String(before.path).replace(/['\\]/g, '$&$&')
+      yield this.#driver.query(sql, `SELECT set_config('search_path', E'${path}', false)`)
+    }
     return true
   }
 
-  #update(sql: Sql, values: Partial<Row>, condition: Partial<Row>): unknown {
-    const where = [`name = ${this.#name}`, ...equations(condition)].join(' AND ')
-    return this.#driver.query(
-      sql,
-      `UPDATE ${TABLE} SET ${equations(values).join(', ')} WHERE ${where}`,
+  /** After an error, PostgreSQL rejects further statements. Others may roll back, and then commit each on its own. */
+  async #isIntact(sql: Sql, attempt: string): Promise<boolean> {
+    const { table, isPostgres } = this.#location
+    if (isPostgres) return true
+    const text = `SELECT attempt FROM ${table} WHERE name = ${this.#name}`
+    const rows = await drive(rowsOf(this.#driver, sql, text)).catch(() => [])
+    return rows[0]?.attempt === attempt
+  }
+
+  /** If `apply` caught a statement's error, PostgreSQL rejects this. A COMMIT would roll back but report success. */
+  *#save(sql: Sql, next: TargetState, attempt: string): Steps<Row> {
+    try {
+      const row = yield* this.#update(sql, next, equations({ attempt }))
+      if (row?.attempt === attempt && row.checkpoint === next.checkpoint) return row
+    } catch (error) {
+      if (!isMissingTable(error)) throw error
+    }
+    throw misuse(
+      `removed the checkpoint in ${TABLE}: leave that table and its schema alone. If it ended the transaction instead, raise the revision to rebuild the tables`,
     )
   }
 
-  *#select(sql: Sql): Steps<Row | undefined> {
-    const select = `SELECT id, store, revision, checkpoint, attempt FROM ${TABLE} WHERE name = ${this.#name}`
-    const rows = yield this.#driver.query(sql, select)
-    if (Array.isArray(rows)) return rows[0] as Row | undefined
-    throw invalidArgument('database.query', 'must return the rows of a SELECT as an array')
+  /** Updates the row if it meets the conditions, and reads it back. */
+  *#update(sql: Sql, values: Values, conditions: readonly string[]): Steps<Row | undefined> {
+    const driver = this.#driver
+    const { table, hasSessionPath } = this.#location
+    const own = `name = ${this.#name}`
+    const update = `UPDATE ${table} SET ${equations(values).join(', ')} WHERE ${[own, ...conditions].join(' AND ')}`
+    const columns = `attempt, checkpoint${hasSessionPath ? ", current_setting('search_path') AS path" : ''}`
+    if (driver.kind === 'postgres')
+      return (yield* rowsOf(driver, sql, `${update} RETURNING ${columns}`))[0]
+    yield driver.query(sql, update)
+    return (yield* rowsOf(driver, sql, `SELECT ${columns} FROM ${table} WHERE ${own}`))[0]
   }
 
-  async #read(): Promise<TargetState | undefined> {
-    const row = await this.#driver.run('read', (sql) => this.#select(sql))
+  #insert(name: string): string {
+    const values = `${name}, '${randomId()}', '', -1, '', '${this.#signature}'`
+    return `INSERT INTO ${this.#location.table} (name, id, store, revision, checkpoint, attempt) VALUES (${values})`
+  }
+
+  async #read(): Promise<SavedState | undefined> {
+    const [row] = await select(
+      this.#driver,
+      `SELECT id, store, revision, checkpoint, attempt FROM ${this.#location.table} WHERE name = ${this.#name}`,
+    )
     if (row === undefined) return undefined
+    const { id, store, revision, checkpoint, attempt } = row as Required<Values>
+    const [schema, match] = attempt.split(':')
+    const difference =
+      schema !== this.#location.schema ? 'schema' : match !== this.#match ? 'match' : 'none'
     return {
-      id: row.id,
-      store: row.store,
-      revision: Number(row.revision),
-      checkpoint: row.checkpoint,
+      state: { id, store, revision: Number(revision), checkpoint },
+      difference: match === undefined ? 'unknown' : difference,
     }
+  }
+
+  /** Throws unless a failed transaction undoes a write that it has made after waiting. */
+  async #proveRollback(): Promise<void> {
+    const driver = this.#driver
+    const name = `'rollback test ${randomId()}'`
+    const insert = this.#insert(name)
+    let hasWritten = false
+    try {
+      await driver.run('write', function* (sql) {
+        yield nextTurn()
+        yield driver.query(sql, insert)
+        hasWritten = true
+        throw new Error('Tetralog is testing that this transaction rolls back.')
+      })
+    } catch (error) {
+      if (!hasWritten) throw error
+    }
+    const row = `FROM ${this.#location.table} WHERE name = ${name}`
+    if ((await select(driver, `SELECT name ${row}`)).length === 0) return
+    // The role may lack the permission to delete, and the row does no harm.
+    await write(driver, `DELETE ${row}`).catch(() => {})
+    throw invalidArgument('database.transaction', NO_TRANSACTION)
+  }
+
+  #warnOnce(problem: string): void {
+    if (this.#warnings.has(problem)) return
+    this.#warnings.add(problem)
+    warn('TETRALOG_PROJECTION_UNSAFE', `The projection ${this.#name} ${problem}`)
   }
 
   /**
    * Creates the table or the row, and reads the row. Processes that start together race to do this, so a failure
    * matters only if the table or row is still missing afterwards.
    */
-  async #createAndRead(statement: string, needsRow = false): Promise<TargetState | undefined> {
-    const driver = this.#driver
+  async #createAndRead(statement: string, needsRow = false): Promise<SavedState | undefined> {
     try {
-      await driver.run('write', function* (sql) {
-        yield driver.query(sql, statement)
-      })
+      await write(this.#driver, statement)
     } catch (error) {
       const found = await this.#read().catch(() => Promise.reject(error))
       if (found === undefined && needsRow) throw error

@@ -1,10 +1,14 @@
 // Runs transactions with each kind of database that `projectInto()` accepts. No driver is imported: each is recognised
 // by its methods.
-import { describe, messageOf } from '../base/describe.js'
+
+import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { Mutex } from '../base/loop/mutex.js'
 import type { Steps } from '../base/projection-target.js'
-import { isThenable } from '../base/thenable.js'
+import { adapterDriver, type SqlAdapter } from './adapter.js'
+import { isOutage } from './outages.js'
+import type { Driver } from './steps.js'
+import { drive, type Row } from './steps.js'
 
 /** The parts of a `pg` connection that a projection uses. */
 export interface PostgresClient {
@@ -37,33 +41,6 @@ export interface SqliteDatabase {
 }
 
 /**
- * Lets {@link projectInto} use any other SQL driver, or a query builder.
- *
- * @typeParam Sql The connection or transaction object that `reset` and `apply` receive.
- */
-export interface SqlAdapter<Sql> {
-  /**
-   * Runs `work` in a new transaction. If `work` resolves, this must commit. If it rejects, this must roll back and
-   * reject too.
-   */
-  transaction(work: (sql: Sql) => Promise<void>): Promise<unknown>
-  /**
-   * Runs a statement without parameters in the transaction `sql`. For a `SELECT`, it must return the rows as an array
-   * of objects.
-   */
-  query(sql: Sql, text: string): Promise<unknown>
-}
-
-export interface Driver<Sql> {
-  /** Returns the rows of a `SELECT`, or a promise of them. */
-  query(sql: Sql, text: string): unknown
-  /** Runs steps on one connection. For 'write', they run in a transaction. */
-  run<T>(access: 'read' | 'write', steps: (sql: Sql) => Steps<T>): Promise<T>
-  isClosed(): boolean
-  close(): void
-}
-
-/**
  * Validates the database argument, and returns a function that creates its driver. The database is not used until then.
  */
 export function driverFor(database: unknown): () => Driver<unknown> {
@@ -80,63 +57,6 @@ export function driverFor(database: unknown): () => Driver<unknown> {
     'database',
     `must be a pg.Pool, a database of better-sqlite3 or node:sqlite, or an adapter, not ${given}. For a query builder, write an adapter with transaction() and query(), as docs/guides/sql.md shows`,
   )
-}
-
-/** The SQLSTATE codes for a lost connection, a shutdown, a failover, exhausted resources and lock conflicts. */
-const OUTAGE_STATE = /^(?:080\w\w|40\w{3}|53\w{3}|57P0\w|25006|25P03|55P03)$/
-/** The corresponding codes of the operating system, SQLite and MySQL. */
-const OUTAGE_CODE =
-  /^(?:ECONN\w+|E(?:HOST|NET)\w+|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|SQLITE_(?:BUSY|LOCKED|FULL)\w*|PROTOCOL_CONNECTION_LOST)$/
-/** The corresponding errors of pg and SQLite that have no code, and the one that `sqliteDriver()` throws. */
-const OUTAGE_MESSAGE =
-  /^Connection terminated|^Client has encountered a connection error|^Query read timeout|^timeout (?:expired|exceeded when trying to connect)|^database is locked|^The connection is busy/
-/**
- * PgBouncer uses one code for all its errors. Those that match `refusal` are configuration errors, and the rest are
- * outages.
- */
-const POOLER = { code: '08P01', refusal: /authentication|no such|not allowed|SSL required/i }
-
-/** Whether an error means that the database is down or busy, rather than that it has rejected a statement. */
-export function isOutage(error: unknown): boolean {
-  // Query builders wrap the errors of their driver.
-  return [error, Object(error).cause].some((one) => {
-    const { code, syscall } = Object(one)
-    if (code === POOLER.code) return !POOLER.refusal.test(messageOf(one))
-    return (
-      syscall === 'connect' ||
-      OUTAGE_STATE.test(code) ||
-      OUTAGE_CODE.test(code) ||
-      OUTAGE_MESSAGE.test(messageOf(one))
-    )
-  })
-}
-
-/** Without this check, a forgotten `execute()` in Kysely would skip every event silently. */
-function refuseUnsentQuery(result: unknown): unknown {
-  if (typeof (result as { toOperationNode?: unknown } | undefined)?.toOperationNode !== 'function')
-    return result
-  throw invalidArgument(
-    'options',
-    'has a function that returned a query without running it: call its execute()',
-  )
-}
-
-/**
- * Runs steps, and awaits only those results that are promises. With a synchronous driver, a whole transaction therefore
- * runs without interruption.
- */
-async function drive<T>(steps: Steps<T>): Promise<T> {
-  let step = steps.next()
-  try {
-    while (!step.done) {
-      const { value } = step
-      step = steps.next(isThenable(value) ? await value : refuseUnsentQuery(value))
-    }
-    return step.value
-  } finally {
-    // If an awaited step rejected, this runs the generator's `finally` blocks.
-    steps.return(undefined as T)
-  }
 }
 
 /**
@@ -159,6 +79,7 @@ function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
     inUse = undefined
   }
   return {
+    kind: 'postgres',
     query: async (client, text) => (await client.query(text)).rows,
     async run(access, steps) {
       const client = await pool.connect()
@@ -192,68 +113,65 @@ function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
   turns.set(database, mutex)
   /** Undefined in early versions of `node:sqlite`, which do not report this. */
   const hasTransaction = (): boolean | undefined => database.inTransaction ?? database.isTransaction
+  const prepare = (text: string) => {
+    const statement = database.prepare(text)
+    statement.setReturnArrays?.(false)
+    return statement
+  }
+  function all(text: string): Row[] {
+    const statement = prepare(text)
+    try {
+      return statement.all() as Row[]
+    } finally {
+      statement.finalize?.()
+    }
+  }
+  let counter: ReturnType<typeof prepare> | undefined
   function* inTransaction<T>(steps: Steps<T>): Steps<T> {
     if (hasTransaction() === true)
       throw new Error('The connection is busy with a transaction of the program.')
     database.exec('BEGIN IMMEDIATE')
     let isCommitted = false
     try {
-      let step = steps.next()
-      while (!step.done) {
-        const result = yield step.value
-        // Outside a transaction, later statements would be committed immediately, and again on each retry.
-        if (hasTransaction() === false)
-          throw new Error(
-            'The transaction ended early, through a COMMIT or an error that was caught.',
-          )
-        step = steps.next(result)
-      }
+      const result = yield* steps
       database.exec('COMMIT')
       isCommitted = true
-      return step.value
+      return result
     } finally {
       try {
         if (!isCommitted) database.exec('ROLLBACK')
       } catch {
         // SQLite has already rolled back after some errors.
       }
+      counter?.finalize?.()
+      counter = undefined
     }
   }
   return {
-    query(_, text) {
-      if (!text.startsWith('SELECT')) return database.exec(text)
-      const statement = database.prepare(text)
-      try {
-        statement.setReturnArrays?.(false)
-        return statement.all()
-      } finally {
-        statement.finalize?.()
-      }
+    kind: 'sqlite',
+    query: (_, text) => (text.startsWith('SELECT') ? all(text) : database.exec(text)),
+    hasEnded: () => hasTransaction() === false,
+    changes() {
+      counter ??= prepare('SELECT total_changes() AS count')
+      return Number((counter.all()[0] as Row).count)
+    },
+    checkJournal(warn) {
+      const mode = all('PRAGMA journal_mode')[0]?.journal_mode
+      if (mode === 'off')
+        throw invalidArgument('database', 'cannot roll back with journal_mode = OFF: use WAL')
+      if (mode === 'wal' || !all('PRAGMA database_list')[0]?.file) return
+      // Only node-sqlite3-wasm has `all()`. It ignores the rollback journal that a kill leaves.
+      const isWasm = 'all' in database
+      if (isWasm || mode === 'memory')
+        warn(
+          `uses a SQLite file in which a kill can leave half a transaction. Run ${isWasm ? 'PRAGMA locking_mode = EXCLUSIVE; ' : ''}PRAGMA journal_mode = WAL first.`,
+        )
     },
     run: (access, steps) =>
       mutex.run(() => drive(access === 'write' ? inTransaction(steps(database)) : steps(database))),
     isClosed: () => ['open', 'isOpen'].some((name) => Reflect.get(database, name) === false),
     // Do not roll back here. An async `apply` may still be running, and its next statement would be committed
     // immediately.
-    close() {},
-  }
-}
-
-function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
-  return {
-    query: (sql, text) => adapter.query(sql, text),
-    async run<T>(_: unknown, steps: (sql: Sql) => Steps<T>) {
-      let outcome: { readonly result: T } | undefined
-      await adapter.transaction(async (sql) => {
-        outcome = { result: await drive(steps(sql)) }
-      })
-      if (outcome !== undefined) return outcome.result
-      throw invalidArgument(
-        'database.transaction',
-        'must await its argument, and reject if that rejects',
-      )
-    },
-    isClosed: () => false,
     close() {},
   }
 }

@@ -1,5 +1,6 @@
 // The entry 'tetralog/sql': projections into the tables of a SQL database. This folder has the drivers and the SQL
 // statements. The projection itself runs inside the store, in `features/external-projections/`.
+
 import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
@@ -16,8 +17,9 @@ import type {
   SqlProjectionOptions,
   StoreEvents,
 } from '../types/index.js'
+import type { SqlAdapter } from './adapter.js'
 import { CheckpointTable } from './checkpoint-table.js'
-import { driverFor, type PostgresPool, type SqlAdapter, type SqliteDatabase } from './drivers.js'
+import { driverFor, type PostgresPool, type SqliteDatabase } from './drivers.js'
 
 export type { SqlFailure, SqlProjection, SqlProjectionOptions } from '../types/index.js'
 export type { SqlAdapter }
@@ -27,8 +29,8 @@ export type { SqlAdapter }
 export type SqlDatabase = PostgresPool | SqliteDatabase | SqlAdapter<any>
 
 /**
- * The type of the `sql` argument that `reset` and `apply` receive: a client of the `pg.Pool`, the SQLite database
- * itself, or the adapter's own type.
+ * The type of the `sql` argument that `reset` and `apply` receive: a client of the `pg.Pool`, the SQLite database's
+ * type, or the adapter's own type.
  */
 export type ConnectionOf<Database> = Database extends SqliteDatabase
   ? Database
@@ -61,7 +63,7 @@ type EventsIn<Events extends EventType, Match> =
  * @throws {TetralogError} ERR_SUPERSEDED if the tables have a higher revision. ERR_CHECKPOINT_DIVERGED if they were
  *   built from a different log. ERR_HISTORY_HIDDEN if a rebuild needs expired events, unless `partial` is set.
  *   ERR_READ_ONLY for a read-only store. ERR_FORBIDDEN for a read-only or limited token. ERR_INVALID_ARGUMENT for an
- *   invalid argument.
+ *   invalid argument, an adapter that does not roll back, or another definition with the same name and revision.
  * @throws The original error if `reset` throws, or if the database rejects the password or a statement at the start.
  *
  * @example
@@ -77,8 +79,8 @@ type EventsIn<Events extends EventType, Match> =
  *   apply: (sql, event) => sql.run('INSERT INTO orders VALUES (?)', [event.entity]),
  * })
  *
- * await store.append({ entity: 'order:1', fact: 'placed' })
- * await orders.upTo()
+ * const receipt = await store.append({ entity: 'order:1', fact: 'placed' })
+ * await orders.upTo(receipt)
  * console.log(database.all('SELECT id FROM orders')) // [ { id: 'order:1' } ]
  * ```
  */
@@ -101,6 +103,7 @@ export async function projectInto<
   if (typeof start !== 'function')
     throw invalidArgument('store', `must be a Store of this package, not ${describe(store)}`)
   const openDriver = driverFor(database)
-  const openTarget: OpenTarget<unknown> = (name) => new CheckpointTable(name, openDriver)
+  const openTarget: OpenTarget<unknown> = (name, match) =>
+    new CheckpointTable(name, match, openDriver)
   return await start.call(store, openTarget, options)
 }

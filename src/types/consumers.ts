@@ -1,4 +1,5 @@
 // Consumers: subscriptions whose checkpoint the store keeps, with retries and dead letters.
+
 import type { AppendOptions, DeliveryDurability, Receipt } from './appends.js'
 import type {
   AnyEvents,
@@ -9,6 +10,7 @@ import type {
   StoreEvents,
 } from './events.js'
 import type { Execute } from './folds.js'
+import type { UpToOptions, UpToTarget } from './following.js'
 import type { ClearFieldCheck } from './personal.js'
 import type { Filter, Reading } from './reads.js'
 
@@ -268,9 +270,10 @@ export interface Consumer extends AsyncDisposable {
    *
    * Do not await it in the consumer's own handler, because that deadlocks.
    *
-   * @param position Default: the head position at the time of the call.
+   * @param target A receipt, the result of a command, or a position. Default: the head at the time of the call.
+   * @param options A `signal` that ends the wait. Without a target, they can be the first argument.
    */
-  upTo(position?: number): Promise<void>
+  upTo(target?: UpToTarget | Required<UpToOptions>, options?: UpToOptions): Promise<void>
   /**
    * Resolves when the consumer is closed, or rejects with the error that stopped it. If you do not handle the
    * rejection, Node.js reports it as unhandled.

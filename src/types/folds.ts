@@ -1,4 +1,5 @@
 // Folds (reducers), command handlers and projections.
+
 import type { AppendCondition, AppendOptions, Receipt } from './appends.js'
 import type {
   AnyEvents,
@@ -9,6 +10,7 @@ import type {
   RecordedEvent,
   StoreEvents,
 } from './events.js'
+import type { UpToOptions, UpToTarget } from './following.js'
 import type { ClearFieldCheck, ClearFieldsIn, DeliveredEvent } from './personal.js'
 import type { Filter, MatchingEvents, Query, Reducer } from './reads.js'
 
@@ -376,9 +378,10 @@ export interface Projection<S> extends AsyncDisposable {
   /**
    * Returns the state once it includes every event up to a position. Call it after an append to read your own write.
    *
-   * @param position Default: the head position at the time of the call.
+   * @param target A receipt, the result of a command, or a position. Default: the head at the time of the call.
+   * @param options A `signal` that ends the wait. Without a target, they can be the first argument.
    */
-  upTo(position?: number): Promise<S>
+  upTo(target?: UpToTarget | Required<UpToOptions>, options?: UpToOptions): Promise<S>
   /** Stops the projection, and saves its state if the fold has a name. `state` stays readable. */
   close(): Promise<void>
 }

@@ -1,4 +1,5 @@
 // Subscriptions.
+import type { Receipt } from './appends.js'
 import type { Checkpoint, EventType, RecordedEvent } from './events.js'
 
 /** The options of {@link Store.subscribe}. Pass either `from` or `after`, not both. */
@@ -75,4 +76,19 @@ export interface Subscription<E extends EventType = EventType>
   unref(): this
   /** Closes the subscription and ends its loops. */
   close(): Promise<void>
+}
+
+/**
+ * What `upTo()` waits for: all events of an append, given its receipt or the result of its command, or else a position.
+ * For a command that appended nothing, it waits for the head.
+ */
+export type UpToTarget =
+  | Pick<Receipt, 'lastPosition'>
+  | { readonly receipt: Receipt | undefined }
+  | number
+
+/** The options of `upTo()`. */
+export interface UpToOptions {
+  /** Aborting it rejects this call with the signal's reason. The projection or consumer continues. */
+  readonly signal?: AbortSignal | undefined
 }

@@ -1,7 +1,9 @@
 // Projections into SQL databases.
+
 import type { DeliveryDurability } from './appends.js'
 import type { EventType, RecordedEvent } from './events.js'
 import type { ProjectOptions } from './folds.js'
+import type { UpToOptions, UpToTarget } from './following.js'
 
 /** A failed attempt to update the tables, which will be retried. */
 export interface SqlFailure<Event = RecordedEvent> {
@@ -72,10 +74,11 @@ export interface SqlProjection extends AsyncDisposable {
    * Waits until the tables contain every matching event up to a position. It also works on a standby, and keeps waiting
    * through retries and outages. Do not await it in `apply`.
    *
-   * @param position Default: the head position at the time of the call.
+   * @param target A receipt, the result of a command, or a position. Default: the head at the time of the call.
+   * @param options A `signal` that ends the wait. Without a target, they can be the first argument.
    * @throws {TetralogError} `ERR_POSITION_AHEAD` if the position is beyond the head.
    */
-  upTo(position?: number): Promise<void>
+  upTo(target?: UpToTarget | Required<UpToOptions>, options?: UpToOptions): Promise<void>
   /**
    * Resolves when the projection is closed, or rejects with the error that stopped it. Such an error also raises the
    * warning `TETRALOG_PROJECTION_STOPPED`.

@@ -67,3 +67,21 @@ export function aborted(signal: AbortSignal | undefined): Promise<void> {
     else onAbort(signal, resolve)
   })
 }
+
+/** Runs work with a signal that follows two others. Unlike `AbortSignal.any()`, this leaves nothing on a lasting one. */
+export async function withEither<T>(
+  one: AbortSignal,
+  other: AbortSignal | undefined,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  if (other === undefined || one.aborted) return await work(one)
+  other.throwIfAborted()
+  const either = new AbortController()
+  const abort = (): void => either.abort((one.aborted ? one : other).reason)
+  for (const signal of [one, other]) onAbort(signal, abort)
+  try {
+    return await work(either.signal)
+  } finally {
+    for (const signal of [one, other]) offAbort(signal, abort)
+  }
+}

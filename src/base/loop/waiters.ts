@@ -1,4 +1,5 @@
 import { rejectTraced } from '../rejection.js'
+import { offAbort, onAbort } from './abort.js'
 
 /** Callers that wait for a task. Each says what it wants, such as a position, and the task settles those that it can. */
 export class Waiters<Want, Result = void> {
@@ -12,8 +13,19 @@ export class Waiters<Want, Result = void> {
     return Array.from(this.#all, ({ want }) => want)
   }
 
-  add(want: Want): Promise<Result> {
-    return new Promise((resolve) => void this.#all.add({ want, resolve }))
+  /** An abort removes the caller, and rejects with the signal's reason. */
+  add(want: Want, signal?: AbortSignal): Promise<Result> {
+    if (signal === undefined) return new Promise((resolve) => void this.#all.add({ want, resolve }))
+    let leave = (): void => {}
+    return new Promise<Result>((resolve, reject) => {
+      signal.throwIfAborted()
+      const one = { want, resolve }
+      leave = () => {
+        if (this.#all.delete(one)) reject(signal.reason)
+      }
+      this.#all.add(one)
+      onAbort(signal, leave)
+    }).finally(() => offAbort(signal, leave))
   }
 
   resolve(isMet: (want: Want) => boolean, result: Result): void {

@@ -15,8 +15,6 @@ import {
 import { wellFormed } from '../../base/validate/text.js'
 import { deliveryDurability } from '../../log/bucket-durability.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import type { Session } from '../../log/read/session.js'
-import { readHead } from '../../log/read/single-events.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { ConsumerOptions, DeliveryDurability, Failure } from '../../types/index.js'
@@ -143,10 +141,6 @@ export function closingTimeout(options: unknown = {}): number {
   const { timeoutMs = CLOSING_MS } = readFields(options, 'options', ['timeoutMs'])
   return integer(timeoutMs, 'options.timeoutMs', 0, Number.MAX_SAFE_INTEGER)
 }
-
-/** Validates the argument of `upTo()`, which defaults to the head of the log. */
-export const awaitedPosition = (session: Session, given: unknown): number | Promise<number> =>
-  given === undefined ? readHead(session) : integer(given, 'position', -1, Number.MAX_SAFE_INTEGER)
 
 export function delaysOf(value: unknown): readonly [number, number] {
   if (value === undefined) return [100, 30_000]

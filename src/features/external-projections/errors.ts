@@ -1,5 +1,5 @@
 // The errors that stop a projection into another database.
-import { coded, type TetralogError } from '../../base/errors.js'
+import { coded, invalidArgument, type TetralogError } from '../../base/errors.js'
 import type { TargetState } from '../../base/projection-target.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 
@@ -20,6 +20,19 @@ export function diverged(name: string, saved: TargetState, store: string): Tetra
       : 'raise the revision'
   const message = `The tables of '${name}' ${problem}. Use the right store, or ${remedy} to rebuild them.`
   return coded('ERR_CHECKPOINT_DIVERGED', message, { position })
+}
+
+const DIFFERENCES = {
+  match: 'another match',
+  schema: 'another schema at the start of its search_path',
+  functions: 'another reset or apply, which is running in this process',
+}
+
+export function nameTaken(name: string, difference: keyof typeof DIFFERENCES): Error {
+  return invalidArgument(
+    'options.name',
+    `is taken: the checkpoint of '${name}' belongs to a projection with the same revision but ${DIFFERENCES[difference]}. Give each projection its own name, or raise the revision if this one replaces it`,
+  )
 }
 
 export function eventsExpired(name: string): TetralogError {

@@ -1,5 +1,7 @@
 // Validates the options of projectInto().
+
 import { invalidArgument } from '../../base/errors.js'
+import { stringifyJson } from '../../base/platform.js'
 import {
   boolean,
   integer,
@@ -10,6 +12,7 @@ import {
 import { wellFormed } from '../../base/validate/text.js'
 import { deliveryDurability } from '../../log/bucket-durability.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { canonicalKey, keyOfFilters } from '../../log/state/saved-states.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { SqlProjectionOptions } from '../../types/index.js'
 import { checkFunction } from '../folds/fold.js'
@@ -34,6 +37,8 @@ const MAX_REVISION = 2 ** 31 - 1
 export interface Definition extends SqlProjectionOptions<unknown> {
   readonly revision: number
   readonly filters: readonly CheckedFilter[]
+  /** The option `match` in canonical form. Databases keep a digest of it, so that form must not change. */
+  readonly matchText: string
 }
 
 export function definitionOf(options: unknown): Definition {
@@ -42,10 +47,12 @@ export function definitionOf(options: unknown): Definition {
   if (name === '') throw invalidArgument('options.name', 'must not be empty')
   checkFunction(given.reset, 'options.reset')
   checkFunction(given.apply, 'options.apply')
+  const filters = followedFilters(given.match, 'options.match')
   return {
     name,
     revision: integer(given.revision ?? 1, 'options.revision', 0, MAX_REVISION),
-    filters: followedFilters(given.match, 'options.match'),
+    filters,
+    matchText: canonicalKey(keyOfFilters(stringifyJson(filters), '')),
     reset: given.reset as Definition['reset'],
     apply: given.apply as Definition['apply'],
     partial: boolean(given.partial ?? false, 'options.partial'),

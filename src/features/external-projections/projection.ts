@@ -28,8 +28,9 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown } from '../../log/read/inspection.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
+import { waitUpTo } from '../../log/read/up-to.js'
 import type { SqlProjection } from '../../types/index.js'
-import { awaitedPosition, CLOSING_MS } from '../consumers/options.js'
+import { CLOSING_MS } from '../consumers/options.js'
 import { type Definition, definitionOf } from './options.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
@@ -105,8 +106,11 @@ class ExternalProjection implements SqlProjection {
   ) {
     this.#context = context
     this.#definition = definition
-    this.#tables = new Tables(context, definition, openTarget(definition.name), () =>
-      this.#onCheckpoint(),
+    this.#tables = new Tables(
+      context,
+      definition,
+      openTarget(definition.name, definition.matchText),
+      () => this.#onCheckpoint(),
     )
     this.#runner = new Runner(context, definition, this.#tables)
     this.stopped = this.#run()
@@ -130,9 +134,14 @@ class ExternalProjection implements SqlProjection {
     return this.#runner.isLive
   }
 
-  async upTo(position?: number): Promise<void> {
+  async upTo(target?: unknown, options?: unknown): Promise<void> {
     this.#throwIfEnded()
-    const wanted = await awaitedPosition(this.#context.session, position)
+    return await waitUpTo(this.#context.session, target, options, (position, signal) =>
+      this.#upTo(position, signal),
+    )
+  }
+
+  async #upTo(wanted: number, signal: AbortSignal | undefined): Promise<void> {
     // Wait for the first matching event that the tables lack, because the checkpoint need not pass events that do not
     // match. The search is repeated, since that event may be deleted meanwhile.
     for (;;) {
@@ -144,6 +153,7 @@ class ExternalProjection implements SqlProjection {
       if (missing === null) await wait(BUCKET_RETRY_MS)
       else if (this.#tables.position < missing && !this.#tables.isClosing)
         await this.#waitFor(missing)
+      signal?.throwIfAborted()
       this.#throwIfEnded()
     }
     this.#reached = Math.max(this.#reached, wanted)

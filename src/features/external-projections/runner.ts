@@ -1,5 +1,6 @@
 // The main loop of a projection into another database. It applies events while this process has the lease, and
 // otherwise watches the checkpoint. No other code queries the database, so the projection's queries never overlap.
+
 import { hasCode } from '../../base/errors.js'
 import { onAbort } from '../../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
@@ -20,6 +21,7 @@ import { CatchUpProgress } from '../folds/progress.js'
 import { diverged, eventsExpired } from './errors.js'
 import { Failures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
+import { register, unregister } from './namesakes.js'
 import type { Definition } from './options.js'
 import { type Tables, TargetFailure } from './tables.js'
 
@@ -80,6 +82,7 @@ export class Runner implements LeaseHolder {
     })
     this.#confirming = confirmingTask(`The projection '${definition.name}'`)
     onAbort(this.task.signal, () => this.#confirming.stop())
+    onAbort(this.task.signal, () => unregister(context, definition))
     this.begun = new Promise((resolve) => {
       this.#noteBegun = resolve
     })
@@ -183,6 +186,7 @@ export class Runner implements LeaseHolder {
   async #leaseOn(name: string): Promise<ProjectionLease | undefined> {
     if (this.#lease?.name !== name) await this.releaseLease()
     if (this.#tables.isClosing) return undefined
+    if (name !== this.consumer) register(this.#context, this.#definition, name)
     this.consumer = name
     this.#lease ??= new ProjectionLease(this.#context, name, this)
     const lease = this.#lease

@@ -2,7 +2,12 @@
 
 import { projectionClosed } from '../../base/errors.js'
 import { now } from '../../base/platform.js'
-import type { ProjectionTarget, Steps, TargetState } from '../../base/projection-target.js'
+import type {
+  ProjectionTarget,
+  Steps,
+  TargetState,
+  Transaction,
+} from '../../base/projection-target.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import { asStored, keyOfEvent } from '../../log/read/event.js'
@@ -11,7 +16,7 @@ import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
 import { isUndecryptable, SkippedEvents } from '../../log/read/undecryptable.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
-import { databaseClosed, diverged, eventsExpired, superseded } from './errors.js'
+import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
 import type { Definition } from './options.js'
 import { RowUse } from './row-use.js'
 
@@ -35,6 +40,15 @@ export class TargetFailure {
   }
 }
 
+function cannotBeDecrypted(event: RecordedEvent): boolean {
+  try {
+    void asStored(event).payload
+    return false
+  } catch (error) {
+    return isUndecryptable(error, event)
+  }
+}
+
 export class Tables {
   /** The projection's row in the database, as of the last read or commit. */
   state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
@@ -50,6 +64,7 @@ export class Tables {
   readonly #definition: Definition
   readonly #target: ProjectionTarget<unknown>
   readonly #onChange: () => void
+  #hasSigned = false
 
   /** `onChange` is called whenever `state` is set. */
   constructor(
@@ -89,17 +104,23 @@ export class Tables {
 
   /**
    * Reads the projection's row, and resets the tables first if they have a lower revision. Throws if they have a higher
-   * revision, or were built from another store.
+   * revision, or were built from another store or by another definition.
    */
   async refresh(): Promise<TargetState> {
     const { name, revision } = this.#definition
     const store = this.#context.info.id
     for (;;) {
-      const saved = await this.#call(() => this.#target.read())
+      const { state: saved, difference } = await this.#call(() => this.#target.read())
       if (saved.revision > revision) throw superseded(name, revision, saved.revision)
       if (saved.revision < revision) await this.#reset(saved)
       else if (saved.store !== store) throw diverged(name, saved, store)
-      else return this.#setState(saved)
+      else if (difference === 'match' || difference === 'schema') throw nameTaken(name, difference)
+      else if (difference === 'none' || this.#hasSigned) return this.#setState(saved)
+      else {
+        // An empty transaction records the definition. Once is enough, because an earlier release may remove it again.
+        await this.#call(() => this.#target.commit(saved, saved, function* () {}))
+        this.#hasSigned = true
+      }
     }
   }
 
@@ -135,13 +156,16 @@ export class Tables {
     const expected =
       saved.revision === revision ? saved : { id: saved.id, revision: saved.revision }
     const tracked = session.keys && new Attempt(session.keys, undefined)
-    await this.#transaction(
-      expected,
-      { ...saved, store: info.id, revision, checkpoint: '' },
-      function* (sql) {
-        yield tracked ? tracked.run(reset, sql) : reset(sql)
-      },
-    ).finally(() => this.#endAttempt(tracked))
+    const next = { ...saved, store: info.id, revision, checkpoint: '' }
+    const throwIfClosing = this.#throwIfClosing
+    function* work(transaction: Transaction<unknown>): Steps {
+      throwIfClosing()
+      yield transaction.call((sql) => (tracked ? tracked.run(reset, sql) : reset(sql)))
+      throwIfClosing()
+    }
+    await this.#call(() => this.#target.reset(expected, next, work)).finally(() =>
+      this.#endAttempt(tracked),
+    )
   }
 
   #endAttempt(tracked: Attempt | undefined): void {
@@ -167,38 +191,56 @@ export class Tables {
     }
   }
 
-  /** If `apply` meets an undecryptable event, this repeats the transaction without it. */
+  /**
+   * If `apply` meets an undecryptable event, this repeats the transaction once, with a savepoint for each such event.
+   * They cannot simply be left out, because `apply` may not need the payloads of the others.
+   */
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
-    const skipped: RecordedEvent[] = []
-    for (let left = events; ; ) {
-      try {
-        if (!(await this.#commitAll(left, checkpoint))) return false
-        for (const event of skipped) this.skipped.add(event)
-        return true
-      } catch (failure) {
-        const { event, error } = failure instanceof TargetFailure ? failure : {}
-        if (event === undefined || !isUndecryptable(error, event)) throw failure
-        skipped.push(event)
-        left = left.filter((one) => one !== event).map(asStored)
-      }
+    try {
+      return await this.#commitAll(events, checkpoint)
+    } catch (failure) {
+      const { event, error } = failure instanceof TargetFailure ? failure : {}
+      if (event === undefined || !isUndecryptable(error, event)) throw failure
+      const again = events.map(asStored)
+      return this.#commitAll(again, checkpoint, new Set(again.filter(cannotBeDecrypted)))
     }
   }
 
-  async #commitAll(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
+  async #commitAll(
+    events: readonly RecordedEvent[],
+    checkpoint: Checkpoint,
+    undecryptable?: ReadonlySet<RecordedEvent>,
+  ): Promise<boolean> {
     const { keys } = this.#context.session
     const tracked = keys && new Attempt(keys, this.rowUse?.at(this.state))
     const { apply } = this.#definition
     const next = { ...this.state, checkpoint }
     let current: RecordedEvent | undefined
-    function* applyAll(sql: unknown): Steps {
-      for (current of events) {
-        tracked?.add(keyOfEvent(current))
-        yield tracked ? tracked.run(apply, sql, current) : apply(sql, current)
+    const skipped = new Set<RecordedEvent>()
+    const throwIfClosing = this.#throwIfClosing
+    function* applyAll(transaction: Transaction<unknown>): Steps {
+      for (const event of events) {
+        throwIfClosing()
+        current = event
+        tracked?.add(keyOfEvent(event))
+        const work = (sql: unknown) =>
+          tracked ? tracked.run(apply, sql, event) : apply(sql, event)
+        if (undecryptable?.has(event)) {
+          const isApplied = yield* transaction.callOrUndo(work, (error) =>
+            isUndecryptable(error, event),
+          )
+          if (!isApplied) skipped.add(event)
+        } else {
+          // A yield passes through several generators, which a synchronous call can do without.
+          const waiting = transaction.call(work)
+          if (waiting !== undefined) yield waiting
+        }
       }
       current = undefined
+      throwIfClosing()
     }
     try {
-      if (!(await this.#transaction(this.state, next, applyAll))) return false
+      if (!(await this.#call(() => this.#target.commit(this.state, next, applyAll)))) return false
     } catch (failure) {
       if (failure instanceof TargetFailure) {
         failure.event = current
@@ -208,29 +250,15 @@ export class Tables {
     } finally {
       this.#endAttempt(tracked)
     }
+    for (const event of skipped) this.skipped.add(event)
     this.rowUse?.noteCommit(next)
     this.#setState(next)
     return true
   }
 
-  #transaction(
-    expected: Partial<TargetState>,
-    next: TargetState,
-    steps: (sql: unknown) => Steps,
-  ): Promise<boolean> {
-    return this.#call(() =>
-      this.#target.commit(expected, next, (sql) => this.#untilClosing(steps(sql))),
-    )
-  }
-
-  /** Runs the steps, but throws as soon as the projection is closing, which rolls the transaction back. */
-  *#untilClosing(steps: Steps): Steps {
-    while (!this.isClosing) {
-      const step = steps.next()
-      if (step.done) return
-      yield step.value
-    }
-    throw projectionClosed()
+  /** The error rolls the transaction back. */
+  readonly #throwIfClosing = (): void => {
+    if (this.isClosing) throw projectionClosed()
   }
 
   /** Calls the database, and wraps its errors in a `TargetFailure`. */

@@ -8,7 +8,7 @@ import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { Waiters } from '../../base/loop/waiters.js'
 import { withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import { boolean, integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import { boolean, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
@@ -16,6 +16,7 @@ import { noteLiveKeys } from '../../log/read/key-use.js'
 import { readHead } from '../../log/read/single-events.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { SkippedEvents } from '../../log/read/undecryptable.js'
+import { waitUpTo } from '../../log/read/up-to.js'
 import { type FollowedBatch, Follower } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type {
@@ -132,29 +133,32 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     return this.#isLive && this.#follower?.isConnected === true
   }
 
-  async upTo(position?: number): Promise<S> {
-    const upTo =
-      position === undefined
-        ? await readHead(this.#context.session)
-        : integer(position, 'position', -1, Number.MAX_SAFE_INTEGER)
+  async upTo(target?: unknown, options?: unknown): Promise<S> {
+    return await waitUpTo(this.#context.session, target, options, (position, signal) =>
+      this.#upTo(position, signal),
+    )
+  }
+
+  async #upTo(upTo: number, signal: AbortSignal | undefined): Promise<S> {
     // There is no event to wait for, but the projection must be registered with the retention rules before this
     // resolves.
     if (upTo < 0) await this.#saved.begun
     if (this.#content.keys !== undefined && this.#end === undefined)
       await refreshKeys(this.#context.session.keys, this.#content.keys)
     try {
-      return await this.#reach(upTo, true)
+      return await this.#reach(upTo, true, signal)
     } finally {
+      if (signal?.aborted) this.#relaxIfUnawaited()
       this.#noteUse()
     }
   }
 
   /** Waits until the state includes a position. With `keepsAlive`, the wait keeps the process alive. */
-  async #reach(upTo: number, keepsAlive: boolean): Promise<S> {
+  async #reach(upTo: number, keepsAlive: boolean, signal?: AbortSignal): Promise<S> {
     while (this.#rebuilding !== undefined) await this.#rebuilding
     if (this.#position >= upTo) return this.state
     if (this.#end !== undefined) throw withCallerStack(this.#end.error(), this.upTo)
-    const reached = this.#waiting.add(upTo)
+    const reached = this.#waiting.add(upTo, signal)
     if (keepsAlive) this.#follower?.ref()
     this.#follower?.hurry(true)
     return await reached
@@ -281,6 +285,10 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     this.#position = upTo
     this.#isLive = batch.live
     this.#waiting.resolve((position) => position <= upTo, this.#state)
+    this.#relaxIfUnawaited()
+  }
+
+  #relaxIfUnawaited(): void {
     if (this.#waiting.size === 0) {
       this.#follower?.unref()
       this.#follower?.hurry(false)

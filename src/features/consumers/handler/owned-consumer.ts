@@ -3,17 +3,18 @@
 
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
-import { offAbort, onAbort } from '../../../base/loop/abort.js'
+import { offAbort, onAbort, withEither } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
 import { wait } from '../../../base/platform.js'
 import { withCallerStack } from '../../../base/rejection.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import { waitUpTo } from '../../../log/read/up-to.js'
 import type { Consumer } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
 import type { HandlerJob } from '../job.js'
-import { awaitedPosition, closingTimeout } from '../options.js'
+import { closingTimeout } from '../options.js'
 import { beginStandby, type Standby } from '../ownership/backfill.js'
 import { isInterruption, Ownership } from '../ownership/ownership.js'
 import { LogConsumer } from '../run/consumer.js'
@@ -118,17 +119,25 @@ export class OwnedConsumer implements Consumer {
       await within(NOTE_TIMEOUT_MS, this.#standby.noted, undefined)
   }
 
-  async upTo(position?: number): Promise<void> {
+  async upTo(target?: unknown, options?: unknown): Promise<void> {
+    return await waitUpTo(this.#job.context.session, target, options, (position, signal) =>
+      this.#upTo(position, signal),
+    )
+  }
+
+  async #upTo(position: number, caller: AbortSignal | undefined): Promise<void> {
     const { context, name } = this.#job
     const ownership = this.#ownership
     const { signal } = ownership
-    const upTo = await awaitedPosition(context.session, position)
+    const ask = (signal: AbortSignal) =>
+      context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })
     for (;;) {
+      caller?.throwIfAborted()
       if (ownership.isClosing) throw consumerClosed(name)
       const running = this.#running
       try {
-        if (running !== undefined) return await running.upTo(upTo)
-        if (await context.writer.call(AWAIT_CONSUMER, { name, position: upTo }, { signal })) return
+        if (running !== undefined) return await running.reach(position, caller)
+        if (await withEither(signal, caller, ask)) return
       } catch (error) {
         // A run that is ending rejects with ERR_CLOSED even if the consumer continues. The next iteration checks that.
         const isLost =

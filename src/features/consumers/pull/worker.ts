@@ -4,7 +4,7 @@
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
 import { isRetryLater } from '../../../base/handler-errors.js'
-import { offAbort, onAbort, unlessAborted } from '../../../base/loop/abort.js'
+import { offAbort, onAbort, unlessAborted, withEither } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { isTemporary, longWait, Task } from '../../../base/loop/task.js'
 import { within } from '../../../base/loop/time.js'
@@ -13,6 +13,7 @@ import { nextTick, wait } from '../../../base/platform.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { mayConfirmLater } from '../../../log/bucket-durability.js'
 import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import { waitUpTo } from '../../../log/read/up-to.js'
 import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
 import { savedMessage } from '../encrypted-errors.js'
@@ -20,7 +21,7 @@ import { currentDelivery, EventDelivery, trackAttempt } from '../handler/deliver
 import { causeOf, deferralOf, FailureReports, textOf } from '../handler/failures.js'
 import { RunningHandlers } from '../handler/running-handlers.js'
 import type { HandlerJob } from '../job.js'
-import { awaitedPosition, CLOSING_MS, closingTimeout } from '../options.js'
+import { CLOSING_MS, closingTimeout } from '../options.js'
 import { beginStandby } from '../ownership/backfill.js'
 import { readRecord } from '../state/records.js'
 import {
@@ -265,10 +266,14 @@ export class Worker implements Consumer {
     }
   }
 
-  async upTo(given?: number): Promise<void> {
+  async upTo(target?: unknown, options?: unknown): Promise<void> {
+    return await waitUpTo(this.#job.context.session, target, options, (position, signal) =>
+      withEither(this.#task.signal, signal, (either) => this.#upTo(position, either)),
+    )
+  }
+
+  async #upTo(position: number, signal: AbortSignal): Promise<void> {
     const { context, name } = this.#job
-    const { signal } = this.#task
-    const position = await awaitedPosition(context.session, given)
     const warning = this.#handlers.warnOfLongWait(position, context.time)
     try {
       signal.throwIfAborted()

@@ -146,7 +146,12 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     )
   }
 
-  async upTo(position: number): Promise<void> {
+  upTo(position: number): Promise<void> {
+    return this.reach(position, undefined)
+  }
+
+  /** `upTo()` for a caller in this process, which can stop waiting. */
+  async reach(position: number, signal: AbortSignal | undefined): Promise<void> {
     const { schedule, name, context } = this.state
     const timers = this.timers
     if (timers) await this.#readTo(position)
@@ -156,7 +161,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     if (isDone()) return
     const warning = this.delivery.handlers?.warnOfLongWait(position, context.time)
     try {
-      const done = this.#until(isDone)
+      const done = this.#until(isDone, signal)
       // A timer is due when the clock says so, even if its alarm has not fired yet.
       if (timers) this.#wake()
       await done
@@ -184,8 +189,8 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     if (this.#ending === undefined && !isRead()) await this.#until(isRead).catch(() => {})
   }
 
-  #until(isDone: () => boolean): Promise<void> {
-    const done = this.#waiters.add(isDone)
+  #until(isDone: () => boolean, signal?: AbortSignal): Promise<void> {
+    const done = this.#waiters.add(isDone, signal)
     this.#reader.follower.hurry(true)
     return done
   }

@@ -1,0 +1,80 @@
+// Every event is applied once whatever `apply` does, with each driver and with the manual's adapters.
+import { execFile } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
+import { hasTools } from '../helpers/tools.js'
+import { blocks } from '../server/documented.js'
+
+vi.setConfig({ testTimeout: 90_000 })
+
+const PROGRAM = fileURLToPath(new URL('careless.mjs', import.meta.url))
+const NEWEST = process.env.TETRALOG_NEWEST_NODE
+const [KYSELY, DRIZZLE] = blocks('guides/sql.md', 'js').match(/^const adapter = \{.*?^\}/gms) ?? []
+
+const applied = { rows: '0,1,2', failures: 0, warnings: 0 }
+const retried = { ...applied, failures: 1 }
+const warned = { ...applied, warnings: 1 }
+
+async function expectOnce(setup: Record<string, unknown>, node = process.execPath): Promise<void> {
+  const { stdout } = await promisify(execFile)(node, [PROGRAM, JSON.stringify(setup)], {
+    timeout: 80_000,
+  })
+  expect(JSON.parse(stdout)).toEqual({
+    'Promise.all': retried,
+    unawaited: retried,
+    'unawaited chain': applied,
+    'list of promises': applied,
+    'used during the retry': retried,
+    'used after the commit': warned,
+    'swallowed error': retried,
+    ROLLBACK: retried,
+    COMMIT: retried,
+    'DELETE FROM tetralog_projections': retried,
+    'DROP TABLE tetralog_projections': retried,
+    nested: retried,
+    unsent: 'adapterSource' in setup ? warned : undefined,
+  })
+}
+
+test('node-sqlite3-wasm', () => expectOnce({ driver: 'node-sqlite3-wasm', builder: 'none' }))
+
+test.runIf(hasTools && NEWEST).each([
+  { driver: 'node:sqlite', builder: 'none' },
+  { driver: 'better-sqlite3', builder: 'none' },
+  { driver: 'better-sqlite3', builder: 'drizzle' },
+  {
+    driver: 'better-sqlite3',
+    builder: 'kysely',
+    adapterSource: KYSELY?.replace(/.*SET LOCAL.*/, ''),
+  },
+])('$driver with the builder $builder (needs __test__/tools)', (setup) => expectOnce(setup, NEWEST))
+
+test.runIf(hasTools && NEWEST)(
+  "Drizzle's synchronous transaction() is refused as an adapter (needs __test__/tools)",
+  async () => {
+    const adapterSource = `const adapter = { transaction: (work) => db.transaction(work), query: async (tx, text) => tx.all(text) }`
+    await expect(
+      expectOnce({ driver: 'better-sqlite3', builder: 'drizzle', adapterSource }, NEWEST),
+    ).rejects.toThrow('pass the database itself')
+  },
+)
+
+describe.runIf(hasPostgres && hasTools)('PostgreSQL (needs __test__/tools)', () => {
+  let postgres: Postgres
+  beforeAll(async () => {
+    postgres = await startPostgres({ settings: { fsync: 'off' } })
+  }, 90_000)
+  afterAll(() => postgres.stop())
+
+  test.each([
+    ['pg', { builder: 'none' }],
+    ['Drizzle on a connection of the pool', { builder: 'drizzle' }],
+    ['the adapter for Drizzle', { builder: 'drizzle', adapterSource: DRIZZLE }],
+    ['the adapter for Kysely', { builder: 'kysely', adapterSource: KYSELY }],
+  ])('%s', async (_, setup) => {
+    await postgres.query('DROP TABLE IF EXISTS tetralog_projections')
+    await expectOnce({ ...setup, driver: 'pg', address: postgres.connectionString })
+  })
+})

@@ -1,0 +1,147 @@
+// What projectInto() refuses, and what it warns of.
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import sqlite from 'node-sqlite3-wasm'
+import { expect, test } from 'vitest'
+import type { RecordedEvent } from '../../index.js'
+import { isOutage } from '../../src/sql/outages.js'
+import { TransactionControl } from '../../src/sql/transaction-control.js'
+import { gate } from '../cluster/nodes.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+import { counting, countSql, countsIn, memoryDatabase } from './databases.js'
+
+const UNSAFE = 'TETRALOG_PROJECTION_UNSAFE'
+type Work = (sql: sqlite.Database) => Promise<void>
+const query = async (sql: sqlite.Database, text: string) => sql.all(text)
+
+test.each([
+  "INSERT INTO t VALUES ('; ROLLBACK', E'\\'; END')",
+  'SELECT CASE WHEN a THEN 1\nEND -- ; ROLLBACK',
+  'DO $x$ BEGIN PERFORM 1; END $x$',
+  'CREATE TRIGGER t AFTER INSERT ON a BEGIN SELECT 1; SELECT 2; END; SELECT 3',
+  'CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END',
+  'ROLLBACK TRANSACTION TO a',
+])('%j is sent as it is', (text) => expect(new TransactionControl(false).checked(text)).toBe(text))
+
+test.each([
+  'abort',
+  'SELECT 1; /* to */ ROLLBACK AND CHAIN; SELECT 2',
+  '-- a\nEND',
+  { text: 'rollback' },
+  'BEGIN; BEGIN',
+])('%j is refused', (text) =>
+  expect(() => new TransactionControl(false).checked(text)).toThrow('reset or apply'),
+)
+
+test.each([
+  ['query_wait_timeout', true],
+  ['no more connections allowed (max_client_conn)', true],
+  ['bind message supplies 1 parameters, but prepared statement "timeout" requires 2', false],
+  ['invalid message format', false],
+])('whether %j is an outage: %s', (message, expected) =>
+  expect(isOutage(Object.assign(new Error(message), { code: '08P01' }))).toBe(expected),
+)
+
+test.each([false, true])(
+  'a statement that was prepared once serves later transactions (async: %s)',
+  async (isAsync) => {
+    const [store, database] = [await memoryStore(), memoryDatabase()]
+    let statement: sqlite.Statement | undefined
+    let calls = 0
+    function count(sql: sqlite.Database): void {
+      expect(sql).toBeInstanceOf(sqlite.Database)
+      statement ??= sql.prepare(countSql('a'))
+      statement.run()
+      if (++calls === 2) throw new Error('once')
+    }
+    const apply = isAsync ? (sql: sqlite.Database) => setImmediate(sql).then(count) : count
+    const projection = await counting(store, database, { apply, onRetry() {} })
+    for (const _ of [1, 2, 3]) await projection.upTo(await store.append(eventsOf('a', 1)))
+    statement?.finalize()
+    expect([countsIn(database), calls]).toEqual([{ a: 3 }, 4])
+  },
+)
+
+test('prepared statements can begin and end a nested transaction', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  function apply(sql: sqlite.Database): void {
+    for (const text of ['BEGIN', countSql('a'), 'COMMIT', 'BEGIN', countSql('b'), 'ROLLBACK']) {
+      const statement = sql.prepare(text)
+      statement.run()
+      statement.finalize()
+    }
+  }
+  await (await counting(store, database, { apply })).upTo(await store.append(eventsOf('a', 2)))
+  expect(countsIn(database)).toEqual({ a: 2 })
+})
+
+test('an adapter that does not roll back is refused before its reset', async () => {
+  const database = memoryDatabase()
+  const adapter = { transaction: (work: Work) => work(database), query }
+  await rejectedArgument(
+    async () => counting(await memoryStore(), adapter, { reset: expect.unreachable }),
+    'database.transaction',
+  )
+  expect(database.all('SELECT * FROM tetralog_projections')).toEqual([])
+})
+
+test('projections take turns on an adapter that has one connection', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  async function transaction(work: Work): Promise<void> {
+    database.exec('BEGIN')
+    try {
+      await setImmediate(database).then(work)
+      database.exec('COMMIT')
+    } finally {
+      if (database.inTransaction) database.exec('ROLLBACK')
+    }
+  }
+  const adapter = { transaction, query }
+  const both = await Promise.all(['one', 'two'].map((name) => counting(store, adapter, { name })))
+  const receipt = await store.append(eventsOf('a', 3))
+  await Promise.all(both.map((one) => one.upTo(receipt)))
+  expect(countsIn(database)).toEqual({ a: 6 })
+})
+
+test('another definition with the same name and revision is refused', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  const match = { entity: ['a', 'b'], fact: 'f' }
+  const first = await counting(store, database, { match })
+  await rejectedArgument(() => counting(store, database, { match, apply() {} }), 'options.name')
+  await first.close()
+  await rejectedArgument(() => counting(store, database), 'options.name')
+  await counting(store, database, { match: [{ fact: ['f'], entity: ['b', 'a'] }], apply() {} })
+  // Databases keep this signature, so a later release has to compute the same one.
+  expect(
+    String(database.get('SELECT attempt FROM tetralog_projections')?.attempt).slice(0, 22),
+  ).toMatchInlineSnapshot(`"e3b0c44298:ae1eca8b0a:"`)
+})
+
+test("a write of the program inside the projection's transaction raises a warning", async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  const [entered, goOn] = [gate(), gate()]
+  const before = (_: RecordedEvent) => entered.resolve() ?? goOn.promise
+  const projection = await counting(store, database, { before })
+  const warnings = await warningsOf(UNSAFE, async () => {
+    await store.append(eventsOf('a', 1))
+    await entered.promise
+    database.exec(countSql('other'))
+    goOn.resolve()
+    await projection.upTo()
+  })
+  expect(warnings).toEqual([expect.stringContaining('shares its SQLite connection')])
+})
+
+test('a SQLite file that cannot roll back is refused, or warned of if only a kill shows it', async () => {
+  const store = await memoryStore()
+  const database = new sqlite.Database(join(temporaryFolder(), 'tables.db'))
+  const start = async () => (await counting(store, database)).close()
+  expect(await warningsOf(UNSAFE, start)).toEqual([expect.stringContaining('journal_mode = WAL')])
+  database.exec('PRAGMA journal_mode = OFF')
+  await rejectedArgument(start, 'database')
+  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL')
+  expect(await warningsOf(UNSAFE, start)).toEqual([])
+  database.close()
+})

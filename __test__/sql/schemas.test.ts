@@ -1,0 +1,166 @@
+// Where PostgreSQL keeps the checkpoint, what a reset may do, and the tables of the release df73c5cd.
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import pg from 'pg'
+import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
+import type { SqlFailure } from '../../src/sql/index.js'
+import { atEnd } from '../helpers/cleanup.js'
+import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { untilTestEnds } from '../server/documented.js'
+import { served } from '../server/servers.js'
+import { counting, countSql, countsOf, RESET } from './databases.js'
+
+const soon = (check: () => unknown) => vi.waitFor(check, { timeout: 60_000 })
+
+describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
+  let postgres: Postgres
+  beforeAll(async () => {
+    postgres = await startPostgres({ settings: { fsync: 'off' } })
+  }, 90_000)
+  afterAll(() => postgres.stop())
+  beforeEach(async () => {
+    await postgres.query(
+      'DROP SCHEMA IF EXISTS public, north, "South" CASCADE; CREATE SCHEMA public; CREATE SCHEMA north; CREATE SCHEMA "South"',
+    )
+  })
+
+  const counts = async (schema = 'public') =>
+    countsOf(await postgres.query(`SELECT * FROM ${schema}.counts`))
+  const configOf = (path: string) => ({
+    connectionString: postgres.connectionString,
+    options: `-c search_path=${path}`,
+    max: 1,
+  })
+
+  function poolOf(path = 'public'): pg.Pool {
+    const pool = new pg.Pool(configOf(path))
+    atEnd(() => pool.on('error', () => {}).end())
+    return pool
+  }
+
+  test("each tenant's schema has its own checkpoint", async () => {
+    const store = await memoryStore()
+    await store.append([...eventsOf('a', 1), ...eventsOf('b', 2)])
+    await counting(store, poolOf(), { name: 'other', reset() {}, apply() {} })
+    await (await counting(store, poolOf('north,public'), { match: { entity: 'a' } })).upTo()
+    await (await counting(store, poolOf('"South",public'), { match: { entity: 'b' } })).upTo()
+    expect([await counts('north'), await counts('"South"')]).toEqual([{ a: 1 }, { b: 2 }])
+  })
+
+  test("another schema's checkpoint is neither shared nor hidden", async () => {
+    const store = await memoryStore()
+    await counting(store, poolOf())
+    await rejectedArgument(() => counting(store, poolOf('north,public')), 'options.name')
+  })
+
+  test('a projection whose reset creates its schema continues after a restart', async () => {
+    const store = await memoryStore()
+    const reset = (sql: pg.PoolClient) => sql.query(`CREATE SCHEMA east; ${RESET}`)
+    for (const path of ['east,public', '"east",public']) {
+      await using projection = await counting(store, poolOf(path), { reset })
+      await projection.upTo(await store.append(eventsOf('a', 1)))
+    }
+    expect(await counts('east')).toEqual({ a: 2 })
+  })
+
+  test('a search path that apply sets misleads neither the checkpoint nor the pool', async () => {
+    const [store, pool] = [await memoryStore(), poolOf()]
+    const within = (text: string) => (sql: pg.PoolClient) =>
+      sql.query(`SET search_path = north; ${text}`)
+    const projection = await counting(store, pool, {
+      reset: within(RESET),
+      apply: within(countSql('a')),
+    })
+    for (const _ of [1, 2]) await projection.upTo(await store.append(eventsOf('a', 1)))
+    expect([await counts('north'), (await pool.query('SHOW search_path')).rows]).toEqual([
+      { a: 2 },
+      [{ search_path: 'public' }],
+    ])
+  })
+
+  test.each([
+    ['TRUNCATE counts, tetralog_projections', 'leave that table'],
+    ['DROP SCHEMA public CASCADE', 'leave that table'],
+    ['DROP SCHEMA public CASCADE; CREATE SCHEMA public', 'leave that table'],
+    ['ROLLBACK; TRUNCATE counts', 'ran ROLLBACK'],
+    ['BEGIN; TRUNCATE counts; COMMIT; SELECT 1 / 0', 'division by zero'],
+    [{ text: 'INSERT INTO counts VALUES ($1, $2)', values: ['b'] }, 'bind message'],
+  ])('a reset with %j rejects, and changes nothing', async (statement, message) => {
+    const store = await memoryStore()
+    const first = await counting(store, poolOf())
+    await first.upTo(await store.append(eventsOf('a', 1)))
+    const reset = (sql: pg.PoolClient) => sql.query(statement)
+    await expect(counting(store, poolOf(), { revision: 2, reset })).rejects.toThrow(message)
+    await first.upTo(await store.append(eventsOf('a', 1)))
+    expect(await counts()).toEqual({ a: 2 })
+  })
+
+  test('a reset that waits for a lock gives way to readers', async () => {
+    const store = await memoryStore()
+    await (await counting(store, poolOf())).close()
+    const dump = await poolOf().connect()
+    await dump.query('BEGIN; LOCK counts IN ACCESS SHARE MODE')
+    const failures: SqlFailure[] = []
+    const starting = counting(store, poolOf(), {
+      revision: 2,
+      onRetry: (one: SqlFailure) => failures.push(one),
+    })
+    await soon(async () =>
+      expect(await postgres.query('SELECT 1 FROM pg_locks WHERE NOT granted')).not.toEqual([]),
+    )
+    expect(await counts()).toEqual({})
+    dump.release(true)
+    await starting
+    expect(failures[0]).toMatchObject({ error: { code: '55P03' } })
+  })
+
+  test.runIf(isBuilt('df73c5cd')).each(['public', 'north'])(
+    'tables of df73c5cd in the schema %s continue without a rebuild, beside that release and back in it',
+    async (schema) => {
+      const { store, url } = await served()
+      const path = `${schema},public`
+      const old = pathToFileURL(join(folderOf('df73c5cd'), 'dist'))
+      async function startOld(reset: string) {
+        const program = `
+          import pg from 'pg'
+          import { Store } from '${old}/index.js'
+          import { projectInto } from '${old}/src/sql/index.js'
+          const store = await Store.connect('${url}')
+          await projectInto(store, new pg.Pool(${JSON.stringify(configOf('public'))}), { name: 'other', reset() {}, apply() {} })
+          await projectInto(store, new pg.Pool(${JSON.stringify(configOf(path))}), {
+            name: 'counts', reset: (sql) => sql.query("${reset}"), apply: (sql) => sql.query("${countSql('a')}"),
+          })
+          process.on('SIGTERM', () => store.close().then(() => process.exit()))
+          console.log('started')`
+        const child = untilTestEnds(
+          spawn(process.execPath, ['--input-type=module', '-e', program], {
+            stdio: ['ignore', 'pipe', 'inherit'],
+          }),
+        )
+        await once(child.stdout, 'data')
+        return child
+      }
+      const first = await startOld(RESET)
+      await store.append(eventsOf('a', 1))
+      await soon(async () => expect(await counts(schema)).toEqual({ a: 1 }))
+
+      await counting(store, poolOf(path), { name: 'added', reset() {}, apply() {} })
+      const projection = await counting(store, poolOf(path), { reset: expect.unreachable })
+      const append = async () => projection.upTo(await store.append(eventsOf('a', 1)))
+      await append()
+      first.kill()
+      await once(first, 'exit')
+      await append()
+      await startOld('SELECT 1 / 0')
+      await append()
+      await projection.close()
+      await store.append(eventsOf('a', 1))
+      await soon(async () => expect(await counts(schema)).toEqual({ a: 5 }))
+    },
+  )
+})

@@ -1,0 +1,40 @@
+// The arguments of `upTo()`, which are the same for projections and consumers.
+import { describe, isRecord } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import { unlessAborted } from '../../base/loop/abort.js'
+import { integer, optionalSignal, readFields } from '../../base/validate/options.js'
+import type { Session } from './session.js'
+import { readHead } from './single-events.js'
+
+/** Returns undefined for the head. A command that appended nothing may have decided on any stored event. */
+function positionOf(target: unknown): number | undefined {
+  if (target === undefined) return undefined
+  if (!isRecord(target)) return integer(target, 'position', -1, Number.MAX_SAFE_INTEGER)
+  if ('lastPosition' in target) return positionOf(target.lastPosition)
+  if ('receipt' in target) return positionOf(target.receipt)
+  throw invalidArgument(
+    'position',
+    `must be a receipt, the result of a command or a position, not ${describe(target)}`,
+  )
+}
+
+const isOptions = (value: unknown): boolean =>
+  isRecord(value) && Object.keys(value).join() === 'signal'
+
+/** Validates the arguments, and calls `reach`. An abort rejects at once, so `reach` needs the signal only to clean up. */
+export async function waitUpTo<T>(
+  session: Session,
+  target: unknown,
+  options: unknown,
+  reach: (position: number, signal: AbortSignal | undefined) => Promise<T>,
+): Promise<T> {
+  if (options === undefined && isOptions(target)) return waitUpTo(session, undefined, target, reach)
+  const given = positionOf(target)
+  const signal =
+    options === undefined
+      ? undefined
+      : optionalSignal(readFields(options, 'options', ['signal']).signal)
+  signal?.throwIfAborted()
+  const position = given ?? (await unlessAborted(readHead(session), signal))
+  return await unlessAborted(reach(position, signal), signal)
+}

@@ -1,0 +1,56 @@
+// Runs the program's part of each transaction, under a guard.
+import type { Steps, Transaction, Work } from '../base/projection-target.js'
+import { Guard, type Guarded } from './guard.js'
+import type { Driver } from './steps.js'
+
+const SAVEPOINT = 'SAVEPOINT tetralog_event'
+
+export class Program<Sql> {
+  readonly #driver: Driver<Sql>
+  readonly #warn: (problem: string) => void
+  #guard: Guard<Sql> | undefined
+
+  constructor(driver: Driver<Sql>, warn: (problem: string) => void) {
+    this.#driver = driver
+    this.#warn = warn
+  }
+
+  /** Once this has ended, none of the program's statements is running, and no other can start. */
+  *run(connection: Sql, transaction: Guarded, work: Work<Sql>): Steps {
+    const query = (text: string): unknown => this.#driver.query(connection, text)
+    const open = (): Guard<Sql> => this.#open(connection, transaction)
+    let guard = open()
+    const calls: Transaction<Sql> = {
+      call: (one) => guard.call(one),
+      *callOrUndo(one, isSkipped) {
+        let isDone = true
+        yield query(SAVEPOINT)
+        try {
+          yield guard.call(one)
+        } catch (error) {
+          if (!isSkipped(error)) throw error
+          yield guard.close(true)
+          yield query(`ROLLBACK TO ${SAVEPOINT}`)
+          guard = open()
+          isDone = false
+        }
+        yield query(`RELEASE ${SAVEPOINT}`)
+        return isDone
+      },
+    }
+    let hasFailed = true
+    try {
+      yield* work(calls)
+      hasFailed = false
+    } finally {
+      yield guard.close(hasFailed)
+    }
+  }
+
+  #open(connection: Sql, transaction: Guarded): Guard<Sql> {
+    if (!this.#guard?.isReusableFor(connection))
+      this.#guard = new Guard(connection, this.#driver, this.#warn)
+    this.#guard.open(transaction)
+    return this.#guard
+  }
+}

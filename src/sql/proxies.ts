@@ -1,0 +1,185 @@
+// Wraps a connection, and the statements and query builders that come from it, so that every call passes a guard.
+import type { PostgresClient, SqliteDatabase } from './drivers.js'
+import { controlIn, misuse } from './transaction-control.js'
+
+type Method = (...args: unknown[]) => unknown
+
+export interface Gate {
+  /** The writes that a query builder has begun to build, and has not run. */
+  readonly unsent: Set<object>
+  /** Throws unless the connection may be used now. Returns `statement` as it is to be sent. */
+  admit(statement?: unknown): unknown
+  /** Makes an admitted call. */
+  send(method: Method, self: unknown, args: unknown[]): unknown
+}
+
+/** The methods of a connection that take a statement. */
+const SENDS = new Set<unknown>(['query', 'exec', 'execute', 'run', 'raw', 'unsafe'])
+/** The methods that pass a nested transaction to a callback. */
+const NESTS = new Set<unknown>(['transaction', 'savepoint'])
+const BUILDS_WRITE = new Set<unknown>(
+  'insert update delete insertInto replaceInto mergeInto updateTable deleteFrom'.split(' '),
+)
+const USES_BUILDER = new Set<unknown>(['prepare', 'getSQL', 'stream'])
+/** The methods that only free something, which is allowed at any time. */
+const FREES = new Set<unknown>(['finalize', 'return', Symbol.dispose])
+
+const ignore = (): void => {}
+
+/** Subclasses are left out, because some drivers run their statement only once `then()` is called. */
+export const isPlainPromise = (value: unknown): value is Promise<unknown> =>
+  (value as object | undefined)?.constructor?.name === 'Promise'
+
+/** Whether a result may be able to run statements, as opposed to being data. */
+function isHandle(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return typeof value === 'function'
+  const prototype = Object.getPrototypeOf(value)
+  if (prototype === null || Object.getPrototypeOf(prototype) === null) return false
+  return !(
+    Array.isArray(value) ||
+    ArrayBuffer.isView(value) ||
+    value instanceof Date ||
+    isPlainPromise(value)
+  )
+}
+
+const wrappers = new WeakMap<object, Wrapper>()
+
+class Wrapper implements ProxyHandler<object> {
+  readonly proxy: object
+  readonly #gate: Gate
+  readonly #real: object
+  readonly #isConnection: boolean
+  /** The entry of `unsent` that this builder continues. */
+  readonly #write: object | undefined
+
+  constructor(gate: Gate, real: object, isConnection: boolean, write?: object) {
+    this.#gate = gate
+    this.#real = real
+    this.#isConnection = isConnection
+    this.#write = write
+    // The target is a stand-in, because a proxy may not replace the read-only members of its target.
+    this.proxy = new Proxy(typeof real === 'function' ? () => {} : {}, this)
+    wrappers.set(this.proxy, this)
+  }
+
+  get(_: object, name: string | symbol): unknown {
+    const real = this.#real
+    const value = (real as Record<PropertyKey, unknown>)[name]
+    if (typeof value !== 'function') {
+      const leadsOn = this.#isConnection ? typeof name === 'string' : name === 'database'
+      return leadsOn && isHandle(value) ? new Wrapper(this.#gate, value, true).proxy : value
+    }
+    if (name === 'constructor' || (typeof real === 'function' && name in Function.prototype))
+      return value
+    if (FREES.has(name)) return value.bind(real)
+    const method = (...args: unknown[]) => this.#call(name, value as Method, real, args)
+    // A function can have members, as Kysely's `fn` does.
+    return this.#isConnection ? Object.assign(method, value) : method
+  }
+
+  apply(_: object, self: unknown, args: unknown[]): unknown {
+    return this.#call('', this.#real as Method, self, args)
+  }
+
+  set(_: object, name: string | symbol, value: unknown): boolean {
+    return Reflect.set(this.#real, name, value)
+  }
+
+  has(_: object, name: string | symbol): boolean {
+    return name in this.#real
+  }
+
+  ownKeys(): (string | symbol)[] {
+    return Reflect.ownKeys(this.#real)
+  }
+
+  getOwnPropertyDescriptor(_: object, name: string | symbol): PropertyDescriptor | undefined {
+    const found = Reflect.getOwnPropertyDescriptor(this.#real, name)
+    return found && { ...found, configurable: true }
+  }
+
+  getPrototypeOf(): object | null {
+    return Reflect.getPrototypeOf(this.#real)
+  }
+
+  #call(name: string | symbol, method: Method, self: unknown, args: unknown[]): unknown {
+    const gate = this.#gate
+    for (let nth = 0; nth < args.length; nth++) {
+      const value = args[nth]
+      if (typeof value === 'object' || typeof value === 'function')
+        args[nth] = this.#argument(name, value)
+    }
+    // Kysely sends raw statements through an executor.
+    const hasStatement = (this.#isConnection && SENDS.has(name)) || name === 'executeQuery'
+    if (hasStatement && args.length > 0) args[0] = gate.admit(args[0])
+    else gate.admit()
+    const control = name === 'prepare' && this.#isConnection && controlIn(args[0])
+    let write = this.#write
+    const wasUnsent = write !== undefined && gate.unsent.delete(write)
+    const result = gate.send(method, self, args)
+    if (!isHandle(result)) return result
+    if (control && 'exec' in this.#real) return this.#asControl(result, control)
+    const beginsWrite = this.#isConnection && BUILDS_WRITE.has(name)
+    if (beginsWrite) write = result
+    if (write && (beginsWrite || (wasUnsent && !USES_BUILDER.has(name)))) gate.unsent.add(write)
+    return result === this.#real ? this.proxy : new Wrapper(gate, result, false, write).proxy
+  }
+
+  /** Wraps a prepared `BEGIN`, `COMMIT` or `ROLLBACK` of SQLite, so that running it sends its text. */
+  #asControl(statement: object, text: string): object {
+    const run = () => {
+      ;(this.proxy as SqliteDatabase).exec(text)
+      return { changes: 0, lastInsertRowid: 0 }
+    }
+    return Object.create(new Wrapper(this.#gate, statement, false).proxy, { run: { value: run } })
+  }
+
+  #argument(name: string | symbol, value: unknown): unknown {
+    const gate = this.#gate
+    const wrapper = wrappers.get(value as object)
+    if (wrapper !== undefined) {
+      if (wrapper.#write) gate.unsent.delete(wrapper.#write)
+      return wrapper.#real
+    }
+    // better-sqlite3, which has `pragma()`, passes the program's own arguments to the callback.
+    if (typeof value !== 'function' || !NESTS.has(name) || 'pragma' in this.#real) return value
+    return (nested: unknown, ...rest: unknown[]) => value(guarded(gate, nested), ...rest)
+  }
+}
+
+export const isPostgresClient = (connection: unknown): connection is PostgresClient =>
+  typeof Object(connection).escapeIdentifier === 'function'
+
+/** A client of `pg` runs everything through `query()`, which reports errors to a promise or a callback. */
+function guardedClient(gate: Gate, client: PostgresClient): PostgresClient {
+  function query(...args: unknown[]): unknown {
+    let result: unknown
+    try {
+      args[0] = gate.admit(args[0])
+      result = gate.send(client.query as Method, client, args)
+    } catch (error) {
+      const callback = args.at(-1)
+      if (typeof callback === 'function') return void Promise.resolve().then(() => callback(error))
+      if ('submit' in Object(args[0])) throw error
+      result = Promise.reject(error)
+    }
+    // A failure aborts the transaction, so it is reported even if the program does not await it.
+    if (isPlainPromise(result)) result.catch(ignore)
+    return result
+  }
+  function release(): never {
+    throw misuse('released its connection: leave that to the projection')
+  }
+  return new Proxy(client, {
+    get: (_, name) =>
+      name === 'query' ? query : name === 'release' ? release : Reflect.get(client, name),
+  })
+}
+
+/** Returns an object with the type and the behaviour of `connection`. */
+export function guarded<Sql>(gate: Gate, connection: Sql): Sql {
+  if (Object(connection) !== connection) return connection
+  if (isPostgresClient(connection)) return guardedClient(gate, connection) as Sql
+  return new Wrapper(gate, connection as object, true).proxy as Sql
+}

@@ -1,0 +1,56 @@
+// Transactions are written as generators, which a driver runs.
+import { invalidArgument } from '../base/errors.js'
+import type { Steps } from '../base/projection-target.js'
+import { isThenable } from '../base/thenable.js'
+
+export type Row = Readonly<Record<string, unknown>>
+
+export interface Driver<Sql> {
+  readonly kind: 'postgres' | 'sqlite' | 'adapter'
+  /** Returns the rows of a `SELECT`, or a promise of them. */
+  query(sql: Sql, text: string): unknown
+  /** Runs steps on one connection. For 'write', they run in a transaction. */
+  run<T>(access: 'read' | 'write', steps: (sql: Sql) => Steps<T>): Promise<T>
+  /** Whether a transaction has ended although its steps are still running. */
+  hasEnded?(sql: Sql): boolean
+  /** In a transaction, counts the rows that were changed through a connection which the program may share. */
+  changes?(): number
+  /** Throws if the database cannot roll back, and warns if it cannot do so after a kill. */
+  checkJournal?(warn: (problem: string) => void): void
+  isClosed(): boolean
+  close(): void
+}
+
+/**
+ * Runs steps, and awaits only those results that are promises. With a synchronous driver, a whole transaction therefore
+ * runs without interruption.
+ */
+export async function drive<T>(steps: Steps<T>): Promise<T> {
+  let step = steps.next()
+  while (!step.done) {
+    let { value } = step
+    try {
+      if (isThenable(value)) value = await value
+    } catch (error) {
+      step = steps.throw(error)
+      continue
+    }
+    step = steps.next(value)
+  }
+  return step.value
+}
+
+export function* rowsOf<Sql>(driver: Driver<Sql>, sql: Sql, text: string): Steps<Row[]> {
+  const rows = yield driver.query(sql, text)
+  if (Array.isArray(rows)) return rows
+  throw invalidArgument('database.query', 'must return the rows of a SELECT as an array')
+}
+
+export const select = <Sql>(driver: Driver<Sql>, text: string): Promise<Row[]> =>
+  driver.run('read', (sql) => rowsOf(driver, sql, text))
+
+/** Runs one statement in a transaction of its own. */
+export const write = <Sql>(driver: Driver<Sql>, text: string): Promise<void> =>
+  driver.run('write', function* (sql) {
+    yield driver.query(sql, text)
+  })

@@ -1,0 +1,82 @@
+// Finds the statements of `reset` and `apply` that would end the projection's transaction. That has to happen before
+// they are sent, because whatever is queued behind one would be committed on its own.
+import { invalidArgument } from '../base/errors.js'
+
+const MAY_CONTROL = /(?:^|[;\n/])\s*(?:begin|start|commit|end|rollback|abort)\b/i
+const QUOTED_OR_COMMENT =
+  /--.*|\/\*[\s\S]*?\*\/|\bE'(?:[^'\\]|\\[\s\S]|'')*'|'[^']*'|"[^"]*"|`[^`]*`|(?<!\w)(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1/gi
+const CONTROL =
+  /^\s*(?:(begin|start\s+transaction)|(commit|end)|rollback(?![\s\S]*\bto\b)|abort)\b/i
+/** The start of a body that has semicolons, and lasts until an `END`. */
+const BODY = /\b(?:trigger|function|procedure)\b[\s\S]*\bbegin\b/i
+const SAVEPOINT = 'SAVEPOINT tetralog_nested'
+
+export const misuse = (problem: string): Error =>
+  invalidArgument('options', `has a reset or apply that ${problem}`)
+
+/** Returns a statement if it begins or ends a transaction. */
+export const controlIn = (statement: unknown): string | undefined =>
+  typeof statement === 'string' && CONTROL.test(statement) ? statement : undefined
+
+/** Returns the text of a statement from Kysely or Drizzle, without its parameters. */
+function builtText({ sql, queryChunks }: Record<string, unknown>): string {
+  if (typeof sql === 'string') return sql
+  if (!Array.isArray(queryChunks)) return ''
+  const textOf = (chunk: Record<string, unknown>): string =>
+    Array.isArray(chunk.value) && !chunk.encoder ? chunk.value.join('') : '?'
+  return queryChunks.map((chunk) => textOf(Object(chunk))).join('')
+}
+
+export class TransactionControl {
+  readonly #mayCommit: boolean
+  #isNested = false
+
+  /** A `reset` may commit, because it runs again unless it has finished. */
+  constructor(mayCommit: boolean) {
+    this.#mayCommit = mayCommit
+  }
+
+  /** Returns the statement to send, in which a nested transaction is a savepoint. Throws if it must not be sent. */
+  checked(statement: unknown): unknown {
+    if (typeof statement === 'string') return this.#rewritten(statement, true)
+    const fields = Object(statement)
+    if (typeof fields.text !== 'string') {
+      this.#rewritten(builtText(fields), false)
+      return statement
+    }
+    const text = this.#rewritten(fields.text, true)
+    return text === fields.text ? statement : { ...fields, text }
+  }
+
+  #rewritten(text: string, canNest: boolean): string {
+    if (!MAY_CONTROL.test(text)) return text
+    const bare = text.replace(QUOTED_OR_COMMENT, ({ length }) => ' '.repeat(length))
+    let offset = 0
+    let isInBody = false
+    const statements = bare.split(';').map((words) => {
+      const original = text.slice(offset, offset + words.length)
+      offset += words.length + 1
+      const [control, begin, commit] = CONTROL.exec(words) ?? []
+      if (control === undefined || isInBody) {
+        isInBody = isInBody ? commit === undefined : BODY.test(words)
+        return original
+      }
+      if (begin) return canNest ? this.#begin() : original
+      if (this.#isNested && canNest) {
+        this.#isNested = false
+        return commit ? `RELEASE ${SAVEPOINT}` : `ROLLBACK TO ${SAVEPOINT}`
+      }
+      if (commit && this.#mayCommit) return original
+      throw misuse(
+        `ran ${control.trim().toUpperCase()}, which would end the projection's transaction: throw to roll it back, or use a savepoint`,
+      )
+    })
+    return statements.join(';')
+  }
+
+  #begin(): string {
+    if (this.#isNested) throw misuse('began two transactions at once: run one after the other')
+    this.#isNested = true
+    return SAVEPOINT
+  }
+}
