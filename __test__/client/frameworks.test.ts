@@ -134,3 +134,17 @@ test.each([
   await connect(url).latest('a')
   expect([keys.includes('method'), keys.includes('cache')]).toEqual([true, false])
 })
+
+test('the option cache is left out in a browser, which would repeat its preflights', async () => {
+  const { url } = await served()
+  onTestFinished(() => void vi.unstubAllGlobals())
+  vi.stubGlobal('isSecureContext', false)
+  const seen: unknown[] = []
+  interceptFetch(async (send, _, options) => {
+    const response = await send()
+    seen.push('cache' in options, response.headers.get('cache-control'))
+    return response
+  })
+  await connect(url).consumers.get('unknown')
+  expect(seen).toEqual([false, 'no-store'])
+})

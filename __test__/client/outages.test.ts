@@ -442,6 +442,17 @@ test('appends that wait for one which gives up are not sent, but a later one is'
   expect(await append()).toBe('ERR_UNREACHABLE unknown')
 })
 
+test.each([
+  ['rejects', () => Promise.reject(new Error('signed out'))],
+  ['hangs', () => new Promise<string>(() => {})],
+])('waiting appends share the timeout of one whose token function %s', async (_, token) => {
+  const client = connect(await mock(() => {}), { token, timeoutMs: 100 })
+  const errors = await Promise.all(
+    upTo(3).map(() => client.append(eventsOf('a', 1)).catch((error) => error)),
+  )
+  expect([...new Set(errors)]).toMatchObject([{ code: 'ERR_FORBIDDEN', written: false }])
+})
+
 test('latest() is one consistent read, even if it is interrupted', async () => {
   const { store, url } = await served()
   const appendTo = (...entities: string[]) =>

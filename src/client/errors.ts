@@ -22,6 +22,9 @@ export function isOwnProblem(body: unknown): body is Problem {
   return /^ERR_/.test(Object(body).code)
 }
 
+/** The errors of calls that have retried until their time ran out. */
+export const timedOut = new WeakSet<Error>()
+
 export const problemOf = (error: CodedError): Problem => ({
   ...error,
   detail: error.message,

@@ -8,6 +8,8 @@ export type Watch = <T>(step: Promise<T>) => Promise<T>
  * break the request: earlier versions of workerd reject it, and React Native adds a parameter to the URL.
  */
 export function uncached(url: string): object {
+  // A browser obeys the server's Cache-Control, and the option would make Chromium repeat each CORS preflight.
+  if ('isSecureContext' in globalThis) return {}
   const option = { cache: 'no-store' } as object
   try {
     return typeof Request === 'function' && new Request(url, option).url.includes('?') ? {} : option

@@ -1,6 +1,5 @@
 // Keeps a client's appends to one entity in the order of their calls, although each is a separate request.
-import { CodedError } from '../base/coded-error.js'
-import { withWritten } from './errors.js'
+import { timedOut, withWritten } from './errors.js'
 import { sleep } from './waiting.js'
 
 const BEAT_MS = 1000
@@ -8,7 +7,7 @@ const BEAT_MS = 1000
 const MISSING_BEATS = 3
 
 interface Pending {
-  /** Resolves when the append has ended, with its error if it has failed. */
+  /** Resolves when the append has ended, with the error if it or an earlier one has timed out. */
   readonly ended: Promise<unknown>
   isOver: boolean
   beats: number
@@ -18,7 +17,7 @@ export class AppendOrder {
   readonly #newest = new Map<unknown, Pending>()
 
   /**
-   * Waits for the appends to these entities that are in progress. If one of them has given up on the server, this
+   * Waits for the appends to these entities that are in progress. If one of them has timed out, this
    * rejects too, so that the timeouts of a queue do not add up.
    */
   async after(entities: readonly unknown[]): Promise<void> {
@@ -29,8 +28,7 @@ export class AppendOrder {
         missing = earlier.beats === beats ? missing + 1 : 0
       }
       const error = earlier.isOver && (await earlier.ended)
-      if (error instanceof CodedError && error.code === 'ERR_UNREACHABLE')
-        throw withWritten(error, false)
+      if (error) throw withWritten(error, false)
     }
   }
 
@@ -40,12 +38,13 @@ export class AppendOrder {
     const done = append(turn)
     const beat = setInterval(() => own.beats++, BEAT_MS)
     // An append that is aborted while it waits keeps its place, so that later ones do not overtake earlier ones.
-    const ended = Promise.allSettled([turn, done]).then((outcomes) => {
+    const ended = Promise.allSettled([turn, done]).then(([waited, sent]) => {
       own.isOver = true
       clearInterval(beat)
       for (const entity of entities)
         if (this.#newest.get(entity) === own) this.#newest.delete(entity)
-      return outcomes.find((one) => one.status === 'rejected')?.reason
+      if (waited.status === 'rejected') return waited.reason
+      return sent.status === 'rejected' && timedOut.has(sent.reason) && sent.reason
     })
     const own: Pending = { ended, isOver: false, beats: 0 }
     for (const entity of entities) this.#newest.set(entity, own)

@@ -10,6 +10,7 @@ import {
   isOwnProblem,
   type Problem,
   problemOf,
+  timedOut,
   withStoreErrorCode,
   withWritten,
 } from './errors.js'
@@ -148,8 +149,11 @@ export class Transport {
           (refusals++ === 0 || isEndless || /expired/.test(problem.detail))
         const leftMs =
           isEndless && isTransient ? Infinity : since + this.#timeoutMs + waitMs - Date.now()
-        if (!(isTransient || mayRenew) || leftMs <= 0 || (request.isOnce && written))
-          throw errorOf({ ...problem, written }, cause)
+        if (!(isTransient || mayRenew) || leftMs <= 0 || (request.isOnce && written)) {
+          const error = errorOf({ ...problem, written }, cause)
+          if (leftMs <= 0 && (isTransient || mayRenew)) timedOut.add(error)
+          throw error
+        }
         const delayMs = Math.min(FIRST_DELAY_MS * 2 ** failures++, LONGEST_DELAY_MS)
         await sleep(Math.min(delayMs * (0.5 + Math.random() / 2), leftMs), signal)
       }
