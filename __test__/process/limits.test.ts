@@ -204,3 +204,16 @@ test('an import refuses a huge event without parsing it', { timeout: 2 * DEADLIN
     /^ERR_IMPORT$/,
   ),
 )
+
+test('values within the limits need little memory and time', {
+  timeout: 2 * DEADLINE_MS,
+}, async () => {
+  const program = `${PRELUDE}
+    const { events } = await bomb('{"entity":"a","fact":"f","payload":[', '{},', 4, '1]}')
+    const state = Array.from({ length: 100 }, () => Object.assign([], { 4000000000: 1 }))
+    await store.snapshots.save('a', { version: 0, state })
+    console.log(events)
+    process.exit()`
+  const { stdout, stderr } = await run(program, [], ['--max-old-space-size=80'], DEADLINE_MS)
+  expect(stdout.trim(), stderr).toBe('1')
+})

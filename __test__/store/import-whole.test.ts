@@ -97,3 +97,22 @@ test('a large event is imported like a small one, with the same derived id', asy
   }
   expect(await imported(' '.repeat(1 << 20))).toEqual(await imported(''))
 })
+
+test.each([
+  ['', '1'],
+  ['"clock":"2020-01-01T00:00:00Z",', '1'],
+  ['', '12345678901234567890'],
+  ['"clock":"2020-01-01T00:00:00Z",', '1e400'],
+])('an event with too many values to parse keeps its derived id: %s %s', async (clock, number) => {
+  const odd = String.raw`{"b":1.0, "4294967295":-0,"10":1E2,"9":[ ],"":{},"b":"\u0041\/\ud800\\","01":null,"-1":true,"__proto__":{"z":${number},"toJSON":0.10},"4294967294":"]"}`
+  const many = `[${odd},{"z":[${'7,'.repeat(100_000)}[]],"a":${odd}}]`
+  const contents = [`"payload":${many}`, `"payload":${number},"metadata":{"a":${many}}`]
+  const imported = async (space: string) => {
+    const store = await memoryStore()
+    await store.import(
+      Readable.from(contents.map((one) => `{${space}"entity":"a","fact":"f",${clock}${one}}`)),
+    )
+    return (await store.all().toArray()).map((event) => [event.id, event.text()])
+  }
+  expect(await imported(' '.repeat(1 << 20))).toEqual(await imported(''))
+})

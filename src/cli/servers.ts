@@ -1,3 +1,4 @@
+// Connects commands to a server instead of a directory. No message here shows a token, or a URL that may have one.
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { TetralogError } from '../base/errors.js'
 import { plainLine, plainText } from '../base/plain-text.js'

@@ -14,7 +14,7 @@ const PACKING_MS = 0.5
 const RPC_READS_MS = 2
 const SAMPLE_EVERY = 8
 
-/** Whose work waits for a turn. In a server it is the `ReadTurns` of a token. */
+/** Whose work waits for a turn. In a server it is the `ReadTurns` or the append queue of a token. */
 export type TurnOwner = object | undefined
 
 export class TurnBudget {

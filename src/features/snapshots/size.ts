@@ -1,6 +1,10 @@
 // Measures a snapshot before it is serialised, because V8's serialiser cannot be stopped, and writes a string again for each use.
 import { isAnyArrayBuffer, isMap, isProxy, isSet } from 'node:util/types'
 
+/** An array that is indexed by ids may have billions of holes, each of which `forEach()` would visit. */
+const isDense = (object: object): object is unknown[] =>
+  Array.isArray(object) && object.findIndex((_, nth) => !(nth in object)) < 0
+
 /** Returns a lower bound of a value's serialised size. It stops counting beyond `limit`. */
 export function leastSerialisedBytes(root: unknown, limit: number): number {
   let bytes = 0
@@ -14,7 +18,7 @@ export function leastSerialisedBytes(root: unknown, limit: number): number {
     if (bytes > limit) break
     if (isProxy(object)) continue
     if (ArrayBuffer.isView(object) || isAnyArrayBuffer(object)) bytes += object.byteLength
-    else if (Array.isArray(object) || isSet(object)) object.forEach(count)
+    else if (isDense(object) || isSet(object)) object.forEach(count)
     else if (isMap(object)) for (const entry of object) entry.forEach(count)
     // A getter must run only once, so it is left to the serialiser.
     else

@@ -8,8 +8,15 @@ import { hasLongNumber, parseExact } from '../../log/codec/exact-numbers.js'
 import { NIL_UUID, uuidFrom, uuidOf } from '../../log/codec/uuid.js'
 import type { Bytes } from '../../types/index.js'
 import { base64Of, type ImportedEvent } from './format.js'
-import { InputError } from './json-text.js'
+import { InputError, memberTexts } from './json-text.js'
 import { RepeatCounter } from './repeats.js'
+import { respelled } from './respelling.js'
+
+/** Takes the place of a payload or metadata that has too many values to parse. Its id is derived from the event's text. */
+export const UNPARSED = Object.freeze({})
+
+/** Returns the JSON of a list that has `parts`, and then an event's payload and metadata, each in a list of its own. */
+type Spelling = (parts: readonly unknown[], isSorted: boolean) => string
 
 /** The fields of an event, as parsed from JSON. */
 interface Content {
@@ -41,30 +48,59 @@ export function contentIds(): (
   return (content, clock, json) => {
     index++
     if (hasId(content)) return { id: uuidForId(content.id) }
-    const plain = identityOf(content, clock, index)
-    const exact = json === undefined ? withToJsonApplied(content) : withLongNumbers(json)
+    const [rounded, exact] = spellingsOf(content, json)
+    const plain = identityOf(content, rounded, clock, index)
     if (exact === undefined) return plain
     // Events are distinct even if they differ only in the last digits of a long number, or in what a `toJSON()` returns.
     // Older releases ignored both when they derived an id.
-    const { id } = identityOf(exact, clock, index)
+    const { id } = identityOf(content, exact, clock, index)
     return id === plain.id ? plain : { id, secondId: () => plain.id }
   }
 
-  function identityOf(content: Content, clock: Bytes | undefined, own: number): Identity {
-    const { entity, fact, scope, tags, contentType, payload, metadata } = content
+  function identityOf(
+    content: Content,
+    spell: Spelling,
+    clock: Bytes | undefined,
+    own: number,
+  ): Identity {
+    const { entity, fact, scope, tags, contentType } = content
     const time = clock === undefined ? '' : Buffer.from(clock).toString('hex')
     // The order of members and the notation of the time do not affect the id.
     const parts = [entity, fact, scope ?? '', time, tags ?? [], contentType ?? '']
-    const optional = [payload, metadata].map((value) => {
-      if (isUint8(value)) return [{ base64: base64Of(value as Bytes) }]
-      return value === undefined ? [] : [value]
-    })
-    const idAt = (nth: number): string => uuidFrom(textOf([nth, ...parts, ...optional]))
+    const idAt = (nth: number): string => uuidFrom(spell([nth, ...parts], false))
     if (clock === undefined) return { id: idAt(own) }
-    const id = uuidFrom(textOf([...parts, ...optional], true))
+    const id = uuidFrom(spell(parts, true))
     const count = repeats.count(id)
     // Older releases used the index in the file here too.
     return { id: count === 1 ? id : uuidFrom(`${id} ${count}`), secondId: () => idAt(own) }
+  }
+}
+
+/** Returns an event's spelling as `JSON.parse()` or the caller gave it, and as it will be stored if that differs. */
+function spellingsOf(content: Content, json: string | undefined): [Spelling, Spelling | undefined] {
+  if (json !== undefined && (content.payload === UNPARSED || content.metadata === UNPARSED))
+    return [ofText(json, Number), hasLongNumber(json) ? ofText(json, parseExact) : undefined]
+  const exact = json === undefined ? withToJsonApplied(content) : withLongNumbers(json)
+  return [ofValues(content), exact && ofValues(exact)]
+}
+
+function ofValues({ payload, metadata }: Content): Spelling {
+  const optional = [payload, metadata].map((value) => {
+    if (isUint8(value)) return [{ base64: base64Of(value as Bytes) }]
+    return value === undefined ? [] : [value]
+  })
+  return (parts, isSorted) => textOf([...parts, ...optional], isSorted)
+}
+
+function ofText(json: string, parseNumber: (digits: string) => unknown): Spelling {
+  const texts = memberTexts(json, ['payload', 'metadata'])
+  return (parts, isSorted) => {
+    const [payload, metadata] = [texts.get('payload'), texts.get('metadata')].map((text) =>
+      text === undefined
+        ? ''
+        : respelled(text, isSorted, (digits) => textOf(parseNumber(digits), isSorted)),
+    )
+    return `${textOf(parts, isSorted).slice(0, -1)},[${payload}],[${metadata}]]`
   }
 }
 
@@ -106,7 +142,7 @@ function sorted(value: unknown): unknown {
   return members
 }
 
-function textOf(content: readonly unknown[], isSorted = false): string {
+function textOf(content: unknown, isSorted = false): string {
   try {
     return stringifyJson(isSorted ? sorted(content) : content)
   } catch {

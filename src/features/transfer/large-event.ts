@@ -2,7 +2,7 @@
 import { limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { BACKSLASH } from '../../log/codec/json-members.js'
-import { hasId } from './content-id.js'
+import { UNPARSED } from './content-id.js'
 import { JsonScanner, type Member } from './json-scanner.js'
 import { InputError, removeSpaces } from './json-text.js'
 
@@ -13,14 +13,16 @@ const PAYLOADS = ['payload', 'data', 'data_base64', 'detail']
 const MAX_MEMBERS = 65_536
 /** The most JSON values outside the payload and metadata. */
 const MAX_VALUES = 1_000_000
+/** The most JSON values of the payload and metadata that are parsed. */
+const MAX_PARSED_VALUES = 100_000
 /** The number of JSON values in `{"base64":"…"}`. */
 const BYTES_VALUES = 2
 /** Base64 with line breaks has this many bytes in each character. */
 const BASE64_YIELD = 0.7
 
 /**
- * Parses an object, unless it is certain to exceed a limit. The append checks the exact sizes. The lists and objects of the
- * payload and metadata are stored as text, so in `value` they are left empty, unless an id must be derived from them.
+ * Parses an object, unless it is certain to exceed a limit. The append checks the exact sizes. The payload and metadata are
+ * stored as text, so `value` has `UNPARSED` in their place if they have many values.
  */
 export function parseLargeEvent(
   bytes: Buffer,
@@ -32,7 +34,7 @@ export function parseLargeEvent(
       throw new InputError(`this is not an event, because it has more than ${MAX_MEMBERS} members`)
   })
   if (!scanner.scan()) throw scanner.mistake()
-  let [contentBytes, otherValues] = [0, 0]
+  let [contentBytes, contentValues, otherValues] = [0, 0, 0]
   const measured = members.map(({ nameStart, nameEnd, start, end, values }) => {
     const name = parseJson(bytes.toString('utf8', nameStart, nameEnd)) as string
     const given = bytes.subarray(start, end)
@@ -44,25 +46,30 @@ export function parseLargeEvent(
     if (isPayload && least > maxPayloadBytes)
       throw tooLarge(name, 'payload', maxPayloadBytes, text.length)
     contentBytes += least
-    if (!isContent) otherValues += values
+    if (isContent) contentValues += values
+    else otherValues += values
     if (otherValues > MAX_VALUES) {
       const problem = `${name} has more than ${MAX_VALUES} values: if it has the events, pass only their list`
       throw new InputError(problem, name)
     }
     if (contentBytes > PAYLOAD_MAX_BYTES + LARGE_EVENT_BYTES)
       throw tooLarge(name, 'metadata', PAYLOAD_MAX_BYTES, Math.ceil(contentBytes))
-    return { key: stringifyJson(name), text, staysText: isContent && values > BYTES_VALUES }
+    return {
+      name,
+      text,
+      isParsed: !isContent || contentValues <= MAX_PARSED_VALUES || values <= BYTES_VALUES,
+    }
   })
-  const json = `{${measured.map(({ key, text }) => `${key}:${text}`).join()}}`
-  const hollow = measured.map(
-    ({ key, text, staysText }) => `${key}:${staysText ? emptied(text) : text}`,
-  )
-  const value = parseJson(`{${hollow.join()}}`) as object
-  const isEnough = hasId(value) || !measured.some(({ staysText }) => staysText)
-  return { value: isEnough ? value : (parseJson(json) as object), json }
+  return {
+    value: Object.fromEntries(
+      measured.map(({ name, text, isParsed }) => [
+        name,
+        isParsed ? parseJson(`${text}`) : UNPARSED,
+      ]),
+    ),
+    json: `{${measured.map(({ name, text }) => `${stringifyJson(name)}:${text}`).join()}}`,
+  }
 }
-
-const emptied = (text: Buffer): string => (text.toString('utf8', 0, 1) === '[' ? '[]' : '{}')
 
 /** Returns the length of JSON if each escape counts as one byte. */
 function unescapedLength(text: Buffer): number {

@@ -246,8 +246,11 @@ export class AppendQueue {
     command: CommandAppend | undefined,
   ): Promise<Receipt> {
     if (this.schemas === undefined) return this.#append(events, options, idempotencyKey, command)
-    return this.schemas.append(events, (checked) =>
-      this.#append(checked, options, idempotencyKey, command),
+    // Each limited token has a queue of its own, so the queue stands for it in the rotation of turns.
+    return this.schemas.append(
+      events,
+      (checked) => this.#append(checked, options, idempotencyKey, command),
+      this,
     )
   }
 
@@ -394,7 +397,7 @@ export class AppendQueue {
       )
       submission.append({ entities: '' }, 0, checked, undefined)
     }
-    await (this.schemas?.append(events, pack) ?? pack(events))
+    await (this.schemas?.append(events, pack, this) ?? pack(events))
     return subjects
   }
 

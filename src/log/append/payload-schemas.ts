@@ -13,7 +13,7 @@ import {
   PAYLOAD_MAX_BYTES,
   payloadRefused,
 } from '../../base/errors.js'
-import { packingBudget } from '../../base/loop/turn-budget.js'
+import { packingBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
 import { isThenable } from '../../base/thenable.js'
@@ -182,7 +182,11 @@ export class PayloadSchemas {
    * again. The events have no place in the queue until then, so a slow schema delays no other append, and may itself
    * use the store.
    */
-  append<T>(events: unknown, append: (events: unknown) => Promise<T>): Promise<T> {
+  append<T>(
+    events: unknown,
+    append: (events: unknown) => Promise<T>,
+    owner: TurnOwner,
+  ): Promise<T> {
     let receipt: Promise<T>
     try {
       receipt = append(events)
@@ -190,13 +194,14 @@ export class PayloadSchemas {
       if (!asyncSchemaErrors.has(error as object)) throw error
       receipt = Promise.reject(error)
     }
-    return this.#appendLater(receipt, events, append)
+    return this.#appendLater(receipt, events, append, owner)
   }
 
   async #appendLater<T>(
     receipt: Promise<T>,
     events: unknown,
     append: (events: unknown) => Promise<T>,
+    owner: TurnOwner,
   ): Promise<T> {
     const unsettled = this.#unsettled
     unsettled.count++
@@ -208,7 +213,7 @@ export class PayloadSchemas {
       const validated: unknown[] = []
       for (const [index, event] of events.entries()) {
         validated.push(await this.#validateAsync(event, index))
-        if (packingBudget.isSpentSampled()) await packingBudget.nextTurn()
+        if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
       }
       return await append(validated)
     } finally {

@@ -44,7 +44,7 @@ export const parseFilter = (json: string): unknown => parseKeeping(json, () => t
 
 /** Whether valid JSON has a number that JSON.parse() would round. */
 export const hasLongNumber = (json: string): boolean =>
-  MAY_HAVE_LONG_NUMBER.test(json) && withNumbersQuoted(json, isLongNumber) !== undefined
+  MAY_HAVE_LONG_NUMBER.test(json) && !numbersIn(json, isLongNumber).next().done
 
 function parseKeeping(json: string, isKept: (digits: string) => boolean): unknown {
   const rounded: unknown = parseJson(json)
@@ -52,16 +52,22 @@ function parseKeeping(json: string, isKept: (digits: string) => boolean): unknow
   return quoted === undefined ? rounded : merged(rounded, parseJson(quoted))
 }
 
-function withNumbersQuoted(json: string, isKept: (digits: string) => boolean): string | undefined {
+function* numbersIn(
+  json: string,
+  isKept: (digits: string) => boolean,
+): Generator<RegExpExecArray, void> {
   const tokens = /"|-?\d[\d.eE+-]*/g
-  let [quoted, copied] = ['', 0]
   for (let found = tokens.exec(json); found !== null; found = tokens.exec(json)) {
-    const [token] = found
-    if (token === '"') tokens.lastIndex = endOfString(json, found.index)
-    else if (isKept(token)) {
-      quoted += `${json.slice(copied, found.index)}"${token}"`
-      copied = tokens.lastIndex
-    }
+    if (found[0] === '"') tokens.lastIndex = endOfString(json, found.index)
+    else if (isKept(found[0])) yield found
+  }
+}
+
+function withNumbersQuoted(json: string, isKept: (digits: string) => boolean): string | undefined {
+  let [quoted, copied] = ['', 0]
+  for (const { 0: digits, index } of numbersIn(json, isKept)) {
+    quoted += `${json.slice(copied, index)}"${digits}"`
+    copied = index + digits.length
   }
   return copied === 0 ? undefined : quoted + json.slice(copied)
 }

@@ -15,14 +15,18 @@ export function outputsOf(
   events: readonly UncheckedEvent[],
   owner: TurnOwner,
 ): Promise<unknown[]> {
-  return schemas.append(events, async (answered) => {
-    const outputs: unknown[] = []
-    for (const { entity, fact, payload, contentType } of answered as UncheckedEvent[]) {
-      outputs.push(
-        schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
-      )
-      if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
-    }
-    return outputs
-  })
+  return schemas.append(
+    events,
+    async (answered) => {
+      const outputs: unknown[] = []
+      for (const { entity, fact, payload, contentType } of answered as UncheckedEvent[]) {
+        outputs.push(
+          schemas.check(entity, fact, payload, contentType, `events[${outputs.length}]`, false),
+        )
+        if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(owner)
+      }
+      return outputs
+    },
+    owner,
+  )
 }
