@@ -18,7 +18,7 @@ const tokenOf = (tenant: string) =>
   signed({ jti: crypto.randomUUID(), tetralog: { right: 'append', entity: `${tenant}/*` } })
 const user = (email: string | number, tenant = 'large') => ({
   entity: `${tenant}/user:${email}`,
-  fact: 'registered',
+  fact: 'registered' as const,
   payload: { email },
 })
 
@@ -292,9 +292,10 @@ test('one event is not searched with many filters on the event loop', async () =
 
 test('an asynchronous schema takes the turns of its append queue', async () => {
   const validate = async (value: unknown) => ({ value })
-  const store = await memoryStore({
+  const store = await Store.memory({
     schemas: { registered: { '~standard': { version: 1, vendor: 'test', validate } } },
   })
+  onTestFinished(() => store.close())
   onTestFinished(() => void vi.restoreAllMocks())
   vi.spyOn(packingBudget, 'isSpentSampled').mockReturnValue(true)
   const turns = vi.spyOn(packingBudget, 'nextTurn').mockResolvedValue()

@@ -12,6 +12,7 @@ import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
+import { UNPARSED } from './content-id.js'
 import {
   base64Of,
   bytesOfBase64,
@@ -23,6 +24,7 @@ import {
   textOf,
   typeOfCopy,
 } from './format.js'
+import { isJson as isValidJson } from './json-scanner.js'
 import { InputError, inOneLine, memberTexts } from './json-text.js'
 import { listWithin } from './list-within.js'
 
@@ -218,7 +220,8 @@ export function readCloudEvent(
     .filter(([name, attribute]) => !known.includes(name) && attribute !== null)
     .map(([name, attribute]) => {
       const json = typeof attribute === 'string' ? undefined : jsonOf(nameOf(name))
-      return [name, json === undefined ? attribute : parseExact(json)]
+      if (json === undefined) return [name, attribute]
+      return [name, attribute === UNPARSED ? new JsonText(json) : parseExact(json)]
     })
   const metadata = metadataOf(own, {
     ...Object.fromEntries(others),
@@ -283,6 +286,9 @@ function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes
   const hasOthers = Object.keys(others).length > 0
   if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')
   if (metadata === undefined) return hasOthers ? others : undefined
+  // Parsing could exhaust the heap, and only merging needs it.
+  if (!hasOthers && typeof metadata === 'string' && isValidJson(Buffer.from(metadata)))
+    return new JsonText(metadata)
   const value = parsed(metadata, 'metadata')
   return hasOthers && isRecord(value) && !(value instanceof JsonText)
     ? { ...value, ...others }
