@@ -141,6 +141,11 @@ const FORMS = {
       )
     await swallowed(() => insert(sql, n))
   },
+  async 'queued behind an error'(sql, n, isFirst) {
+    const failing = `INSERT ${isPostgres ? '' : 'OR ROLLBACK'} INTO lines VALUES (NULL)`
+    const calls = [() => isFirst && run(sql, failing), () => insert(sql, n)]
+    await Promise.all(calls.map(async (call) => call()))
+  },
   ...Object.fromEntries(
     [
       'ROLLBACK',

@@ -29,6 +29,7 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
     'used during the retry': retried,
     'used after the commit': warned,
     'swallowed error': retried,
+    'queued behind an error': retried,
     ROLLBACK: retried,
     COMMIT: retried,
     'DELETE FROM tetralog_projections': retried,

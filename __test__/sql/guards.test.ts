@@ -1,4 +1,5 @@
 // What projectInto() refuses, and what it warns of.
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import sqlite from 'node-sqlite3-wasm'
@@ -39,6 +40,13 @@ test.each([
   ['query_wait_timeout', true],
   ['no more connections allowed (max_client_conn)', true],
   ['bind message supplies 1 parameters, but prepared statement "timeout" requires 2', false],
+  ['server connection closed', true],
+  ['client_login_timeout (server down)', true],
+  ['database configuration changed', true],
+  ['admin forced disconnect', true],
+  ['bouncer resources exhaustion', true],
+  ['SASL authentication failed', false],
+  ['unsupported startup parameter: statement_timeout', false],
   ['invalid message format', false],
 ])('whether %j is an outage: %s', (message, expected) =>
   expect(isOutage(Object.assign(new Error(message), { code: '08P01' }))).toBe(expected),
@@ -63,6 +71,31 @@ test.each([false, true])(
     expect([countsIn(database), calls]).toEqual([{ a: 3 }, 4])
   },
 )
+
+test('projections share prepared statements, and a SELECT also works outside them', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  let statements: sqlite.Statement[] | undefined
+  function apply(sql: sqlite.Database): void {
+    statements ??= [sql.prepare(countSql('a')), sql.prepare('SELECT events FROM counts')]
+    statements[0]?.run()
+  }
+  const both = await Promise.all(
+    ['one', 'two'].map((name) => counting(store, database, { name, apply })),
+  )
+  const receipt = await store.append(eventsOf('a', 2))
+  await Promise.all(both.map((one) => one.upTo(receipt)))
+  expect(statements?.[1]?.all()).toEqual([{ events: 4 }])
+  for (const statement of statements ?? []) statement.finalize()
+})
+
+test('apply can use sql in a callback that has lost its async context', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  const outside = AsyncLocalStorage.snapshot()
+  const apply = async (sql: sqlite.Database) => outside(() => sql.exec(countSql('a')))
+  const projection = await counting(store, database, { apply })
+  for (const _ of [1, 2]) await projection.upTo(await store.append(eventsOf('a', 1)))
+  expect(countsIn(database)).toEqual({ a: 2 })
+})
 
 test('prepared statements can begin and end a nested transaction', async () => {
   const [store, database] = [await memoryStore(), memoryDatabase()]
@@ -111,7 +144,10 @@ test('another definition with the same name and revision is refused', async () =
   const first = await counting(store, database, { match })
   await rejectedArgument(() => counting(store, database, { match, apply() {} }), 'options.name')
   await first.close()
-  await rejectedArgument(() => counting(store, database), 'options.name')
+  await rejectedArgument(
+    () => counting(store, database, { match: { entity: 'c:*' } }),
+    'options.name',
+  )
   await counting(store, database, { match: [{ fact: ['f'], entity: ['b', 'a'] }], apply() {} })
   // Databases keep this signature, so a later release has to compute the same one.
   expect(

@@ -7,10 +7,12 @@ import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import type { SqlFailure } from '../../src/sql/index.js'
+import { gate } from '../cluster/nodes.js'
 import { atEnd } from '../helpers/cleanup.js'
 import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { untilTestEnds } from '../server/documented.js'
 import { served } from '../server/servers.js'
 import { counting, countSql, countsOf, RESET } from './databases.js'
@@ -98,6 +100,37 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     await expect(counting(store, poolOf(), { revision: 2, reset })).rejects.toThrow(message)
     await first.upTo(await store.append(eventsOf('a', 1)))
     expect(await counts()).toEqual({ a: 2 })
+  })
+
+  test('sql identifies its session, also after a failure', async () => {
+    const store = await memoryStore()
+    const prepared = new WeakSet<object>()
+    let calls = 0
+    async function apply(sql: pg.PoolClient): Promise<void> {
+      if (!prepared.has(sql)) await sql.query(`PREPARE one AS ${countSql('a')}`)
+      prepared.add(sql)
+      await sql.query('EXECUTE one')
+      if (++calls === 2) throw new Error('planned')
+    }
+    const onRetry = ({ error }: SqlFailure) => expect(error).toMatchObject({ message: 'planned' })
+    const projection = await counting(store, poolOf(), { apply, onRetry })
+    for (const _ of [1, 2, 3]) await projection.upTo(await store.append(eventsOf('a', 1)))
+    expect(await counts()).toEqual({ a: 3 })
+  })
+
+  test('a late statement cannot enter the next transaction of its connection', async () => {
+    const [store, next] = [await memoryStore(), gate()]
+    let late: Promise<unknown> | undefined
+    async function apply(sql: pg.PoolClient): Promise<void> {
+      if (late) await Promise.allSettled([late, next.resolve()])
+      late ??= next.promise.then(() => sql.query(countSql('late')))
+    }
+    const projection = await counting(store, poolOf(), { apply })
+    const warnings = await warningsOf('TETRALOG_PROJECTION_UNSAFE', async () => {
+      for (const _ of [1, 2]) await projection.upTo(await store.append(eventsOf('a', 1)))
+    })
+    await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' })
+    expect([warnings.length, await counts()]).toEqual([1, {}])
   })
 
   test('a reset that waits for a lock gives way to readers', async () => {

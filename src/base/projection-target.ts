@@ -1,8 +1,12 @@
 // The contract between a store and a database that keeps a projection's rows together with its checkpoint.
+import { hash } from 'node:crypto'
 import type { Checkpoint } from '../types/index.js'
 
 /** The key of the store's hidden method that runs such a projection. 'tetralog/sql', a separate entry, calls it. */
 export const PROJECT_INTO = Symbol.for('tetralog.projectInto')
+
+/** The short digest by which a checkpoint names its match or its schema. */
+export const digestOf = (text: string): string => hash('sha256', text).slice(0, 10)
 
 /** What the database records about a projection. */
 export interface TargetState {
@@ -23,8 +27,9 @@ export type Steps<Result = void> = Generator<unknown, Result, unknown>
 
 export interface SavedState {
   readonly state: TargetState
-  /** How the definition that wrote the state differs from this one. Earlier releases do not record theirs. */
-  readonly difference: 'none' | 'match' | 'schema' | 'unknown'
+  /** The digest of the match that may move the checkpoint. Earlier releases do not record theirs. */
+  readonly match: string | undefined
+  readonly hasOtherSchema: boolean
 }
 
 /** Calls the program's functions inside a transaction. */
@@ -47,6 +52,11 @@ export interface ProjectionTarget<Sql> {
   commit(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
   /** Like `commit()`, for work that replaces the tables, whichever definition has built them. */
   reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
+  /**
+   * Hands the checkpoint from one match to another, wherever it is by now, and returns it. Returns undefined if the id, the
+   * revision or the match has changed.
+   */
+  sign(state: TargetState, from: string | undefined, to: string): Promise<Checkpoint | undefined>
   /** Whether an error means that the database is down or busy, as opposed to refusing a statement. */
   isOutage(error: unknown): boolean
   /** Whether the program has closed the database. */
@@ -55,5 +65,5 @@ export interface ProjectionTarget<Sql> {
   close(): void
 }
 
-/** Opens the target of the projection with this name. `match` is the same text for equal filters. */
+/** Opens the target of the projection with this name. `match` is the digest of its filters. */
 export type OpenTarget<Sql> = (name: string, match: string) => ProjectionTarget<Sql>

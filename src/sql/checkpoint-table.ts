@@ -13,7 +13,7 @@ import type {
 import { warn } from '../base/warnings.js'
 import { NO_TRANSACTION } from './adapter.js'
 import { nextTurn } from './guard.js'
-import { digestOf, type Location, locate, signedWith, TABLE } from './location.js'
+import { type Location, locate, signedWith, TABLE } from './location.js'
 import { isOutage } from './outages.js'
 import { Program } from './program.js'
 import { type Driver, drive, type Row, rowsOf, select, write } from './steps.js'
@@ -80,7 +80,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
 
   constructor(name: string, match: string, openDriver: () => Driver<Sql>) {
     this.#name = literal(name, 'options.name')
-    this.#match = digestOf(match)
+    this.#match = match
     this.#driver = openDriver()
     this.#program = new Program(this.#driver, (problem) => this.#warnOnce(problem))
   }
@@ -119,6 +119,18 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
 
   reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean> {
     return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, work, true))
+  }
+
+  async sign(
+    { id, revision }: TargetState,
+    from: string | undefined,
+    to: string,
+  ): Promise<string | undefined> {
+    const { schema } = this.#location
+    const attempt = `${schema}:${to}:${randomId()}`
+    const conditions = [...equations({ id, revision }), signedWith(`${schema}:${from ?? to}:`)]
+    const row = await this.#driver.run('write', (sql) => this.#update(sql, { attempt }, conditions))
+    return row?.attempt === attempt ? String(row.checkpoint) : undefined
   }
 
   get #signature(): string {
@@ -198,12 +210,11 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     )
     if (row === undefined) return undefined
     const { id, store, revision, checkpoint, attempt } = row as Required<Values>
-    const [schema, match] = attempt.split(':')
-    const difference =
-      schema !== this.#location.schema ? 'schema' : match !== this.#match ? 'match' : 'none'
+    const [, schema, match] = /^(\w+):(\w+):/.exec(attempt) ?? []
     return {
       state: { id, store, revision: Number(revision), checkpoint },
-      difference: match === undefined ? 'unknown' : difference,
+      match,
+      hasOtherSchema: match !== undefined && schema !== this.#location.schema,
     }
   }
 

@@ -92,9 +92,9 @@ function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
         if (access === 'write') await client.query('COMMIT')
         return result
       } catch (error) {
-        isUsable = !isOutage(error)
-        if (isUsable && access === 'write')
-          await client.query('ROLLBACK').catch(() => (isUsable = false))
+        // A failed transaction retires its `sql`, so the session state that the program knows by that object goes too.
+        isUsable = access === 'read' && !isOutage(error)
+        if (access === 'write' && !isOutage(error)) await client.query('ROLLBACK').catch(ignore)
         throw error
       } finally {
         release(!isUsable)

@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { coded } from '../base/errors.js'
 import { setImmediate } from '../base/platform.js'
 import { isThenable } from '../base/thenable.js'
-import { type Gate, guarded, isPlainPromise, isPostgresClient } from './proxies.js'
+import { type Gate, guarded, isPlainPromise, isPostgresClient, type Method } from './proxies.js'
 import type { Driver } from './steps.js'
 import { misuse, TransactionControl } from './transaction-control.js'
 
@@ -43,46 +43,66 @@ interface Scope extends Guarded {
   /** Fails the transaction, even if the program catches it. */
   refusal?: unknown
   waits: number
+  /** The last statement that was queued. */
+  last?: Promise<unknown>
 }
+
+/** A connection keeps its guard, because programs keep prepared statements, and use `sql` as the key of caches. */
+const guards = new WeakMap<object, unknown>()
+
+/** Whether a call runs a statement of Kysely, which has a queue of its own. */
+const isQueued = (method: Method, args: unknown[]): boolean =>
+  method.constructor.name === 'AsyncFunction' &&
+  (method.name === 'execute'
+    ? typeof args[0] !== 'function'
+    : /^execute(?:Query|Take)/.test(method.name))
 
 export class Guard<Sql> implements Gate {
   readonly unsent = new Set<object>()
   readonly #connection: Sql
   readonly #sql: Sql
-  readonly #driver: Driver<Sql>
-  readonly #warn: (problem: string) => void
+  #driver!: Driver<Sql>
+  #warn!: (problem: string) => void
   readonly #pending = new Set<Promise<unknown>>()
   readonly #context = new AsyncLocalStorage<Scope>()
   #scope: Scope | undefined
   #hasWaited = false
   #hasFailed = false
+  /** Whether code of a failed attempt may still be running. */
+  #hasLeftovers = false
   /** Whether a transaction has outlasted a turn of the event loop. */
   #hasSpannedTurns = false
   /** While a function waits: the driver's count of changes after its last statement. */
   #changes: number | undefined
 
-  constructor(connection: Sql, driver: Driver<Sql>, warn: (problem: string) => void) {
+  private constructor(connection: Sql) {
     this.#connection = connection
-    this.#driver = driver
-    this.#warn = warn
     this.#sql = guarded(this, connection)
   }
 
-  /** Whether it can guard another transaction, so that statements which were prepared in this one stay usable. */
-  isReusableFor(connection: Sql): boolean {
-    return (
-      connection === this.#connection && this.#scope === undefined && !isPostgresClient(connection)
-    )
-  }
-
-  open(transaction: Guarded): void {
-    this.#scope = {
+  static open<Sql>(
+    connection: Sql,
+    transaction: Guarded,
+    driver: Driver<Sql>,
+    warn: (problem: string) => void,
+  ): Guard<Sql> {
+    // The callbacks and streams of pg lose their async context, so only a new guard can shut out its leftovers.
+    const isPostgres = isPostgresClient(connection)
+    let guard = guards.get(Object(connection)) as Guard<Sql> | undefined
+    if (guard === undefined || guard.#scope || (guard.#hasLeftovers && isPostgres)) {
+      guard = new Guard(connection)
+      guards.set(Object(connection), guard)
+    }
+    guard.#driver = driver
+    guard.#warn = warn
+    guard.#scope = {
       ...transaction,
       control: new TransactionControl(transaction.isReset),
-      hasContext: this.#hasWaited,
+      hasContext: guard.#hasWaited || isPostgres,
       waits: 0,
     }
-    this.unsent.clear()
+    guard.unsent.clear()
+    return guard
   }
 
   /** Calls a function of the program. Returns a promise only if there is something to wait for. */
@@ -98,13 +118,14 @@ export class Guard<Sql> implements Gate {
     if (this.#scope.hasContext) this.#context.disable()
     this.#scope = undefined
     this.#hasFailed = hasFailed
+    this.#hasLeftovers ||= hasFailed
     if (!hasFailed && this.unsent.size > 0) this.#warn(UNSENT)
     return this.#pending.size > 0 ? Promise.allSettled(this.#pending) : undefined
   }
 
   admit(statement?: unknown): unknown {
     const scope = this.#scope
-    if (scope === undefined || (scope.hasContext && this.#context.getStore() !== scope)) {
+    if (scope === undefined || (scope.hasContext && !this.#isCalledFrom(scope))) {
       // After a failure the events are applied again, so nothing is lost.
       if (!this.#hasFailed) this.#warn(LATE)
       const message =
@@ -120,10 +141,15 @@ export class Guard<Sql> implements Gate {
     }
   }
 
-  send(method: (...args: unknown[]) => unknown, self: unknown, args: unknown[]): unknown {
+  send(method: Method, self: unknown, args: unknown[]): unknown {
     const wasWatching = this.#stopWatching()
     try {
-      const result = method.apply(self, args)
+      const scope = this.#scope as Scope
+      const takesTurn = this.#driver.kind === 'adapter' && isQueued(method, args)
+      const result =
+        takesTurn && this.#pending.size > 0
+          ? this.#inTurn(scope, () => method.apply(self, args))
+          : method.apply(self, args)
       if (!isPlainPromise(result)) return result
       const running: Promise<unknown> = result.then(
         (value) => {
@@ -131,17 +157,30 @@ export class Guard<Sql> implements Gate {
           return value
         },
         async (error: unknown) => {
-          const scope = this.#scope
-          if (scope && !(await scope.isIntact())) scope.refusal ??= error
+          if (!scope.refusal && !(await scope.isIntact())) scope.refusal ??= error
           this.#pending.delete(running)
           throw error
         },
       )
       this.#pending.add(running)
+      if (takesTurn) scope.last = running
       return running
     } finally {
       if (wasWatching) this.#changes = this.#driver.changes?.()
     }
+  }
+
+  /** A statement that is queued in the builder would commit on its own if the one before it ended the transaction. */
+  async #inTurn(scope: Scope, send: () => unknown): Promise<unknown> {
+    await scope.last?.catch(() => {})
+    if (scope.refusal) throw scope.refusal
+    return send()
+  }
+
+  /** The callback of an event emitter or a queue may have no context. */
+  #isCalledFrom(scope: Scope): boolean {
+    const caller = this.#context.getStore()
+    return caller === scope || (caller === undefined && !this.#hasLeftovers)
   }
 
   #call(work: (sql: Sql) => unknown): Promise<void> | undefined {

@@ -63,7 +63,7 @@ type EventsIn<Events extends EventType, Match> =
  * @throws {TetralogError} ERR_SUPERSEDED if the tables have a higher revision. ERR_CHECKPOINT_DIVERGED if they were
  *   built from a different log. ERR_HISTORY_HIDDEN if a rebuild needs expired events, unless `partial` is set.
  *   ERR_READ_ONLY for a read-only store. ERR_FORBIDDEN for a read-only or limited token. ERR_INVALID_ARGUMENT for an
- *   invalid argument, an adapter that does not roll back, or another definition with the same name and revision.
+ *   invalid argument, an adapter that does not roll back, or a conflicting definition with the same name and revision.
  * @throws The original error if `reset` throws, or if the database rejects the password or a statement at the start.
  *
  * @example

@@ -1,5 +1,5 @@
 // Decides which checkpoint table a projection uses. In PostgreSQL, each schema on the search path can have one.
-import { hash } from 'node:crypto'
+import { digestOf } from '../base/projection-target.js'
 import { isOutage } from './outages.js'
 import type { Driver } from './steps.js'
 import { type Row, select } from './steps.js'
@@ -24,8 +24,6 @@ const EXISTING = `SELECT quote_ident(nspname) AS name
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
   WHERE relname = '${TABLE}' AND nspname = ANY (current_schemas(false)) AND has_table_privilege(c.oid, 'SELECT')
   ORDER BY array_position(current_schemas(false), nspname)`
-
-export const digestOf = (text: string): string => hash('sha256', text).slice(0, 10)
 
 /** The condition that a row's signature begins with a text, or that the row has none. */
 export const signedWith = (start: string): string =>

@@ -13,7 +13,7 @@ const MESSAGE =
 const POOLER = {
   code: '08P01',
   message:
-    /^[\w ]+timeout\b|^no more connections allowed|connections exceeded|cannot connect to server|server conn crashed|server login has been failing|no working server connection|connect failed|DNS lookup failed|shutting down|starting up|does not allow connections|^database .*is disabled/,
+    /^[\w ]+timeout\b|^no more connections allowed|connections exceeded|cannot connect|server conn(?: crashed|ection closed)|^(?:database configuration|connect string) changed|^database removed|^admin forced disconnect|^out of memory|^no memory for|^bouncer resources exhaustion|server login has been failing|no working server connection|connect failed|DNS lookup failed|shutting down|starting up|does not allow connections|^database .*is disabled/,
 }
 
 export function isOutage(error: unknown): boolean {

@@ -8,7 +8,6 @@ const SAVEPOINT = 'SAVEPOINT tetralog_event'
 export class Program<Sql> {
   readonly #driver: Driver<Sql>
   readonly #warn: (problem: string) => void
-  #guard: Guard<Sql> | undefined
 
   constructor(driver: Driver<Sql>, warn: (problem: string) => void) {
     this.#driver = driver
@@ -18,7 +17,7 @@ export class Program<Sql> {
   /** Once this has ended, none of the program's statements is running, and no other can start. */
   *run(connection: Sql, transaction: Guarded, work: Work<Sql>): Steps {
     const query = (text: string): unknown => this.#driver.query(connection, text)
-    const open = (): Guard<Sql> => this.#open(connection, transaction)
+    const open = (): Guard<Sql> => Guard.open(connection, transaction, this.#driver, this.#warn)
     let guard = open()
     const calls: Transaction<Sql> = {
       call: (one) => guard.call(one),
@@ -45,12 +44,5 @@ export class Program<Sql> {
     } finally {
       yield guard.close(hasFailed)
     }
-  }
-
-  #open(connection: Sql, transaction: Guarded): Guard<Sql> {
-    if (!this.#guard?.isReusableFor(connection))
-      this.#guard = new Guard(connection, this.#driver, this.#warn)
-    this.#guard.open(transaction)
-    return this.#guard
   }
 }

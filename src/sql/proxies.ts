@@ -2,7 +2,7 @@
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
 import { controlIn, misuse } from './transaction-control.js'
 
-type Method = (...args: unknown[]) => unknown
+export type Method = (...args: unknown[]) => unknown
 
 export interface Gate {
   /** The writes that a query builder has begun to build, and has not run. */
@@ -43,7 +43,9 @@ function isHandle(value: unknown): value is object {
   )
 }
 
-const wrappers = new WeakMap<object, Wrapper>()
+/** The key under which a proxy gives its handler. A WeakMap would cost more than the proxy itself. */
+const WRAPPER = Symbol('wrapper')
+const READS = /^\s*select\b/i
 
 class Wrapper implements ProxyHandler<object> {
   readonly proxy: object
@@ -60,10 +62,10 @@ class Wrapper implements ProxyHandler<object> {
     this.#write = write
     // The target is a stand-in, because a proxy may not replace the read-only members of its target.
     this.proxy = new Proxy(typeof real === 'function' ? () => {} : {}, this)
-    wrappers.set(this.proxy, this)
   }
 
   get(_: object, name: string | symbol): unknown {
+    if (name === WRAPPER) return this
     const real = this.#real
     const value = (real as Record<PropertyKey, unknown>)[name]
     if (typeof value !== 'function') {
@@ -114,12 +116,16 @@ class Wrapper implements ProxyHandler<object> {
     const hasStatement = (this.#isConnection && SENDS.has(name)) || name === 'executeQuery'
     if (hasStatement && args.length > 0) args[0] = gate.admit(args[0])
     else gate.admit()
-    const control = name === 'prepare' && this.#isConnection && controlIn(args[0])
     let write = this.#write
     const wasUnsent = write !== undefined && gate.unsent.delete(write)
     const result = gate.send(method, self, args)
     if (!isHandle(result)) return result
-    if (control && 'exec' in this.#real) return this.#asControl(result, control)
+    if (name === 'prepare' && this.#isConnection && 'exec' in this.#real) {
+      // A SELECT of SQLite cannot write, and the program may also use it to serve requests.
+      if (typeof args[0] === 'string' && READS.test(args[0])) return result
+      const control = controlIn(args[0])
+      if (control) return this.#asControl(result, control)
+    }
     const beginsWrite = this.#isConnection && BUILDS_WRITE.has(name)
     if (beginsWrite) write = result
     if (write && (beginsWrite || (wasUnsent && !USES_BUILDER.has(name)))) gate.unsent.add(write)
@@ -137,8 +143,8 @@ class Wrapper implements ProxyHandler<object> {
 
   #argument(name: string | symbol, value: unknown): unknown {
     const gate = this.#gate
-    const wrapper = wrappers.get(value as object)
-    if (wrapper !== undefined) {
+    const wrapper = (value as { [WRAPPER]?: unknown } | null)?.[WRAPPER]
+    if (wrapper instanceof Wrapper) {
       if (wrapper.#write) gate.unsent.delete(wrapper.#write)
       return wrapper.#real
     }

@@ -26,7 +26,7 @@ export interface SqlFailure<Event = RecordedEvent> {
 export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
   /** The name of the projection in its database: up to 200 letters, digits and any of `_ - . : /`. */
   readonly name: string
-  /** Raise this to rebuild the tables, whenever `match`, `reset` or `apply` changes. Default: 1. */
+  /** Raise this to rebuild the tables, when a change to `match`, `reset` or `apply` affects earlier events. Default: 1. */
   readonly revision?: number | undefined
   /** Drops and creates the tables. It runs once for each revision, in a transaction. */
   readonly reset: (sql: Sql) => unknown

@@ -23,7 +23,8 @@ export function diverged(name: string, saved: TargetState, store: string): Tetra
 }
 
 const DIFFERENCES = {
-  match: 'another match',
+  unrelated: 'a match that has nothing in common with this one',
+  narrower: 'another match, which leaves out earlier events that this one selects',
   schema: 'another schema at the start of its search_path',
   functions: 'another reset or apply, which is running in this process',
 }

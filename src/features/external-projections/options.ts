@@ -2,6 +2,7 @@
 
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { digestOf } from '../../base/projection-target.js'
 import {
   boolean,
   integer,
@@ -37,9 +38,11 @@ const MAX_REVISION = 2 ** 31 - 1
 export interface Definition extends SqlProjectionOptions<unknown> {
   readonly revision: number
   readonly filters: readonly CheckedFilter[]
-  /** The option `match` in canonical form. Databases keep a digest of it, so that form must not change. */
-  readonly matchText: string
 }
+
+/** Databases keep this digest, so it must not change between releases. */
+export const digestOfMatch = (filters: readonly CheckedFilter[]): string =>
+  digestOf(canonicalKey(keyOfFilters(stringifyJson(filters), '')))
 
 export function definitionOf(options: unknown): Definition {
   const given = readFields(options, 'options', KEYS)
@@ -52,7 +55,6 @@ export function definitionOf(options: unknown): Definition {
     name,
     revision: integer(given.revision ?? 1, 'options.revision', 0, MAX_REVISION),
     filters,
-    matchText: canonicalKey(keyOfFilters(stringifyJson(filters), '')),
     reset: given.reset as Definition['reset'],
     apply: given.apply as Definition['apply'],
     partial: boolean(given.partial ?? false, 'options.partial'),

@@ -31,7 +31,7 @@ import { refuseInvalidFilters } from '../../log/read/query.js'
 import { waitUpTo } from '../../log/read/up-to.js'
 import type { SqlProjection } from '../../types/index.js'
 import { CLOSING_MS } from '../consumers/options.js'
-import { type Definition, definitionOf } from './options.js'
+import { type Definition, definitionOf, digestOfMatch } from './options.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
 
@@ -109,7 +109,7 @@ class ExternalProjection implements SqlProjection {
     this.#tables = new Tables(
       context,
       definition,
-      openTarget(definition.name, definition.matchText),
+      openTarget(definition.name, digestOfMatch(definition.filters)),
       () => this.#onCheckpoint(),
     )
     this.#runner = new Runner(context, definition, this.#tables)

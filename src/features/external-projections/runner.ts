@@ -21,6 +21,7 @@ import { CatchUpProgress } from '../folds/progress.js'
 import { diverged, eventsExpired } from './errors.js'
 import { Failures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
+import { MatchChanges } from './match-changes.js'
 import { register, unregister } from './namesakes.js'
 import type { Definition } from './options.js'
 import { type Tables, TargetFailure } from './tables.js'
@@ -50,6 +51,7 @@ export class Runner implements LeaseHolder {
   readonly #definition: Definition
   readonly #tables: Tables
   readonly #failures: Failures
+  readonly #matches: MatchChanges
   #lease: ProjectionLease | undefined
   #progress: CatchUpProgress | undefined
   #noteBegun: (() => void) | undefined
@@ -73,6 +75,7 @@ export class Runner implements LeaseHolder {
     this.#context = context
     this.#definition = definition
     this.#tables = tables
+    this.#matches = new MatchChanges(context, definition, tables)
     this.#failures = new Failures(definition, context.session.keys)
     // The task uses the system's clock, because it waits for another database.
     this.task = new Task({
@@ -152,12 +155,23 @@ export class Runner implements LeaseHolder {
     this.#passed = -1
     const { id, checkpoint } = await this.#tables.refresh()
     if (this.#mustCheck && !(await this.#checkOrRebuild(checkpoint))) return 0
-    const lease = await this.#leaseOn(`${this.#definition.name}@${id}`)
-    if (lease === undefined) return 0
+    const name = `${this.#definition.name}@${id}`
+    const isDisplaced = await this.#matches.check(name)
+    if (isDisplaced && this.#noteBegun === undefined && !(await this.#isOverdue())) {
+      await this.releaseLease()
+      return this.#standbyPause()
+    }
+    const lease = await this.#leaseOn(name)
+    if (lease === undefined || (await this.#matches.claim(false))) return 0
     this.#noteBegun?.()
     this.#noteBegun = undefined
     this.#isSteppingIn = !lease.isHeld && (await this.#isOverdue())
+    if (this.isActive && (await this.#matches.claim(true))) return 0
     if (this.isActive) return this.#follow(lease).then(() => 0)
+    return this.#standbyPause()
+  }
+
+  #standbyPause(): number {
     const delayMs = this.#pollMs
     if (delayMs < POLL_MS) this.#pollMs = Math.min(2 * delayMs, WAITING_POLL_MS.longest)
     return delayMs
@@ -272,8 +286,9 @@ export class Runner implements LeaseHolder {
       if (typeof passed === 'string') return this.#commit([], passed)
     }
     const { id, checkpoint } = tables.state
+    const { match } = tables
     const saved = await tables.refresh()
-    return saved.id === id && saved.checkpoint === checkpoint
+    return saved.id === id && saved.checkpoint === checkpoint && tables.match === match
   }
 
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {

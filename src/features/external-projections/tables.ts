@@ -17,7 +17,7 @@ import { LogQuery } from '../../log/read/query.js'
 import { isUndecryptable, SkippedEvents } from '../../log/read/undecryptable.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
-import type { Definition } from './options.js'
+import { type Definition, digestOfMatch } from './options.js'
 import { RowUse } from './row-use.js'
 
 /**
@@ -54,6 +54,10 @@ export class Tables {
   state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
   /** The time of that read or commit. */
   checkedAt = 0
+  /** The digest of the match that the checkpoint then belonged to, if it was signed. */
+  match: string | undefined
+  /** The checkpoint's position when it was last seen to belong to no other match. */
+  ownPosition = -1
   /** Once this is set, no transaction is committed. */
   isClosing = false
   /** The undecryptable events that committed transactions have passed. */
@@ -64,7 +68,7 @@ export class Tables {
   readonly #definition: Definition
   readonly #target: ProjectionTarget<unknown>
   readonly #onChange: () => void
-  #hasSigned = false
+  readonly #ownMatch: string
 
   /** `onChange` is called whenever `state` is set. */
   constructor(
@@ -76,6 +80,7 @@ export class Tables {
     this.#context = context
     this.#definition = definition
     this.#target = target
+    this.#ownMatch = digestOfMatch(definition.filters)
     this.skipped = new SkippedEvents(`The projection '${definition.name}'`)
     this.rowUse = context.session.keys && new RowUse()
     this.#onChange = onChange
@@ -104,24 +109,24 @@ export class Tables {
 
   /**
    * Reads the projection's row, and resets the tables first if they have a lower revision. Throws if they have a higher
-   * revision, or were built from another store or by another definition.
+   * revision, or were built from another store or in another schema.
    */
   async refresh(): Promise<TargetState> {
     const { name, revision } = this.#definition
     const store = this.#context.info.id
     for (;;) {
-      const { state: saved, difference } = await this.#call(() => this.#target.read())
+      const { state: saved, match, hasOtherSchema } = await this.#call(() => this.#target.read())
       if (saved.revision > revision) throw superseded(name, revision, saved.revision)
       if (saved.revision < revision) await this.#reset(saved)
       else if (saved.store !== store) throw diverged(name, saved, store)
-      else if (difference === 'match' || difference === 'schema') throw nameTaken(name, difference)
-      else if (difference === 'none' || this.#hasSigned) return this.#setState(saved)
-      else {
-        // An empty transaction records the definition. Once is enough, because an earlier release may remove it again.
-        await this.#call(() => this.#target.commit(saved, saved, function* () {}))
-        this.#hasSigned = true
-      }
+      else if (hasOtherSchema) throw nameTaken(name, 'schema')
+      else return this.#setState(saved, match)
     }
+  }
+
+  /** See `ProjectionTarget`. */
+  sign(from: string | undefined, to: string): Promise<Checkpoint | undefined> {
+    return this.#call(() => this.#target.sign(this.state, from, to))
   }
 
   /** Applies events and moves the checkpoint. Returns false, and changes nothing, if another process moved it first. */
@@ -252,7 +257,7 @@ export class Tables {
     }
     for (const event of skipped) this.skipped.add(event)
     this.rowUse?.noteCommit(next)
-    this.#setState(next)
+    this.#setState(next, this.#ownMatch)
     return true
   }
 
@@ -271,8 +276,10 @@ export class Tables {
     }
   }
 
-  #setState(state: TargetState): TargetState {
+  #setState(state: TargetState, match: string | undefined): TargetState {
     this.state = state
+    this.match = match
+    if (match === undefined || match === this.#ownMatch) this.ownPosition = this.position
     this.checkedAt = now()
     this.#onChange()
     return state

@@ -1,0 +1,117 @@
+// Lets `match` change without a rebuild, unless the tables would then lack events. The checkpoint has only a digest of
+// the match that it belongs to. The filters themselves are in the record of the lease.
+import { warn } from '../../base/warnings.js'
+import { positionOf } from '../../log/codec/checkpoint.js'
+import type { StoreContext } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { countMissed } from '../../log/read/missed.js'
+import { LogQuery } from '../../log/read/query.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { Pattern } from '../../types/index.js'
+import { readRecord } from '../consumers/state/records.js'
+import { nameTaken } from './errors.js'
+import { type Definition, digestOfMatch } from './options.js'
+import type { Tables } from './tables.js'
+
+type Filters = readonly CheckedFilter[]
+
+/** Returns a text with which every match of the pattern begins. */
+const startOf = (pattern: Pattern): string =>
+  String(typeof pattern === 'string' ? pattern : Object.values(pattern)[0]).replace(
+    /[^\w:/.-].*/s,
+    '',
+  )
+
+/** Whether the names in two filters show that no event can match both. */
+const areDisjoint = (one: CheckedFilter, other: CheckedFilter): boolean =>
+  (['entity', 'fact', 'scope'] as const).some((field) =>
+    one[field]
+      ?.map(startOf)
+      .every((a) => other[field]?.map(startOf).every((b) => !a.startsWith(b) && !b.startsWith(a))),
+  )
+
+export class MatchChanges {
+  readonly #context: StoreContext
+  readonly #definition: Definition
+  readonly #tables: Tables
+  readonly #own: string
+  /** The filters of other matches, by their digest. */
+  readonly #known = new Map<string, Filters>()
+  /** The events up to this position need no further comparison. */
+  #compared = -1
+  #hasClaimed = false
+  #hasWarned = false
+
+  constructor(context: StoreContext, definition: Definition, tables: Tables) {
+    this.#context = context
+    this.#definition = definition
+    this.#tables = tables
+    this.#own = digestOfMatch(definition.filters)
+  }
+
+  /**
+   * Compares the checkpoint's match with this one. Call it before requesting the lease, which replaces the record.
+   * Returns true if another match has taken the checkpoint over from this process.
+   */
+  async check(lease: string): Promise<boolean> {
+    const { match, position } = this.#tables
+    if (match === undefined || match === this.#own) return false
+    if (!this.#known.has(match)) {
+      const filters = (await readRecord(this.#context.state, lease).catch(() => undefined))?.filters
+      if (filters) this.#known.set(digestOfMatch(filters), filters)
+    }
+    const other = this.#known.get(match)
+    if (other) await this.#compare(other, position)
+    return this.#hasClaimed
+  }
+
+  /**
+   * Takes the checkpoint over at the start, so that older processes cannot pass events which only this match selects, and
+   * whenever this process is active. Returns true if the checkpoint must be read again.
+   */
+  async claim(isActive: boolean): Promise<boolean> {
+    const tables = this.#tables
+    const { match } = tables
+    // An earlier release removes the signature with each commit, so signing once is enough.
+    const mustSign = match !== this.#own && (!this.#hasClaimed || (isActive && match !== undefined))
+    if (mustSign) {
+      const checkpoint = await tables.sign(match, this.#own)
+      if (checkpoint === undefined) return true
+      try {
+        if (match !== undefined)
+          await this.#compare(this.#known.get(match), positionOf(checkpoint || -1))
+      } catch (error) {
+        await tables.sign(this.#own, match as string)
+        throw error
+      }
+    }
+    this.#hasClaimed = true
+    return mustSign
+  }
+
+  /** Refuses a start if the other match has passed events of this one. Warns if it is too late for that, or not certain. */
+  async #compare(other: Filters | undefined, position: number): Promise<void> {
+    const { session } = this.#context
+    const { name, filters, partial } = this.#definition
+    const mayRefuse = other !== undefined && !this.#hasClaimed
+    const pairs = other?.flatMap((one) => filters.map((own) => areDisjoint(one, own))) ?? []
+    if (mayRefuse && pairs.length > 0 && !pairs.includes(false)) throw nameTaken(name, 'unrelated')
+    const after = Math.max(this.#compared, this.#tables.ownPosition)
+    if (this.#hasWarned || position <= after) return
+    await session.catchUp?.()
+    const range = { after, asOf: Math.min(position, await readHead(session)) }
+    const count = async (some: Filters): Promise<number> =>
+      (await new LogQuery(session, some, { ...range, decrypt: false }).count()) +
+      (partial ? 0 : await countMissed(session, some, range))
+    const applied = other ? await count(other) : 0
+    if ((await count([...(other ?? []), ...filters])) > applied) {
+      if (mayRefuse) throw nameTaken(name, 'narrower')
+      this.#hasWarned = true
+      warn(
+        'TETRALOG_PROJECTION_UNSAFE',
+        `The tables of '${name}' may lack events, because a process with another match has moved their checkpoint. If they need all events of this process's match, raise the revision to rebuild them.`,
+      )
+    }
+    this.#compared = range.asOf
+  }
+}
