@@ -1098,8 +1098,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * the fold has a name, the state is saved regularly, so that a restart applies only newer events. This overload
    * narrows the events of `apply` to the fold's `facts`.
    *
-   * Events that are deleted while the projection runs stay in its state until the next start. To remove them
-   * immediately, delete with the option `append`, and handle that event in `apply`.
+   * Events that are deleted while the projection runs stay in its state until the next start, or until `compact()`
+   * rebuilds it. To remove them immediately, delete with the option `append`, and handle that event in `apply`.
    *
    * @param fold The reducer that builds the state.
    * @param over A filter, an array of filters of which at least one must match, or a query without a window. Default:

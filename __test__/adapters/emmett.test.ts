@@ -5,6 +5,7 @@ import {
   ExpectedVersionConflictError,
   forwardToMessageBus,
   getInMemoryMessageBus,
+  projector,
   type ReadEventMetadataWithGlobalPosition,
   reactor,
   STREAM_DOES_NOT_EXIST,
@@ -15,7 +16,7 @@ import { manualTime, type RecordedEvent, Store, uuidFrom, uuidV7 } from '../../i
 import { emmettStore, type Stored } from '../../src/emmett/index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
@@ -259,4 +260,35 @@ test('global positions are padded strings for Emmett 0.43', async () => {
   const foreign = reactor({ processorId: 'r', startFrom, eachMessage() {} })
   await rejectedArgument(() => events.process(foreign), 'processor')
   expect(foreign.isActive).toBe(false)
+})
+
+test('a value that JSON loses causes one warning', async () => {
+  const events = emmettStore(await memoryStore())
+  const append = (value: unknown) =>
+    warningsOf('TETRALOG_VALUE_LOST', () =>
+      events.appendToStream('s', [{ type: 'Set', data: { value } }]),
+    )
+  expect(await append([1, null, new Date(0), new Map()])).toEqual([])
+  expect(await append(new Map([[1, 2]]))).toEqual([expect.stringContaining('events[0].data')])
+  expect(await append(Number.NaN)).toEqual([])
+})
+
+test('a projector that asks for the beginning is told that it resumes', async () => {
+  const store = await memoryStore()
+  const events = emmettStore(store)
+  await events.appendToStream('s', added(1))
+  const run = (resume = false) =>
+    warningsOf('TETRALOG_READ_MODEL_PARTIAL', async () => {
+      const processor = projector<Added>({
+        processorId: 'sum',
+        projection: { canHandle: ['Added'], handle() {} },
+      })
+      await using consumer = await events.process(processor, { resume })
+      await consumer.upTo()
+    })
+  expect(await run()).toEqual([])
+  expect(await run()).toEqual([expect.stringContaining('truncateOnStart')])
+  expect(await run(true)).toEqual([])
+  await store.consumers.delete('sum')
+  expect(await run()).toEqual([])
 })

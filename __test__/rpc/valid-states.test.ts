@@ -103,6 +103,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   test.each([{}, { facts: ['sold'] }])(
     'a snapshot at the version of a deleted event keeps out no later one, with %j',
     async (more) => {
+      allowWarnings('TETRALOG_STATE_LOST')
       const [store, fold] = [await (await create())(), { ...count, ...more }]
       await store.append([...sales('a', 9), { entity: 'a', fact: 'noted' }])
       await store.load(fold, 'a')
@@ -139,6 +140,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   })
 
   test('the order of filters and of their lists does not matter', async () => {
+    allowWarnings('TETRALOG_READ_MODEL_PARTIAL')
     const store = await (await create())()
     await store.append(sales('a', 10))
     await projected(store, [{ fact: ['sold', 'refunded'] }, { payload: { x: [1, 2], y: 3 } }])

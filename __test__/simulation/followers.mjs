@@ -66,7 +66,7 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
   const projections = [
     store.project(samples, SAMPLES),
     store.project(people, PEOPLE),
-    store.project(typed),
+    store.project(typed, {}, { partial: true }),
   ]
   // Rules wait only for projections that they know.
   await despiteOutages(() => projections[0].upTo())

@@ -7,6 +7,7 @@ import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { runWithProgress } from '../../src/native/progress.js'
 import { contextOf } from '../../src/store.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
@@ -81,6 +82,7 @@ describe('the only snapshot of a fold with facts', () => {
     ['redact', 6],
     ['delete', 5],
   ] as const)('outlives %s() of other facts, and compact()', async (call, version) => {
+    allowWarnings('TETRALOG_FOLD_PARTIAL')
     for (const dryRun of [true, false]) {
       expect(await store[call]({ fact: 'n' }, { dryRun })).not.toHaveProperty('lostStates')
     }
@@ -137,6 +139,7 @@ test('a deletion names the read models that are lost with it', async () => {
 })
 
 test('a repeated command has the versions of the first one', async () => {
+  allowWarnings('TETRALOG_FOLD_PARTIAL')
   const events = [...'abababa'].map((entity) => ({ entity, fact: 'm' }))
   const command = () => store.execute(all, [{ fact: 'm' }], () => events, { id: uuidFrom('c') })
   await command()

@@ -5,7 +5,7 @@ import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { encryptingStore, keys, secretOf } from '../helpers/encryption.js'
 import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 let applied = 0
 const names: Fold<unknown[]> = {
@@ -202,6 +202,7 @@ test('a state in memory is not given out while erasures could go unnoticed', asy
 })
 
 test('a read model whose state without plaintext is lost is not made again from the rest', async () => {
+  allowWarnings('TETRALOG_STATE_LOST')
   const { store: first, open } = await encryptingStore()
   await first.append([...eventsOf('old', 5), ...eventsOf('gone', 1)])
   await first.project(names).upTo()

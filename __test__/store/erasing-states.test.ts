@@ -163,6 +163,7 @@ describe('under a retention rule', () => {
   })
 
   test('a projection that has lost expired events with her is still refused', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
     await store.append([HERS, HERS])
     const filter = { entity: HERS.entity }
     await project(filter)
@@ -222,6 +223,7 @@ describe('under a retention rule', () => {
   })
 
   test('the record of a projection over everybody does not keep her name', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
     await store.append([HERS, HERS])
     await project({ fact: 'mailed' })
     await expire()

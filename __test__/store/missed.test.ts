@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { Store, Subscription } from '../../index.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const order = (nth: number) => ({
   entity: `order:${nth % 5}`,
@@ -99,6 +99,7 @@ test('a subscription counts them as it passes, in other openers too', async () =
 })
 
 test('a read model counts those that it came too late for', async () => {
+  allowWarnings('TETRALOG_FOLD_PARTIAL')
   const store = await memoryStore()
   const count = { initial: () => 0, apply: (events: number) => events + 1 }
   const early = store.project(count)

@@ -43,6 +43,7 @@ async function reopen(): Promise<void> {
 const seen = (of = store) => of.query({ entity: 'a' }).count()
 
 test('queries are answered from what can be seen, whatever rules have hidden', async () => {
+  allowWarnings('TETRALOG_FOLD_PARTIAL')
   const over = [{ entity: 'a' }]
   await store.retention.set(last)
   for (const change of [async () => {}, () => store.compact()]) {
@@ -202,6 +203,7 @@ describe('a saved state that alone has hidden events, and is of no use any more,
   })
 
   test('is missed when an event in it was deleted, until somebody begins anew', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
     await store.delete('b')
     await store.compact()
     await expect(store.project(count).upTo()).rejects.toMatchObject(lost)

@@ -11,6 +11,7 @@ import {
   testOfWriter,
   testWithFiles,
 } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const DAY_MS = 24 * 3_600_000
 const PATIENTLY = { timeout: 10_000 }
@@ -203,6 +204,7 @@ describe('what a rule has hidden is missed by', () => {
   ]
 
   test.each(later)('states about its facts alone, %s', async (_, change) => {
+    allowWarnings('TETRALOG_FOLD_PARTIAL')
     await store.append(eventsOf('a', 4))
     await store.retention.set({ name: 'rule', match: { fact: ['f0', 'f1'] }, maxCount: 1 })
     await change()
@@ -222,6 +224,7 @@ describe('what a rule has hidden is missed by', () => {
   })
 
   test.each(later)('the fold behind whose snapshot it hides them, %s', async (_, change) => {
+    allowWarnings('TETRALOG_FOLD_PARTIAL')
     await store.load(count, 'a')
     await expect.poll(() => store.snapshots.list('a').count(), PATIENTLY).toBe(1)
     const rule = { name: 'rule', match: { fact: ['f0', 'f1'] }, behindSnapshot: 'count' }
@@ -234,6 +237,7 @@ describe('what a rule has hidden is missed by', () => {
   })
 
   test('each state by the filter that has hidden them, if only some filters name facts', async () => {
+    allowWarnings('TETRALOG_FOLD_PARTIAL')
     const match = [{ fact: 'f0' }, { entity: 'b' }]
     await store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])
     await store.retention.set({ name: 'rule', match, maxCount: 1 })
@@ -289,6 +293,7 @@ describe('a rule behind a snapshot', () => {
   })
 
   test('needs another snapshot when somebody has redacted an event in the old one', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
     const { state, version } = await store.load(count, 'a')
     await store.redact('a')
     await expect(store.load(count, 'a')).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
@@ -311,6 +316,7 @@ describe('a rule behind a snapshot', () => {
   ])(
     '%s tells which state is lost, before and after, and taking it back saves the state',
     async (_, forget) => {
+      allowWarnings('TETRALOG_STATE_LOST')
       // The files do not tell any more what the events had.
       await store.compact()
       const whole = await store.load(count, 'a')

@@ -4,6 +4,7 @@ import { uuidFrom } from '../../index.js'
 import { describe, isRecord } from '../base/describe.js'
 import { invalidArgument, wrapThrown } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
+import { warn } from '../base/warnings.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { EmmettEvent, Stored } from './types.js'
 
@@ -20,15 +21,33 @@ const POSITION_DIGITS = 19
 const membersOf = (metadata: unknown): object | undefined =>
   isRecord(metadata) ? metadata : undefined
 
+const isLostInJson = (value: unknown): boolean =>
+  typeof value === 'number'
+    ? !Number.isFinite(value)
+    : (value instanceof Map || value instanceof Set) && value.size > 0
+
+let hasWarned = false
+
+/** Emmett's own stores accept such values, so they are not refused. */
+function warnOfLostValue(argument: string): void {
+  if (hasWarned) return
+  hasWarned = true
+  warn(
+    'TETRALOG_VALUE_LOST',
+    `${argument} has a Map or a Set, which is stored as {}, or a number that is not finite, which is stored as null. Convert it to an object, an array or a string.`,
+  )
+}
+
 /**
  * Converts a value to plain JSON. Emmett's programs expect a bigint or a `Date` to be stored as text, whereas the store
  * would reject it.
  */
 function asJson(value: unknown, argument: string): unknown {
   try {
-    const text = stringifyJson(value, (_, member) =>
-      typeof member === 'bigint' ? String(member) : member,
-    )
+    const text = stringifyJson(value, (_, member) => {
+      if (isLostInJson(member)) warnOfLostValue(argument)
+      return typeof member === 'bigint' ? String(member) : member
+    })
     return text === undefined ? undefined : parseJson(text)
   } catch (error) {
     throw wrapThrown(argument, error)

@@ -65,7 +65,8 @@ export function emmettStore(
       return { ...found, state }
     },
     streamExists: (stream) => store.exists(stream),
-    process: (processor) => runProcessor(store, processor, options.positions ?? 'bigint'),
+    process: (processor, given?: { readonly resume?: boolean | undefined }) =>
+      runProcessor(store, processor, options.positions ?? 'bigint', given?.resume === true),
   }
 }
 

@@ -4,6 +4,7 @@ import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
+import { warn } from '../base/warnings.js'
 import type { Consumer, ConsumerOptions, Delivery, RecordedEvent } from '../types/index.js'
 import { Driver, nextAfter } from './driver.js'
 import { type Positions, toStored } from './events.js'
@@ -31,6 +32,7 @@ export async function runProcessor(
   store: Store,
   processor: Processor,
   given: Positions,
+  resume: boolean,
 ): Promise<Consumer> {
   if (typeof processor?.handle !== 'function')
     throw invalidArgument(
@@ -44,7 +46,23 @@ export async function runProcessor(
   const report = (error: unknown, isPrivate = decrypts(store)): void =>
     warnOfFailure(`The processor '${id}' stopped with an error`, error, isPrivate)
 
+  // Emmett does not reveal whether a projector's read model has survived, and a replay into one that has would count twice.
+  let isStartChecked = resume || processor.type !== 'projector'
+  const checkStart = async (): Promise<void> => {
+    const skipsEvents =
+      (await driver.start()) === 'BEGINNING' &&
+      !isNew &&
+      ((await store.consumers.get(id))?.position ?? -1) >= 0
+    if (skipsEvents && !isStartChecked)
+      warn(
+        'TETRALOG_READ_MODEL_PARTIAL',
+        `The projector '${id}' asks to start at the beginning, but continues from the store's checkpoint. If it has truncateOnStart or keeps its read model in memory, call store.consumers.delete() with its id before process(). Otherwise pass { resume: true } to process().`,
+      )
+    isStartChecked = true
+  }
+
   const handle = async (event: RecordedEvent, delivery: Delivery): Promise<void> => {
+    if (!isStartChecked) await checkStart()
     const outcome = await driver.deliver(toStored(event, positions), event.position).finally(() => {
       // A projector's read model may have personal data from earlier runs.
       if (decrypts(processor.type === 'projector' ? store : delivery))
@@ -73,7 +91,7 @@ export async function runProcessor(
   })
   consumer.stopped.finally(() => driver.close()).catch(report)
   try {
-    if (consumer.active) await driver.start()
+    if (consumer.active) await (isStartChecked ? driver.start() : checkStart())
     return consumer
   } catch (error) {
     await consumer.close()

@@ -167,8 +167,16 @@ export interface EmmettStore<Position = bigint> {
    * The store keeps the checkpoint, so `startFrom` applies only to the first run. If the processor returns `STOP`, the
    * consumer closes. If that `STOP` carries an error, the event is delivered again the next time the processor runs.
    *
+   * A projector without a checkpoint of its own gets a warning when it continues from the store's, because its read
+   * model may be empty. Pass `resume: true` if the read model survives a restart.
+   *
    * @returns The consumer, which is on standby if another process is running the same processor.
    */
+  process(
+    processor: Processor,
+    options: { readonly resume?: boolean | undefined },
+  ): Promise<Consumer>
+  /** Runs a processor with the default options. */
   process(processor: Processor): Promise<Consumer>
 }
 

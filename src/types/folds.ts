@@ -102,8 +102,8 @@ export interface LoadOptions {
   readonly asOf?: number | Date | undefined
   /**
    * Builds the state from the remaining events if others have expired or were lost, and no snapshot includes them. Such
-   * a state is never saved as a snapshot. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. Default:
-   * `false`.
+   * a state is never saved as a snapshot. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. The option also
+   * silences `TETRALOG_FOLD_PARTIAL`, whose states are saved as usual. Default: `false`.
    */
   readonly partial?: boolean | undefined
 }
@@ -344,7 +344,7 @@ export interface ProjectOptions {
   readonly signal?: AbortSignal | undefined
   /**
    * Rebuilds the state from the remaining events if others have expired or were lost. Without this option, the
-   * projection stops with `ERR_HISTORY_HIDDEN`. Default: `false`.
+   * projection stops with `ERR_HISTORY_HIDDEN`, or warns if its fold has no name. Default: `false`.
    */
   readonly partial?: boolean | undefined
   /**

@@ -43,8 +43,10 @@ import {
   UNDELETE,
 } from './calls.js'
 import type { DeletionContext } from './context.js'
+import { reportLosses } from './loss-warning.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
+import { warnOfMissedMembers } from './missed-members.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
@@ -148,6 +150,11 @@ async function hide(
     const window = asOf === undefined ? {} : { asOf }
     if (session.personal !== undefined)
       await checkRedaction(session, filters, parts, { ...window, signal })
+    // An event that cannot be read must not prevent its redaction.
+    if (parts.members?.length)
+      await warnOfMissedMembers(session, filters, parts.members, { ...window, signal }).catch(
+        () => {},
+      )
     const spec =
       entity === undefined
         ? querySpec(resolved ?? (await resolve(asOf)), window, undefined)
@@ -155,7 +162,9 @@ async function hide(
     const id = uuidBytes(randomUUID())
     const removal = { spec: new Uint8Array(spec), ...parts, append: dryRun ? null : append, id }
     session.refuseIfClosed()
-    return writer.call(dryRun ? dry : real, removal, { signal })
+    const deleted = await writer.call(dryRun ? dry : real, removal, { signal })
+    reportLosses(context, deleted, dryRun)
+    return deleted
   }
   const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> => {
     const inOrder = () => order.run(work, { signal })

@@ -25,6 +25,7 @@ import { warnOfTimers } from '../consumers/timer-expiry.js'
 import { DELETE_RULE, RULE_DRY_RUN, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
 import { retentionRule, ruleName } from './retention-options.js'
+import { spareVault } from './spare-vault.js'
 
 /** The delay before the first run, so that neither opening nor a short-lived program waits for it. */
 const FIRST_RUN_MS = 1000
@@ -95,6 +96,7 @@ export class RetentionRules {
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
   #hasWarnedOfLost = false
+  #hasWarnedOfVault = false
 
   constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, guard: ExpiryGuard) {
     this.#session = session
@@ -248,6 +250,7 @@ export class RetentionRules {
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()
+        if (found && (await spareVault(this.#session, expiry))) this.#warnOfVault(rule)
         if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
         const hidden = found === null ? 0 : await this.#guard.hide(rule.name, expiry)
         trace.events += hidden
@@ -266,6 +269,15 @@ export class RetentionRules {
     return new Promise((resolve) => {
       this.#pauseTimer = setTimeout(resolve, 1).unref()
     })
+  }
+
+  #warnOfVault({ name }: CheckedRule): void {
+    if (this.#hasWarnedOfVault) return
+    this.#hasWarnedOfVault = true
+    warn(
+      'TETRALOG_RETENTION_WAITS',
+      `The retention rule '${name}' matches the keys of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.`,
+    )
   }
 
   /** Warns once that rules may be lost, because most programs never list them and would not notice. */

@@ -8,11 +8,12 @@
 
 import { fromData } from '../../base/error-data.js'
 import { demand } from '../../base/permissions.js'
+import { ERASED } from '../../log/codec/vault-facts.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEachLatest } from '../../log/read/single-events.js'
 import { VaultBinding } from './binding.js'
 import type { Binding } from './calls.js'
-import { ERASED, inVault, type Vault } from './vault.js'
+import { inVault, type Vault } from './vault.js'
 
 /**
  * Waits or rejects if the vault is a node that has lost its journal. It would still answer from its own copy, which may

@@ -5,13 +5,14 @@ import { longWait, Task } from '../../base/loop/task.js'
 import { fillRandom, finalizationRegistry, pause, type Weak, weakRef } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
 import { DataKey, type DataKeys, type ErrorKey, INDEX_KEY } from '../../log/codec/envelope.js'
+import { ERASED } from '../../log/codec/vault-facts.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import { ErrorKeys } from './error-keys.js'
 import type { VaultGate } from './gate.js'
-import { allOf, ERASED, ERASURES, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
+import { allOf, ERASURES, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
 
 const CACHED_KEYS = 65_536
 /**

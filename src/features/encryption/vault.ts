@@ -8,6 +8,7 @@ import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { syncStore } from '../../log/close.js'
 import { opened, sealed } from '../../log/codec/cipher.js'
 import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/codec/envelope.js'
+import { ERASED, KEY } from '../../log/codec/vault-facts.js'
 import type { StoreContext } from '../../log/context.js'
 import { opensWith } from '../../log/read/event.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
@@ -20,8 +21,6 @@ import { deleteEvents } from '../deletion/delete.js'
 import { READ_BINDING } from './calls.js'
 import { NO_ROTATION, nextRotation, REWRAPPED, type Rotation, wrappingKey } from './master-keys.js'
 
-const KEY = 'key'
-export const ERASED = 'erased'
 export const ERASURES: readonly CheckedFilter[] = [{ fact: [ERASED] }]
 const KEYS: readonly CheckedFilter[] = [{ fact: [KEY] }]
 /** The maximum number of subjects in one call to the vault. */

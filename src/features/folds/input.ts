@@ -38,6 +38,8 @@ export type Bounds = Pick<Window, 'signal'> & {
   readonly asOf?: number
   /** Set if all erasures that are recorded up to `asOf` have reached the keys. */
   readonly knowsErasures?: boolean
+  /** Set if a state that omits expired events needs no warning. */
+  readonly isQuiet?: boolean
 }
 
 const ONE_EVENT = { limit: 1, decrypt: false }

@@ -16,6 +16,7 @@ import type { SharedLock } from '../../log/shared-lock.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../../types/index.js'
 import { knownStamp, readStamp, stampNow } from '../snapshots/stamps.js'
 import { hasErased } from './encrypted-states.js'
+import { warnOfOmitted, warnOfRules } from './expiry-warnings.js'
 import { applyRead, checkFold } from './fold.js'
 import { findStates, type SnapshotLookup } from './history.js'
 import { type Bounds, EntityInput, type FoldInput, type InputRange, inputOf } from './input.js'
@@ -141,7 +142,10 @@ export async function loadState<S, E extends EventType>(
       return loadState(context, fold, input, bounds, partial, command)
     if (hidden !== undefined && !partial) throw hidden
     loaded.isPartial = hidden !== undefined
+  } else if (hasExpired && !partial && !bounds.isQuiet) {
+    await unlessAborted(warnOfOmitted(context, fold, input, offset, bounds.asOf), bounds.signal)
   }
+  if (command !== undefined && !partial) warnOfRules(context, fold, input)
   // A past state must not replace a newer one, and a partial state must not replace a complete one.
   if (bounds.asOf === undefined && hidden === undefined && !input.skipped?.count)
     keepState(context, fold, input, loaded, count)

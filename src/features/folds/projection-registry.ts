@@ -4,6 +4,7 @@
 // name. Events that a projection still lacks are spared until a later run. A record for each named projection
 // (state-records.ts) lets this work across restarts, and shows when a projection can no longer be complete.
 
+import { isDeepStrictEqual } from 'node:util'
 import { projectionHistoryHidden, type TetralogError } from '../../base/errors.js'
 import { Locks } from '../../base/loop/locks.js'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -14,6 +15,8 @@ import { TIMEOUTS } from '../../base/timeouts.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreInfo } from '../../log/info.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { countMissed } from '../../log/read/missed.js'
+import { mayOverlap } from '../../log/read/patterns.js'
 import type { Session } from '../../log/read/session.js'
 import { readEvent, readVersion } from '../../log/read/single-events.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -140,6 +143,8 @@ export class ProjectionRegistry {
       if (isUnseen(record)) return record?.model?.position
       if (loss !== undefined && !partial) throw loss
       await this.#warnOfMissing(start)
+      if (record?.model === undefined && position < 0 && !partial)
+        await this.#warnOfNewFilters(start)
       const usedAt = this.#time.now()
       const change = (known: StateRecord | undefined): StateRecord | undefined => {
         if (isUnseen(known)) return known
@@ -410,6 +415,22 @@ export class ProjectionRegistry {
     )
   }
 
+  /** Warns if a new projection lacks expired events that the same fold has saved under similar filters. */
+  async #warnOfNewFilters({ key, name, filters }: ProjectionStart): Promise<void> {
+    if (!this.#session.native.hasExpired) return
+    const isFormer = ([other, { name: fold, model }]: [StateKey, StateRecord]): boolean =>
+      fold === name &&
+      other !== hashedKeyOf(key) &&
+      model?.hidden !== undefined &&
+      areSimilar(model.filters, filters)
+    if (![...(await this.records.all())].some(isFormer)) return
+    if ((await countMissed(this.#session, filters, {})) === 0) return
+    warn(
+      'TETRALOG_READ_MODEL_PARTIAL',
+      `The projection '${name}' has new filters, so it starts without the expired events that its earlier state includes. Go back to the earlier filters to keep that state, or pass partial: true.`,
+    )
+  }
+
   #warn(rule: string, projection: string, why: string): void {
     const key = `${rule}\0${projection}\0${why}`
     if (this.#warned.has(key)) return
@@ -419,6 +440,16 @@ export class ProjectionRegistry {
       `The retention rule '${rule}' waits to expire events that the projection '${projection}' needs, because ${why.replace(/\.$/, '')}.`,
     )
   }
+}
+
+/** Whether filters overlap. Those with different tags or values do not count, because one fold often serves many tenants. */
+function areSimilar(ones: readonly CheckedFilter[], others: readonly CheckedFilter[]): boolean {
+  const restOf = ({ entity: _, fact: __, scope: ___, ...rest }: CheckedFilter) => rest
+  return ones.some((one) =>
+    others.some(
+      (other) => mayOverlap([one], [other]) && isDeepStrictEqual(restOf(one), restOf(other)),
+    ),
+  )
 }
 
 /** Returns the newest event that is due to expire and matches a projection's filters. */

@@ -9,6 +9,7 @@ import { longWait, Task } from '../../base/loop/task.js'
 import { now } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { OwnProjection, StoreContext } from '../../log/context.js'
+import { countMissed } from '../../log/read/missed.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
 import { querySpec } from '../../log/read/spec.js'
 import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state/saved-states.js'
@@ -24,6 +25,7 @@ import {
   TOUCH_PROJECTION,
 } from './calls.js'
 import { encryptState, hasErased } from './encrypted-states.js'
+import { warnOfOmitted } from './expiry-warnings.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
@@ -38,6 +40,8 @@ const MIN_SAVE_INTERVAL_MS = 60_000
 const COOLDOWN_FACTOR = 100
 /** The largest state that is saved. */
 const MAX_BYTES = 512 << 20
+/** A projection has its own warnings of expired events. */
+const QUIET = { isQuiet: true }
 const HAS_PLAINTEXT =
   'its state has decrypted payloads, and one erasure would destroy it: set decrypt: false on its fold'
 const HAS_SKIPPED =
@@ -50,6 +54,8 @@ export interface ProjectionProgress<S> {
   current(): StateAtOffset<S>
   /** Resolves when the state includes all events up to a position. */
   reach(position: number): Promise<unknown>
+  /** Pauses the projection, and replaces its state by the result of `load`, if there is one. */
+  replace(load: () => Promise<StateAtOffset<S> | undefined>): Promise<void>
 }
 
 export class ProjectionState<S, E extends EventType> implements OwnProjection {
@@ -61,6 +67,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #hasBegun = false
   /** During a rebuild, the count of skipped events is not that of the running state. */
   #isRebuilding = false
+  #hasWarnedOfDeleted = false
   /** Whether the start must be repeated, because another process may have saved a newer state during it. */
   #isOvertaken = false
   /** False for a read-only store or token, and once the state may lack events. */
@@ -79,7 +86,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #savedAt: number
   /** Before this time, the state is not saved periodically or for a retention rule. Closing still saves it. */
   #cooldownUntil = Number.NEGATIVE_INFINITY
-  /** The deletion epoch that the state reflects. Events that are deleted later stay in the running state. */
+  /** The deletion epoch that the state reflects. Events that are deleted later stay in it until a compaction. */
   #deletionEpoch: number
   /** Loads a state in the async context in which the projection was created. */
   readonly #load = bindAsyncContext(loadState<S, E>)
@@ -174,7 +181,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     const { native } = this.#context.session
     const { deletionEpoch } = native
     this.#isRebuilding = true
-    const state = await this.#load(this.#context, this.#fold, this.#input, {}, partial)
+    const state = await this.#load(this.#context, this.#fold, this.#input, QUIET, partial)
     const events = querySpec(this.filters, {}, undefined)
     if (this.key === undefined && native.hasExpired && (await native.mayHaveExpired(events))) {
       warn(
@@ -182,10 +189,51 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
         'A projection without a name was rebuilt after an erasure, and lacks events that retention rules have hidden: set name or decrypt: false on its fold.',
       )
     }
+    this.#noteRebuilt(deletionEpoch)
+    return state
+  }
+
+  /**
+   * Rebuilds the state, unless it already reflects a deletion epoch. A compaction must neither stop a projection nor
+   * cost it its expired events, so in those cases this warns and returns undefined.
+   */
+  async #withoutDeleted(epoch: number): Promise<StateAtOffset<S> | undefined> {
+    if (this.#deletionEpoch >= epoch) return undefined
+    const { session } = this.#context
+    const { skipped } = this.#input
+    const skippedBefore = skipped?.count ?? 0
+    const isComplete = async () => (await countMissed(session, this.filters, {})) === 0
+    let why = 'a rebuild would lose events that have expired'
+    this.#isRebuilding = true
+    try {
+      const { deletionEpoch } = session.native
+      const state =
+        (await isComplete()) &&
+        (await this.#load(this.#context, this.#fold, this.#input, QUIET, false))
+      if (state && (await isComplete())) {
+        this.#noteRebuilt(deletionEpoch)
+        return state
+      }
+    } catch {
+      // The error may quote personal data.
+      why = 'its rebuild failed, as when apply cannot handle the remaining events'
+    }
+    this.#isRebuilding = false
+    if (skipped) skipped.count = skippedBefore
+    if (this.#hasWarnedOfDeleted || session.closed) return undefined
+    this.#hasWarnedOfDeleted = true
+    const title = this.key === undefined ? 'A projection' : `The projection '${this.fold}'`
+    warn(
+      'TETRALOG_PROJECTION_OUTDATED',
+      `${title} may still have deleted or redacted data in memory, because ${why}. Remove the data with an event that apply handles, or close the projection and start it again.`,
+    )
+    return undefined
+  }
+
+  #noteRebuilt(deletionEpoch: number): void {
     this.#isRebuilding = false
     this.#deletionEpoch = deletionEpoch
     this.#unsaved += this.#fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY
-    return state
   }
 
   /** Saves the final state and unregisters the projection. Nothing is saved if it stopped with an `error`. */
@@ -273,6 +321,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       this.#isOvertaken = true
       this.#context.recentStates.delete(key)
     } while (this.#isOvertaken)
+    if (key === undefined && !partial && this.#context.session.native.hasExpired)
+      await warnOfOmitted(this.#context, this.#fold, this.#input, -1)
     if (key !== undefined && this.#maySave) this.#startHeartbeat(key)
     this.#hasBegun = true
     return snapshot
@@ -311,13 +361,16 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Advances to the current deletion epoch, unless the deletions since affect events that the projection may have read.
+   * Advances to the current deletion epoch. If the deletions since affect events that the projection may have read, that
+   * takes a rebuild, for which the compaction does not wait.
    */
   async #renew(): Promise<void> {
     const { session } = this.#context
     const { deletionEpoch } = session.native
     if (!(await this.#isOutdated(this.#deletionEpoch, session.native.newest())))
       this.#deletionEpoch = deletionEpoch
+    // This rejects only if the projection has failed, which it reports itself.
+    else this.#projection.replace(() => this.#withoutDeleted(deletionEpoch)).catch(() => {})
   }
 
   /** Whether deletions since an epoch affect events up to a position, which the projection has read at any time since. */
@@ -346,7 +399,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     } else if (isNeeded) {
       // Deleted events stay in the running state, but must never be saved, so a clean state is loaded instead.
       const { deletionEpoch } = session.native
-      const state = await this.#load(this.#context, this.#fold, this.#input, {}, false)
+      const state = await this.#load(this.#context, this.#fold, this.#input, QUIET, false)
       if (!(await this.#isOutdated(deletionEpoch, state.offset)))
         await this.#copy(this.key, state, deletionEpoch)()
     }

@@ -75,6 +75,8 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   #content: { keys: StateKeys } = { keys: undefined }
   /** Set while the state is being rebuilt, as after an erasure. No events are applied meanwhile. */
   #rebuilding: Promise<void> | undefined
+  /** Whether a rebuild was requested while the state was being replaced. */
+  #isRebuildDue = false
   #position = -1
   /** False while events are being applied, and permanently if that fails, because an event may be half applied. */
   #isConsistent = true
@@ -102,6 +104,8 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       position: () => this.#position,
       current: () => this.#current(),
       reach: (position: number) => this.#reach(position, false),
+      replace: (load: () => Promise<StateAtOffset<S> | undefined>) =>
+        this.#replace(load, options.partial === true),
     }
     this.#saved = new ProjectionState(context, fold, input, progressing, options.partial === true)
     this.stopped = this.#run(options)
@@ -216,7 +220,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         progress?.report(batch.events.length, batch.upTo)
         this.#saved.add(batch.events.length)
       }
-      await this.#rebuilding
+      while (this.#rebuilding !== undefined) await this.#rebuilding
       const isStoreClosed = session.closed || this.#context.shutdown.isClosing
       return { error: isStoreClosed ? closed : projectionClosed, isFailure: false }
     } catch (error) {
@@ -237,15 +241,35 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       const task = new Task({ keeps: 'process', backoff: [RETRY_MS, RETRY_MS], warning })
       const mayRetry = (error: unknown) => isTemporary(error) && !this.#isClosed
       do {
-        const rebuilt = await task.retry(() => this.#saved.rebuild(partial), mayRetry)
-        ;[this.#state, this.#position] = [rebuilt.state, rebuilt.offset]
-        this.#content = { keys: rebuilt.keys }
+        this.#adopt(await task.retry(() => this.#saved.rebuild(partial), mayRetry))
       } while (hasErased(this.#content.keys))
       this.#rebuilding = undefined
     }
+    this.#isRebuildDue = true
     if (this.#rebuilding !== undefined) return
     this.#rebuilding = rebuild()
     this.#rebuilding.catch(() => this.#follower?.close())
+  }
+
+  async #replace(
+    load: () => Promise<StateAtOffset<S> | undefined>,
+    partial: boolean,
+  ): Promise<void> {
+    await this.#saved.begun
+    while (this.#rebuilding !== undefined) await this.#rebuilding
+    if (this.#isClosed || this.#end !== undefined) return
+    this.#isRebuildDue = false
+    this.#rebuilding = load().then((loaded) => {
+      if (loaded !== undefined) this.#adopt(loaded)
+      this.#rebuilding = undefined
+      if (this.#isRebuildDue || hasErased(this.#content.keys)) this.#startRebuild(partial)
+    })
+  }
+
+  #adopt({ state, offset, keys }: StateAtOffset<S>): void {
+    this.#state = state
+    this.#position = offset
+    this.#content = { keys }
   }
 
   /** Starts from the saved state, if there is one, and follows the log from there. */

@@ -119,12 +119,11 @@ async function loadAfter<S>(
   { context, fold, input, options }: CommandRequest<S>,
   receipt: Receipt,
 ): Promise<Outcome<S>> {
-  const loaded = await loadState(context, fold, input, { asOf: receipt.lastPosition }, false).catch(
-    (error: unknown) => {
-      if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
-      return loadState(context, fold, input, {}, options.partial)
-    },
-  )
+  const bounds = { asOf: receipt.lastPosition, isQuiet: true }
+  const loaded = await loadState(context, fold, input, bounds, false).catch((error: unknown) => {
+    if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+    return loadState(context, fold, input, {}, options.partial)
+  })
   return { ...loaded, receipt }
 }
 

@@ -1,0 +1,198 @@
+// What a program is told when deletions and retention rules take more, or less, than it may expect.
+import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { type Fold, generateKey, manualTime, type RecordedEvent, Store } from '../../index.js'
+import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+
+const PARTIAL = 'TETRALOG_FOLD_PARTIAL'
+const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
+const count: Fold<number> = { initial: () => 0, apply: (events) => events + 1 }
+const named = { ...count, name: 'count' }
+const entity = 'machine:1'
+const measured = { fact: 'measured' }
+const once = (text: string) => [expect.stringContaining(text)]
+
+let store: Store
+beforeEach(async () => {
+  store = await openStore(temporaryFolder(), { durability: 'none' })
+  const facts = ['installed', 'measured', 'measured', 'measured']
+  await store.append(facts.map((fact) => ({ entity, fact, tags: [fact], payload: { by: 'Ada' } })))
+})
+
+const expire = () => store.retention.set({ name: 'last', match: measured, maxCount: 1 })
+
+describe('a state that omits expired events', () => {
+  test.each<[string, () => Promise<unknown>, string]>([
+    ['a load of an entity', () => store.load({ ...count }, entity), 'List the facts'],
+    ['a command', () => store.execute(named, entity, () => {}), "the fold 'count'"],
+    ['a load of a query', () => store.load(count, measured), 'its query'],
+    ['a projection without a name', () => store.project(count).upTo(), 'Give the fold a name'],
+  ])('warns once in %s', async (_, run, text) => {
+    await expire()
+    expect(await warningsOf(PARTIAL, () => run().then(run))).toEqual(once(text))
+  })
+
+  test('is quiet if it does not need them, has them in a snapshot, or is partial', async () => {
+    await store.snapshots.save(entity, { name: 'count', revision: 1, version: 3, state: 4 })
+    await expire()
+    await store.compact()
+    const loaded = await Promise.all([
+      store.load({ ...count, facts: ['installed'] }, entity),
+      store.load(count, { fact: 'installed' }),
+      store.load(count, { tags: { any: ['installed'] } }),
+      store.load(count, 'machine:2'),
+      store.load(named, entity),
+      store.load(count, entity, { partial: true }),
+    ])
+    expect(loaded.map(({ state }) => state)).toEqual([1, 1, 1, 0, 4, 2])
+    expect(await store.project(count, {}, { partial: true }).upTo()).toBe(2)
+  })
+
+  test('warns in a projection whose filter has changed, but not in an unrelated one', async () => {
+    await store.project(named, measured).upTo()
+    await expire()
+    expect(await store.project(named, { fact: 'installed' }).upTo()).toBe(1)
+    const widen = () => store.project(named, { fact: ['measured', 'moved'] }).upTo()
+    expect(await warningsOf('TETRALOG_READ_MODEL_PARTIAL', widen)).toEqual(once('new filters'))
+  })
+})
+
+test.each([{ maxCount: 100 }, { behindSnapshot: 'other' }])(
+  'a command warns of a rule with %o that does not wait for its fold',
+  async (limit) => {
+    await expire()
+    const match = { entity: 'order:*' }
+    await store.retention.set({ name: 'aged', match, maxAgeMs: 1e9 })
+    await store.retention.set({ name: 'behind', match, maxCount: 1, behindSnapshot: 'count' })
+    await store.retention.set({ name: 'threat', match, ...limit })
+    const warnings = await warningsOf(PARTIAL, async () => {
+      const warned = new Promise((resolve) => process.once('warning', resolve))
+      for (const order of ['order:1', 'order:2']) await store.execute(named, order, () => {})
+      await warned
+    })
+    expect(warnings).toEqual(once("rule 'threat'"))
+  },
+)
+
+test('a deletion that destroys states warns, unless a dry run has predicted it', async () => {
+  await store.project(named).upTo()
+  await store.snapshots.save(entity, { name: 'count', revision: 1, version: 3, state: 4 })
+  await store.retention.set({ name: 'behind', match: {}, behindSnapshot: 'count' })
+  await store.redact(measured, { dryRun: true })
+  await store.undelete((await store.redact(measured)).id)
+  expect(await warningsOf('TETRALOG_STATE_LOST', () => store.redact(measured))).toEqual(
+    once("1 entity and the projection 'count'"),
+  )
+})
+
+describe('at a compaction, a running projection', () => {
+  const authorOf = ({ payload }: RecordedEvent) => (payload as { by?: string }).by
+
+  test.each([undefined, 'authors'])(
+    'with the name %s drops deleted and redacted data',
+    async (name) => {
+      const apply = vi.fn((all: unknown[], event: RecordedEvent) => [...all, authorOf(event)])
+      const projection = store.project({ name, initial: (): unknown[] => [], apply }, { entity })
+      await projection.upTo()
+      await store.delete(measured)
+      await store.redact(entity, { members: ['by'] })
+      await store.compact()
+      expect(await projection.upTo()).toEqual([undefined])
+
+      apply.mockClear()
+      await store.append(
+        [entity, 'other'].map((entity) => ({ entity, fact: 'moved', payload: { by: 'Bo' } })),
+      )
+      await store.delete('other')
+      await store.compact()
+      expect(await projection.upTo()).toEqual([undefined, 'Bo'])
+      expect(apply).toHaveBeenCalledOnce()
+    },
+  )
+
+  test.each([
+    ['expired', expire],
+    ['failed', async () => {}],
+  ])('keeps its state and warns once if it cannot be rebuilt: %s', async (why, prepare) => {
+    const projection = store.project<number>({
+      initial: () => 0,
+      apply: (letters, event) => letters + (authorOf(event) as string).length,
+    })
+    await projection.upTo()
+    await prepare()
+    await store.redact({ fact: 'installed' }, { members: ['by'] })
+    const compact = () => store.compact().then(() => projection.upTo())
+    expect(await warningsOf(OUTDATED, () => compact().then(compact))).toEqual(once(why))
+    await store.append({ entity, fact: 'moved', payload: { by: 'Bo' } })
+    expect(await projection.upTo()).toBe(14)
+  })
+})
+
+describe('the members of a redaction', () => {
+  const payload = {
+    name: 'Ada',
+    game: 'go',
+    email: 'a@b',
+    address: { street: 'Lane' },
+    items: [{ to: 'Bo' }],
+  }
+  const redact = (...members: string[]) =>
+    warningsOf('TETRALOG_FIELD_NAME', () => store.redact('person', { members }))
+  const register = () =>
+    store.append({ entity: 'person', fact: 'registered', payload, metadata: { ip: '1' } })
+
+  test('warn once of a path or a typo', async () => {
+    await register()
+    for (const path of [
+      'address.street',
+      'payload.email',
+      'metadata.ip',
+      'items[0].to',
+      'items.to',
+    ])
+      expect(await redact(path)).toEqual(once('is a path'))
+    expect(await redact('eMail')).toEqual(once('spell'))
+    expect(await redact('name', 'adress', 'address.street')).toEqual(once("'adress'"))
+  })
+
+  test('may be absent, or redacted already', async () => {
+    await register()
+    const members = ['name', 'phone', 'address', 'address.street']
+    expect([await redact(...members), await redact(...members)]).toEqual([[], []])
+  })
+
+  testOfWriter('warn of a name that only upcast gives to stored data', async () => {
+    const upcast = (event: RecordedEvent) => ({
+      contact: event.json<typeof payload>().email,
+      phone: 'unknown',
+    })
+    store = await openStore(temporaryFolder(), { upcast })
+    await register()
+    expect(await redact('contact', 'phone')).toEqual(once("'contact'"))
+  })
+})
+
+testOfWriter(
+  'a rule spares the keys of a vault, but not other events with their fact',
+  async () => {
+    const time = manualTime()
+    await using vault = await Store.memory({ time })
+    await using piano = await Store.memory({ time })
+    for (const one of [vault, piano])
+      await one.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
+    const personal = { registered: { subject: 'entity' } } as const
+    await using people = await Store.memory({
+      encryption: { keys: generateKey(), vault, personal },
+    })
+    await people.append(
+      ['a', 'b'].map((entity) => ({ entity, fact: 'registered', payload: { by: 'Ada' } })),
+    )
+    await people.erase('b')
+    await piano.append({ entity, fact: 'key', payload: 'C' })
+    const before = await vault.query().count()
+    expect(await warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000))).toEqual(
+      once('vault'),
+    )
+    expect([await vault.query().count(), await piano.query().count()]).toEqual([before, 0])
+  },
+)

@@ -1,0 +1,98 @@
+// Warns if a redaction's `members` seem to mean data that it will leave in place. They match only the top-level fields
+// of events as they are stored. A name that matches nothing is no mistake in itself, because fields may be optional.
+
+import { isDeepStrictEqual } from 'node:util'
+import { isRecord } from '../../base/describe.js'
+import { warn } from '../../base/warnings.js'
+import { isOneEditApart, lettersOf } from '../../log/append/payload-fields.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { Session } from '../../log/read/session.js'
+import type { Window } from '../../log/read/window.js'
+import type { RecordedEvent } from '../../types/index.js'
+
+/** How many events are examined. They are the oldest, which are the likeliest to have former names. */
+const SAMPLE = 100
+
+const warned = new WeakMap<Session, Set<string>>()
+
+export async function warnOfMissedMembers(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  members: readonly string[],
+  window: Pick<Window, 'asOf' | 'signal'>,
+): Promise<void> {
+  const problems = new Map<string, string>()
+  const typos = new Map<string, string>()
+  const stored = new Set<string>()
+  for await (const event of new LogQuery(session, filters, { ...window, limit: SAMPLE })) {
+    const parts = [fieldsOf(() => event.json()), fieldsOf(() => event.metadata)]
+    for (const [name] of parts.flat()) stored.add(name)
+    const [payload = {}, metadata = {}] = parts.map((fields) =>
+      Object.fromEntries(fields.filter(([name]) => !members.includes(name))),
+    )
+    for (const member of members) {
+      if (parts.flat().some(([name]) => name === member)) continue
+      if ([payload, metadata, { payload, metadata }].some((root) => hasPath(root, member)))
+        problems.set(member, 'it is a path: name the top-level field')
+      else if (session.hasUpcast && isUpcastFrom(event, member, payload))
+        problems.set(
+          member,
+          'some events get that field only from upcast: list its stored name too',
+        )
+      // An earlier redaction may have removed the member itself.
+      else if (
+        !event.redacted &&
+        Object.keys({ ...payload, ...metadata }).some((name) => isSimilar(name, member))
+      )
+        typos.set(member, 'the events spell that field differently: correct the name')
+    }
+  }
+  const known = warned.get(session) ?? new Set()
+  warned.set(session, known)
+  for (const member of members) {
+    const problem = problems.get(member) ?? (stored.has(member) ? undefined : typos.get(member))
+    if (problem === undefined || known.has(member)) continue
+    known.add(member)
+    warn(
+      'TETRALOG_FIELD_NAME',
+      `Redacting '${member}' leaves the data in place, because ${problem}.`,
+    )
+  }
+}
+
+function fieldsOf(read: () => unknown): [string, unknown][] {
+  try {
+    const value = read()
+    return isRecord(value) ? Object.entries(value) : []
+  } catch {
+    // It is not JSON, or cannot be decrypted or upcast.
+    return []
+  }
+}
+
+function hasPath(root: object, path: string): boolean {
+  const step = (value: unknown, name: string): unknown[] => {
+    if (typeof value !== 'object' || value === null) return []
+    if (Object.hasOwn(value, name)) return [Reflect.get(value, name)]
+    return Array.isArray(value) ? value.flatMap((item) => step(item, name)) : []
+  }
+  const names = path.match(/[^.[\]/*$]+/g) ?? []
+  let values: unknown[] = [root]
+  for (const name of names) values = values.flatMap((value) => step(value, name))
+  return names.length > 0 && names[0] !== path && values.length > 0
+}
+
+/** Whether `upcast` takes a field's value from data that remains, rather than from a default. */
+function isUpcastFrom(event: RecordedEvent, member: string, remaining: object): boolean {
+  const value = fieldsOf(() => event.payload).find(([name]) => name === member)?.[1]
+  const has = (part: unknown): boolean =>
+    typeof part === 'string' && typeof value === 'string'
+      ? ` ${part} `.includes(` ${value} `) || ` ${value} `.includes(` ${part} `)
+      : isDeepStrictEqual(part, value) ||
+        (typeof part === 'object' && part !== null && Object.values(part).some(has))
+  return Boolean(value) && Object.values(remaining).some(has)
+}
+
+const isSimilar = (one: string, other: string): boolean =>
+  lettersOf(one) === lettersOf(other) || isOneEditApart(lettersOf(one), lettersOf(other))

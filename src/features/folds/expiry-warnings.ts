@@ -1,0 +1,126 @@
+// Warns, once for each fold and open store, that retention rules take events which a fold may need. These are the cases
+// that cannot be refused, because the program may be right. A check that fails never fails its call.
+
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { countMissed } from '../../log/read/missed.js'
+import { admits, admitsFact } from '../../log/read/patterns.js'
+import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { newestExpired } from '../snapshots/expired.js'
+import type { FoldInput } from './input.js'
+
+/** How many of a fold's loads are checked after each expiry, where a check needs the thread pool or the network. */
+const COSTLY_CHECKS = 100
+/** If a program generates more folds, the rest are not checked. */
+const MAX_FOLDS = 1000
+
+interface Checks {
+  hasWarned: boolean
+  hasReadRules: boolean
+  /** The store's number of expiries, and the costly checks since it last changed. */
+  expiries: number
+  costly: number
+}
+
+const checksByStore = new WeakMap<StoreContext, Map<string, Checks>>()
+
+function checksOf<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+): Checks | undefined {
+  let all = checksByStore.get(context)
+  if (all === undefined) {
+    all = new Map()
+    checksByStore.set(context, all)
+  }
+  // A fold without a name is often a new object in each call.
+  const key = fold.name ?? String(fold.apply)
+  const known = all.get(key)
+  if (known !== undefined || all.size === MAX_FOLDS) return known
+  const checks = { hasWarned: false, hasReadRules: false, expiries: 0, costly: 0 }
+  all.set(key, checks)
+  return checks
+}
+
+const titleOf = (name: string | undefined): string =>
+  name === undefined ? 'a fold without a name' : `the fold '${name}'`
+
+/** Warns if a state that starts after an offset of its input omits expired events. */
+export async function warnOfOmitted<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  { entity, facts, filters = [], skipped }: FoldInput<E>,
+  after: number,
+  asOf?: number,
+): Promise<void> {
+  // Such a load is refused if it lacks events.
+  if (entity !== undefined && facts !== undefined) return
+  const { session } = context
+  const checks = checksOf(context, fold)
+  if (checks === undefined || checks.hasWarned || session.closed) return
+  const { expiries } = session.native
+  if (checks.expiries !== expiries) Object.assign(checks, { expiries, costly: 0 })
+  if ((entity === undefined || session.isRemote) && checks.costly++ >= COSTLY_CHECKS) return
+  try {
+    const omits =
+      entity === undefined
+        ? (await countMissed(session, filters.filter(isCheckable), { after, asOf })) > 0
+        : (await newestExpired(session, entity, after, asOf)) >= 0
+    // The state may include events that have expired only just now.
+    if (!omits || checks.hasWarned || session.native.expiries !== expiries) return
+  } catch {
+    return
+  }
+  checks.hasWarned = true
+  const advice =
+    entity !== undefined
+      ? 'List the facts that the fold depends on'
+      : skipped
+        ? 'Give the fold a name, so that its projection keeps the events that expire from now on'
+        : 'Exclude the events of its query from the retention rules'
+  warn(
+    'TETRALOG_FOLD_PARTIAL',
+    `A state of ${titleOf(fold.name)} may be wrong, because it omits events that have expired. ${advice}, or pass partial: true if the remaining events are enough.`,
+  )
+}
+
+/** Only the entity and fact of a purged event are known, so any other filter would seem to match all of them. */
+const isCheckable = (filter: CheckedFilter): boolean =>
+  filter.clock === undefined &&
+  (filter.entity !== undefined || filter.fact !== undefined || Object.keys(filter).length === 0)
+
+/**
+ * At a fold's first command on an entity, looks in the background for a rule that will expire events which it needs. A
+ * rule that has only an age does not count, because short-lived entities are meant to expire whole.
+ */
+export function warnOfRules<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  { entity, facts }: FoldInput<E>,
+): void {
+  const { session, state, isLimited } = context
+  if (entity === undefined || isLimited || session.closed) return
+  // A client spends no call on a store that shows no sign of having rules.
+  if (session.isRemote && !session.native.hasExpired) return
+  const checks = checksOf(context, fold)
+  if (checks === undefined || checks.hasReadRules) return
+  checks.hasReadRules = true
+  const isNeeded = (filter: CheckedFilter): boolean =>
+    Object.keys(filter).every((key) => key === 'entity' || key === 'fact') &&
+    (facts?.some((fact) => admitsFact(filter, fact)) ?? filter.fact === undefined) &&
+    admits(filter, 'entity', entity)
+  const isThreat = ({ match, maxCount, behindSnapshot }: CheckedRule): boolean =>
+    (behindSnapshot === undefined ? maxCount !== undefined : behindSnapshot !== fold.name) &&
+    match.some(isNeeded)
+  const check = async (): Promise<void> => {
+    const rule = (await ruleRecords(session, state).readable()).find(isThreat)
+    if (rule === undefined) return
+    warn(
+      'TETRALOG_FOLD_PARTIAL',
+      `The retention rule '${rule.name}' can expire events that ${titleOf(fold.name)} needs, and its commands then fail with ERR_HISTORY_HIDDEN. Name the fold in the rule's behindSnapshot, or keep the rule and the fold to different facts.`,
+    )
+  }
+  check().catch(() => {})
+}
