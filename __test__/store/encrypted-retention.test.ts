@@ -113,6 +113,7 @@ test.each([
 ])(
   'a fold of %s under a rule for %s keeps only the events that it needs',
   async (_, __, facts, match, left) => {
+    allowWarnings('TETRALOG_FOLD_PARTIAL')
     const fold = { ...count, ...(facts && { facts }) }
     const { store } = await withSnapshot(MIXED, fold)
     expect(await expire(store, { match, maxCount: 1 })).toBe(left)
