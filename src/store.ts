@@ -27,7 +27,7 @@ import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
 import { lineageOf } from './features/lineage/lineage.js'
 import { snapshotsOf } from './features/snapshots/snapshots.js'
-import { backUp } from './features/transfer/backup.js'
+import { backUpAndWarn } from './features/transfer/backup.js'
 import { exportEvents } from './features/transfer/export.js'
 import { importEvents } from './features/transfer/import.js'
 import {
@@ -66,7 +66,7 @@ import { openEncrypting, vaultOf } from './open/encryption.js'
 import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { openWithKeys, protect } from './open/protect.js'
-import { repair } from './open/repair.js'
+import { repairAndWarn } from './open/repair.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
 import type {
@@ -435,7 +435,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
-    return await repair(directoryOf(path), repairOptions(options))
+    return await repairAndWarn(directoryOf(path), repairOptions(options))
   }
 
   /**
@@ -1260,7 +1260,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   async backup(target: string | URL, options?: BackupOptions): Promise<Backup> {
     const context = Store.#contextOf(this, 'backup')
-    return await backUp(context, directoryOf(target, 'target'), backupOptions(options))
+    return await backUpAndWarn(context, directoryOf(target, 'target'), backupOptions(options))
   }
 
   /**

@@ -1,4 +1,5 @@
 // What is compacted or erased leaves the bucket too.
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
@@ -9,6 +10,8 @@ import { hasZstd } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { connected } from '../rpc/processes.js'
+import { served } from '../server/servers.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
@@ -138,13 +141,19 @@ describe('an encrypted store', () => {
     },
   )
 
-  test('warns if its vault has no bucket', async () => {
-    const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
-      const vault = await openStore(temporaryFolder())
-      const store = await new FolderBucket().open({ encryption: { keys, vault } })
-      await store.append(secretOf('a'))
-      await store.upload()
-    })
-    expect(warnings).toEqual([expect.stringContaining('its vault has none')])
-  })
+  test.each([false, true])(
+    'warns if its vault has no bucket (on a local server: %s)',
+    async (isServed) => {
+      const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
+        const files = await openStore(temporaryFolder())
+        const server = isServed && (await served({ store: files }))
+        const vault = server ? await connected(server.url, { token: server.token }) : files
+        const store = await new FolderBucket().open({ encryption: { keys, vault } })
+        await store.append(secretOf('a'))
+        await store.upload()
+        await store.close()
+      })
+      expect(warnings).toEqual([expect.stringContaining('its vault has none')])
+    },
+  )
 })

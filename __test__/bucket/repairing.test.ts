@@ -1,4 +1,5 @@
 // Store.repair() with a bucket.
+
 import {
   cpSync,
   readdirSync,
@@ -13,7 +14,7 @@ import { describe, expect, test } from 'vitest'
 import { generateKey, Store, type StoreOptions } from '../../index.js'
 import { SMALL } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
@@ -181,4 +182,16 @@ describe('a repair with the bucket', () => {
     await failsAs('missing', () => Store.repair(folder, { bucket: bucket.quiet }))
     expect(filesOf(folder)).toEqual(files)
   })
+})
+
+test("a repair without the store's bucket warns if it loses data", async () => {
+  const { bucket, folder } = await uploaded()
+  const repair = (options = {}) =>
+    warningsOf('TETRALOG_BUCKET', () => Store.repair(folder, options))
+  overwrite(segment(folder, 1), 9000, 1)
+  expect(await repair()).toEqual([])
+  overwrite(segment(folder, 1), 9000, 5000)
+  expect(await repair({ dryRun: true, bucket: bucket.quiet })).toEqual([])
+  expect(await repair({ dryRun: true })).toEqual([expect.stringContaining('set the option bucket')])
+  expect(await repair()).toEqual([expect.stringContaining('Store.restore()')])
 })

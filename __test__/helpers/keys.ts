@@ -16,7 +16,7 @@ export function secretFile(text: string, folder = temporaryFolder()): string {
   return path
 }
 
-function filesIn(folder: string): string[] {
+export function filesIn(folder: string): string[] {
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' })
   return names.map((name) => join(folder, name)).filter((path) => lstatSync(path).isFile())
 }

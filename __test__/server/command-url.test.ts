@@ -35,7 +35,8 @@ test('commands that look show the same for a URL as for its directory', async ()
     const [name = '', ...more] = words.split(' ')
     const { stdout } = await tetralog([name, data, ...more])
     expect(stdout).not.toBe('')
-    expect(await tetralog([name, url, ...more])).toEqual({ code: 0, stdout, stderr: '' })
+    const stderr = name === 'export' ? expect.stringContaining("lacks: consumers' checkpoints") : ''
+    expect(await tetralog([name, url, ...more])).toEqual({ code: 0, stdout, stderr })
   }
   expect(JSON.parse((await tetralog(['info', url])).stdout)).toMatchObject({ path: url, events: 1 })
   expect(JSON.parse((await tetralog(['consumers', url])).stdout)).toMatchObject({ name: 'mails' })

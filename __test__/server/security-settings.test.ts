@@ -138,7 +138,9 @@ test.each([
     'access-control-allow-headers': asked,
   })
   for (const other of ['null', 'ionic://localhost']) expect((await ask(other)).status).toBe(403)
-  const { status, headers } = await call('/events', { headers: { origin, ...bearer(signed()) } })
+  const { status, headers } = await call('/events', {
+    headers: { origin, ...bearer(signed({ tetralog: { right: 'append' } })) },
+  })
   expect([status, headers['access-control-allow-origin']]).toEqual([200, origin])
 })
 

@@ -359,12 +359,13 @@ test.each([1, 2] as const)(
     }
     const preflight = { 'access-control-request-method': 'POST' }
     const other = { origin: `${origin}.example` }
-    const session = await server.call('/session', { body: { token: signed() } })
+    const token = signed({ tetralog: { right: 'append' } })
+    const session = await server.call('/session', { body: { token } })
     const cookie = session.headers['set-cookie']?.[0]?.split(';')[0]
     expect(await ask(preflight, 'OPTIONS')).toEqual([204, origin])
     expect(await ask({ ...preflight, ...other }, 'OPTIONS')).toEqual([403, undefined])
-    expect(await ask(bearer(signed()))).toEqual([200, origin])
-    expect(await ask({ ...bearer(signed()), ...other })).toEqual([200, undefined])
+    expect(await ask(bearer(token))).toEqual([200, origin])
+    expect(await ask({ ...bearer(token), ...other })).toEqual([200, undefined])
     expect(await ask(bearer(signed({ exp: 1 })))).toEqual([401, origin])
     expect(await ask({ cookie })).toEqual([403, origin])
   },

@@ -74,7 +74,7 @@ export async function readEvents(store, lane) {
 /** Returns the events in the export for a subject. They are decrypted, so they go to no file. */
 export async function exportOf(store, subject) {
   const stream = new PassThrough()
-  const exported = store.export(stream, { subject }).finally(() => stream.end())
+  const exported = store.export(stream, { subject, match: {} }).finally(() => stream.end())
   const [lines] = await Promise.all([text(stream), exported])
   return (lines.match(/.+/g) ?? []).map((line) => JSON.parse(line))
 }

@@ -1,9 +1,11 @@
 // Which events an import takes for the same: an entity has an id once, whoever made it.
+
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
 import { type EventJson, type NewEvent, type Store, uuidFrom } from '../../index.js'
 import { memoryStore } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 
 const importLines = (store: Store, events: readonly object[]) =>
   store.import(Readable.from(events.map((event) => `${JSON.stringify(event)}\n`)))
@@ -168,4 +170,46 @@ test('a repetition of something deleted says so, and stores nothing', async () =
     expect(await importLines(store, [registered])).toEqual({ events: 0, skipped: 1, deleted: 1 })
   }
   expect(await store.query().count()).toBe(0)
+})
+
+const LEFT_OUT = 'TETRALOG_EVENTS_LEFT_OUT'
+const ROW = { ...order(1), id: 1, payload: { a: 1, b: 2 } }
+
+test.each([{ fact: 'paid' }, { payload: { a: 2 } }, { clock: order(2).clock }])(
+  'a file that repeats an id with %o warns once',
+  async (change) => {
+    const [store, other] = [await memoryStore(), { ...ROW, ...change }]
+    const warnings = await warningsOf(LEFT_OUT, async () =>
+      expect(await importLines(store, [ROW, other, other])).toEqual({ events: 1, skipped: 2 }),
+    )
+    expect(warnings).toEqual([expect.stringMatching(/on line 2, .* has the same id/)])
+  },
+)
+
+test('an event that is delivered twice is skipped quietly', async () => {
+  const store = await memoryStore()
+  const lines = [ROW, { ...ROW, payload: { b: 2, a: 1 }, metadata: { attempt: 2 } }]
+  expect(await importLines(store, lines)).toEqual({ events: 1, skipped: 1 })
+  expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 2 })
+})
+
+test('an id that a stored event of another fact has warns, even if that is deleted', async () => {
+  const store = await memoryStore()
+  await importLines(store, [ROW])
+  const payments = [{ entity: ROW.entity, fact: 'paid', id: '1' }]
+  const warnings = await warningsOf(LEFT_OUT, async () => {
+    expect(await store.import(payments)).toEqual({ events: 0, skipped: 1 })
+    await store.delete(ROW.entity)
+    expect(await store.import(payments)).toEqual({ events: 0, skipped: 1, deleted: 1 })
+  })
+  expect(warnings).toEqual(Array(2).fill(expect.stringContaining('skipped event 1,')))
+})
+
+test('an event without id and time warns if another file had it at the same index', async () => {
+  const store = await memoryStore()
+  const day = (first: string) => [first, 'closed'].map((fact) => ({ entity: 'door', fact }))
+  await importLines(store, day('opened'))
+  expect(await warningsOf(LEFT_OUT, () => importLines(store, day('forced')))).toEqual([
+    expect.stringMatching(/on line 2, .* neither an id nor a time/),
+  ])
 })

@@ -314,7 +314,10 @@ describe('a limited token', () => {
     const beforeErasure = await openStore(await backupOf(vault))
     await acme.erase('acme/2')
     await expect(
-      connect(url, { token: signed(), encryption: { keys, vault: beforeErasure } }),
+      connect(url, {
+        token: signed({ tetralog: { right: 'append' } }),
+        encryption: { keys, vault: beforeErasure },
+      }),
     ).rejects.toMatchObject(OLDER)
     await register(acme, 'acme/3', 'same')
     await beta.append(Array(21_000).fill({ entity: 'beta/2', fact: 'plain' }))

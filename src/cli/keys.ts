@@ -7,6 +7,7 @@ import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
 import { plainText } from '../base/plain-text.js'
 import { ENCRYPTION_ADVICE } from '../log/codec/envelope.js'
+import { lacksKeys } from '../log/info.js'
 import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
 import { type Options, UsageError, type Values } from './command.js'
@@ -85,9 +86,7 @@ export async function warnWithoutKeys(
   terminal: Terminal,
   omission: string,
 ): Promise<void> {
-  const { integrity, session } = contextOf(store, 'stats')
-  if (integrity !== undefined || session.isRemote) return
-  if ((await store.stats()).integrity === undefined) return
+  if (!(await lacksKeys(contextOf(store, 'stats')))) return
   terminal.note(`${omission}: that needs the store's keys, in --keys or TETRALOG_KEYS.`)
 }
 

@@ -127,3 +127,10 @@ export async function readStats({
     throw fromNative(error)
   }
 }
+
+/** Whether a protected store was opened without its keys, which is possible only for reading. */
+export async function lacksKeys(context: StoreContext): Promise<boolean> {
+  const { integrity, session, info } = context
+  if (integrity !== undefined || session.isRemote || !info.readOnly) return false
+  return (await readStats(context)).integrity !== undefined
+}

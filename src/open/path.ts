@@ -11,6 +11,7 @@ import type { StoreContext } from '../log/context.js'
 import { restoreIfVacant } from './bucket/restore.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
+import { warnIfEphemeral } from './ephemeral.js'
 import type { OpenOptions } from './options.js'
 import { listenForCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
@@ -19,7 +20,9 @@ export function openPath(path: string, { shared, ...options }: OpenOptions): Pro
   return tracedOpening(path, options.readOnly, async () => {
     if (options.bucket !== undefined) await restoreIfVacant(path, { ...options, shared })
     if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
-    return await (shared ? openShared(path, options, false) : openUnshared(path, options, false))
+    const context = await (shared ? openShared : openUnshared)(path, options, false)
+    warnIfEphemeral(path, options)
+    return context
   })
 }
 

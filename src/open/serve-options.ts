@@ -206,4 +206,6 @@ export interface ListenSettings extends ServeSettings {
   readonly nodeToken?: string | undefined
   /** The port from `erasuresPort()`, if the server has a vault to ask. */
   readonly erasures?: MessagePort | undefined
+  /** Whether the program validates its own appends. */
+  readonly storeHasSchemas?: boolean | undefined
 }

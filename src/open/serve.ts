@@ -122,7 +122,7 @@ function startServer(
   logger: Logger | undefined,
 ): ServerThread {
   const erasures = vault && erasuresPort(vault)
-  const settings = { ...given, erasures }
+  const settings = { ...given, erasures, storeHasSchemas: context.queue.schemas !== undefined }
   const { session, shared, path, integrity } = context
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}

@@ -23,8 +23,10 @@ export async function listen(
   limits: Limits = LIMITS,
 ): Promise<Serving> {
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
+  const allowsOrigins = settings.origins.length > 0
   const signed =
-    settings.jwt && new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt)
+    settings.jwt &&
+    new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt, allowsOrigins)
   const access = new Access(tokens, signed, settings, store.id)
   const gate = new AcceptGate()
   const dispatcher = new Dispatcher(

@@ -23,6 +23,7 @@ import { RpcClient } from '../rpc/client.js'
 import { singleConnection } from '../rpc/dialer.js'
 import { handshake } from '../rpc/handshake.js'
 import { storeOf } from '../store.js'
+import { warnOfNextAppend } from './core/unvalidated.js'
 import { finishReads } from './core/watched-files.js'
 import { listen } from './listen.js'
 import { loadSchemas, surviveRejections } from './schema-module.js'
@@ -94,6 +95,7 @@ function open(
 
 async function run(served: ServerThreadData): Promise<ServerMessage> {
   const { settings, logLevel } = served
+  if (settings.storeHasSchemas && settings.schemas === undefined) warnOfNextAppend()
   const logger =
     logLevel &&
     new Logger(logLevel, (logLine) => parent.postMessage({ logLine } satisfies ServerMessage))

@@ -493,7 +493,8 @@ export interface Recovery {
   /** Whether the store is new, or its last writer closed it properly. */
   readonly clean: boolean
   /**
-   * The number of bytes that were cut off the end of the log. They belonged to appends that were never acknowledged.
+   * The number of bytes that were cut off the end of the log, and kept in `torn/`. They belonged to appends that were
+   * not synced, unless the last write before the crash was damaged afterwards.
    */
   readonly tornBytes: number
   /** The number of events that were read again because no index file covered them. */

@@ -237,6 +237,14 @@ test('an import ends with the streams that are not as at the source, on every ru
       '  "more": only this store shows 1 event, from revision 0',
     ])
   }
+  const scavenge = async (...flags: string[]) =>
+    (await tetralog(['scavenge', words[1] as string, ...flags])).stderr
+  const reminder = expect.stringContaining('3 streams differed from the source')
+  expect([await scavenge(), await scavenge('--yes'), await scavenge()]).toEqual([
+    reminder,
+    reminder,
+    '',
+  ])
 })
 
 test('an import finds the leader, and copies a follower only if it is told to', async () => {
@@ -355,6 +363,8 @@ test('a scavenge needs --yes and admin, and changes only $all', async () => {
   const scavenge = async (...words: string[]) =>
     JSON.parse((await tetralog(['scavenge', url, ...words])).stdout)
   expect(await scavenge()).toEqual({ events: 5, streams: 3, dryRun: true })
+  const compact = async () => (await tetralog(['compact', url, '--token', token])).stderr
+  expect(await compact()).toMatch(/keep 5 events .*'tetralog scavenge'/)
   expect((await tetralog(['scavenge', url, '--yes'])).stderr).toContain('admin')
   expect(await scavenge('--yes', '--token', token)).toMatchObject({ events: 5, streams: 3 })
   expect(await store.deletions().toArray()).toMatchObject([
@@ -363,6 +373,7 @@ test('a scavenge needs --yes and admin, and changes only $all', async () => {
   ])
   expect([await read(), await store.query({ fact: 'f' }).count()]).toEqual([before, 3])
   expect(await scavenge()).toMatchObject({ events: 0, streams: 0 })
+  expect(await compact()).toBe('')
   expect(await client.append('deleted', [proposed()], { revision: 1 })).toBe(2)
 })
 

@@ -1,5 +1,6 @@
 // What the clients for Java and .NET rely on, and Node's does not: the messages around a read's events, the records of computed
 // streams, and KurrentDB's rules for metadata.
+
 import { expect, test } from 'vitest'
 import { z } from 'zod'
 import { Store } from '../../../index.js'
@@ -11,6 +12,7 @@ import {
   ReadRequest,
   ReadResponse,
 } from '../../../src/server/kurrent/messages/streams.js'
+import { allowWarnings, warningsOf } from '../../helpers/warnings.js'
 import { served } from '../servers.js'
 import { fileWith, SECRET, signed } from '../signing.js'
 import { bareClient, framed, proposed, STREAMS } from './bare.js'
@@ -142,7 +144,10 @@ test.each([
 ])('the metadata %s leaves %i of 3 events', async (text, count) => {
   const { client } = await withClient()
   await client.append('a-1', several(3))
-  await client.append('$$a-1', metadata(text))
+  const warnings = await warningsOf('TETRALOG_METADATA_IGNORED', () =>
+    client.append('$$a-1', metadata(text)),
+  )
+  expect(warnings).toHaveLength(count === 3 ? 1 : 0)
   for (const name of ['a-1', '$ce-a']) expect(await client.read(name)).toHaveLength(count)
 })
 
@@ -157,6 +162,7 @@ test.each([
   ['{"id":12345678901234567890,"$tb":0}', '{"id":12345678901234567890,"$tb":1}'],
   ['{"$maxAge":1.0,"own":1.0}', '{"own":1.0,"$tb":1}'],
 ])('the metadata %s ends a soft delete as %s', async (given, stored) => {
+  if (given.includes('$maxAge')) allowWarnings('TETRALOG_METADATA_IGNORED')
   const { client } = await withClient()
   await client.append('a')
   await client.remove('Delete', 'a')

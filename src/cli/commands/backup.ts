@@ -1,4 +1,7 @@
+import { directoryOf } from '../../base/validate/directory.js'
+import { backUp } from '../../features/transfer/backup.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
+import { contextOf } from '../../store.js'
 import { BUCKET } from '../buckets.js'
 import { askWriter, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
@@ -29,7 +32,10 @@ prune its journal.`,
       const isNode = (await savedIndexOf(store).catch(() => undefined)) !== undefined
       const appliedIndex =
         isNode && (await askWriter(store, (node) => node.call(SAVED_INDEX, undefined)))
-      const result = await store.backup(target, { signal, onProgress: terminal.progress })
+      const result = await backUp(contextOf(store, 'backup'), directoryOf(target, 'target'), {
+        signal,
+        onProgress: terminal.progress,
+      })
       // A cluster with a single node prunes its journal only as far as a backup reaches, so report this one.
       if (appliedIndex) await askWriter(store, (node) => node.call(NOTE_BACKUP, appliedIndex))
       const note = await vaultNote(store)

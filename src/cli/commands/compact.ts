@@ -1,3 +1,4 @@
+import { foldersSetAside } from '../../open/set-aside.js'
 import { command, OUTPUT } from '../command.js'
 import { STORE, withReader, withWriter } from '../stores.js'
 import { counted, size } from '../terminal.js'
@@ -23,7 +24,7 @@ What is removed cannot be restored. If anything was deleted, redacted or replace
 loses its earlier restore points too, unless the service defers that.`,
   manual: ['docs/concepts/deletion.md', 'docs/operating/disk-space.md'],
   async run(call) {
-    const { terminal, signal, values } = call
+    const { args, terminal, signal, values } = call
     const dryRun = values['dry-run'] === true
     const { rekey } = values
     if (dryRun) terminal.stopWhenOutputCloses()
@@ -46,6 +47,19 @@ loses its earlier restore points too, unless the service defers that.`,
           : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
       const keys = rekey && !dryRun && left === '' ? '; all files have the first key now' : ''
       await terminal.result(text + left + keys, compacted)
+      const aside = dryRun ? foldersSetAside(args[0] as string) : []
+      if (aside.length > 0)
+        terminal.note(
+          `A compaction may also delete the files that were set aside in ${aside.join(', ')}`,
+        )
+      const { deleteHidden } = await import('../kurrent/scavenge.js')
+      // The compaction has succeeded, even if these cannot be counted.
+      const hidden = await deleteHidden(store, true, signal).catch(() => undefined)
+      if (hidden?.events) {
+        terminal.note(
+          `The files keep ${counted(hidden.events, 'event', 'events')} that KurrentDB clients have deleted or truncated, until you run 'tetralog scavenge'`,
+        )
+      }
     })
     return undefined
   },

@@ -1,4 +1,5 @@
 import { command } from '../command.js'
+import { exportNote } from '../export-note.js'
 import { FILTERS, FORMAT, filterOf, formatOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 import { counted } from '../terminal.js'
@@ -23,6 +24,8 @@ if its name ends in '.zst' or '.gz'. An existing file is replaced only when the 
     await withReader(call, async (store) => {
       const { events } = await store.export(target, { ...options, onProgress: terminal.progress })
       if (file !== '-') terminal.note(`${counted(events, 'event is', 'events are')} in ${file}`)
+      const note = Object.keys(options.match).length === 0 && (await exportNote(store))
+      if (note) terminal.note(note)
     })
     return undefined
   },

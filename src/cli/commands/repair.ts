@@ -1,7 +1,8 @@
 import { stringifyJson } from '../../base/platform.js'
-import { readBucketRecord } from '../../log/bucket-record.js'
+import { directoryOf } from '../../base/validate/directory.js'
 import { losesData } from '../../open/bucket/repair.js'
-import { Store } from '../../store.js'
+import { repairOptions } from '../../open/options.js'
+import { recordedBucket, repair as repairStore } from '../../open/repair.js'
 import type { LostValue, RepairReport } from '../../types/index.js'
 import { BUCKET, bucketOf } from '../buckets.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
@@ -37,7 +38,10 @@ Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
     const options = { cut: values.cut, signal, onProgress: terminal.progress }
     const [directory, bucket] = [args[0] as string, bucketOf(values)]
     const run = (dryRun: boolean) =>
-      Store.repair(directory, { ...options, dryRun, bucket, keys, legacy })
+      repairStore(
+        directoryOf(directory),
+        repairOptions({ ...options, dryRun, bucket, keys, legacy }),
+      )
     const unused = bucket === undefined ? await recordedBucket(directory) : undefined
     if (unused !== undefined && !dryRun && losesData(await run(true)))
       terminal.note(beforeLoss(unused))
@@ -71,12 +75,6 @@ Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
     return dryRun && steps.length > 0 ? DAMAGED : undefined
   },
 })
-
-async function recordedBucket(directory: string): Promise<string | undefined> {
-  // The repair itself says what is wrong with a directory that cannot be read.
-  const record = await readBucketRecord(directory).catch(() => undefined)
-  return record && (record.url || 'a bucket')
-}
 
 const beforeLoss = (url: string): string =>
   `This repair loses data that the backup in ${url} may still have: add '--bucket' to fetch the damaged files from it. After a repair without it, a prefix that has the lost data refuses this directory, and you need an empty prefix or a restore.`

@@ -18,14 +18,22 @@ it compacts the store, after which no earlier deletion can be undone. A server c
   async run(call) {
     const { terminal, signal, values } = call
     const dryRun = values.yes !== true
-    const { deleteHidden } = await import('../kurrent/scavenge.js')
+    const { DIFFERING, deleteHidden } = await import('../kurrent/scavenge.js')
     const work = async (store: Store): Promise<void> => {
       // A node must not act on metadata that has been replaced.
       if (!dryRun) await store.sync()
+      // A limited token can count its hidden events, but cannot read this.
+      const differing = await store.meta.get<number>(DIFFERING).catch(() => undefined)
+      if (differing !== undefined) {
+        terminal.note(
+          `After the last import, ${counted(differing, 'stream', 'streams')} differed from the source, so a scavenge may remove events that the source shows. Keep the source until you have checked the import's report.`,
+        )
+      }
       const found = await deleteHidden(store, dryRun, signal)
       const what = `${counted(found.events, 'event', 'events')} of ${counted(found.streams, 'stream', 'streams')}`
       if (dryRun)
         return terminal.result(`${what} would be removed: add --yes`, { ...found, dryRun })
+      if (differing !== undefined) await store.meta.set(DIFFERING, undefined)
       const { bytes } = await store.compact({ signal, onProgress: terminal.progress })
       await terminal.result(`${what} and ${size(bytes)} were removed`, { ...found, bytes })
     }

@@ -3,8 +3,10 @@ import { messageOf } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
 import { LOG_LEVELS, Logger } from '../../base/logger.js'
 import { pid } from '../../base/platform.js'
+import { warnIfEphemeral } from '../../open/ephemeral.js'
+import { storeOptions as checkStoreOptions } from '../../open/options.js'
 import { serve as serveInThread } from '../../open/serve.js'
-import { type ServeSettings, serveOptions } from '../../open/serve-options.js'
+import { isLoopback, type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { isUnfinishedClone } from '../../open/staging.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
@@ -291,9 +293,16 @@ async function open(
   const starting =
     mayTakeLong && settings.port !== 0 ? await import('../../server/starting.js') : undefined
   const freePort = await starting?.listenWhileStarting(settings).catch(throwWithFlags)
-  return Store.open(directory, { ...storeOptions, signal, onProgress: terminal.progress })
+  const store = await Store.open(directory, {
+    ...storeOptions,
+    signal,
+    onProgress: terminal.progress,
+  })
     .catch((error) => explain(directory, error, isNode))
     .finally(freePort)
+  if (settings.host !== undefined && !isLoopback(settings.host))
+    warnIfEphemeral(directory, checkStoreOptions(storeOptions), true)
+  return store
 }
 
 /** Serves until a signal arrives or the server fails. */
@@ -325,6 +334,7 @@ async function serveStore(
         node: cluster?.node,
         bucket: bucket?.url,
         head,
+        tornBytes: store.recovery.tornBytes || undefined,
         readOnly,
         pid,
       })

@@ -27,6 +27,7 @@ import { counted, type Terminal } from '../terminal.js'
 import { type Comparison, compare, type StreamCheck } from './compare.js'
 import { isSubstitute } from './copy.js'
 import { Findings } from './findings.js'
+import { DIFFERING } from './scavenge.js'
 import { callForEach, type Source, SourceError, unlessRefused } from './source.js'
 import { Target, type TargetOptions } from './target.js'
 
@@ -84,6 +85,7 @@ export class KurrentImport {
       await this.#copy({ count: END }, newest?.commit)
       for await (const entities of this.#store.entities({ signal: this.#signal }).batches())
         await this.#check(await this.#streamsToCheck(entities, isAllComplete))
+      await this.#store.meta.set(DIFFERING, this.#differing.length || undefined)
       await this.#findGroups()
     } finally {
       this.#report()

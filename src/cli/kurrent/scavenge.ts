@@ -18,6 +18,9 @@ const FILTERS_PER_DELETION = 256
 /** A stream with more hidden events is worth a deletion of its own, which names a position instead of their ids. */
 const MAX_IDS = 256
 
+/** The name in `store.meta` under which an import leaves the number of differing streams for the next scavenge. */
+export const DIFFERING = 'kurrent-import-differing'
+
 export interface ScavengeCounts {
   events: number
   streams: number

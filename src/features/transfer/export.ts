@@ -2,7 +2,8 @@
 
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { encryptionMissing } from '../../log/codec/envelope.js'
-import type { StoreContext } from '../../log/context.js'
+import type { StoreContext, WriterContext } from '../../log/context.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import { isUndecryptable, SkippedEvents } from '../../log/read/undecryptable.js'
@@ -10,7 +11,7 @@ import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
 import type { exportOptions } from './options.js'
 import { ProgressReport } from './progress.js'
-import { decryptedFields, eventsOfSubject } from './subject-export.js'
+import { decryptedFields, eventsOfSubject, warnOfOtherFacts } from './subject-export.js'
 import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'
 
@@ -18,7 +19,7 @@ import { untilStopped } from './until-stopped.js'
 const CHUNK_CHARACTERS = 256 * 1024
 
 export async function exportEvents(
-  store: StoreContext,
+  store: StoreContext & Partial<Pick<WriterContext, 'directory'>>,
   target: string | NodeJS.WritableStream,
   { format, filters, subject, signal, onProgress }: ReturnType<typeof exportOptions>,
   upTo?: number,
@@ -37,6 +38,7 @@ export async function exportEvents(
     personal,
   )
   const skipped = new SkippedEvents('The export')
+  const otherFacts = new Set<string>()
   const progress = new ProgressReport(onProgress)
   const { write: writeStored, writeChanged } = FORMATS[format]
   const write =
@@ -56,7 +58,7 @@ export async function exportEvents(
     for await (const events of query.batches()) {
       const wanted =
         keys && subject !== undefined
-          ? await eventsOfSubject(events, subject, keys, personal)
+          ? await eventsOfSubject(events, subject, keys, personal, otherFacts)
           : events
       for (const event of wanted) {
         try {
@@ -76,8 +78,10 @@ export async function exportEvents(
 
   // Only the archive of a deletion passes `upTo`.
   const argument = upTo === undefined ? 'target' : 'options.archive'
-  const place = { argument, isPrivate: subject !== undefined }
+  const directory = store.directory ?? store.shared?.directory
+  const place = { argument, isPrivate: subject !== undefined, directory }
   await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))
   progress.end()
+  if (filters === EVERYTHING) warnOfOtherFacts(otherFacts)
   return { events: progress.events, skipped: skipped.count }
 }

@@ -7,6 +7,7 @@ import { ExportedPayload } from '../../log/append/payload-schemas.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
+import { DoubtfulSkips, isSameEvent } from './doubtful-skips.js'
 import type { Origin } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
 import { InputError } from './json-text.js'
@@ -45,6 +46,7 @@ export class Importer {
   #begunAt = 0
   /** The events of the current batch, by id and entity. */
   readonly #ids = new Map<string, ImportedEvent>()
+  readonly #doubtful = new DoubtfulSkips()
   #appending: Promise<void> = Promise.resolve()
 
   /** `head` is the store's newest position when the import starts. */
@@ -61,6 +63,7 @@ export class Importer {
     // The store does not check for duplicate ids within one append.
     const same = this.#ids.get(key)
     if (same !== undefined && same.scope === incoming.scope && same.fact === incoming.fact) {
+      if (!isSameEvent(same.event, event)) this.#doubtful.add('id', origin)
       return this.#skip(false)
     }
     const isFull = this.#batch.length === BATCH_EVENTS || this.#bytes + origin.size > BATCH_BYTES
@@ -162,9 +165,13 @@ export class Importer {
     for (let from = 0; from < batch.length; from += LOOKUP_EVENTS) {
       const some = batch.slice(from, from + LOOKUP_EVENTS)
       const known = await this.#identify(
-        some.map(({ incoming }) => ({ ...incoming, id: incoming.event.id })),
+        some.map(({ incoming }) => ({
+          ...incoming,
+          id: incoming.event.id,
+          fact: factToCompare(incoming),
+        })),
       )
-      const unsure = some.filter(({ incoming }, nth) => mayHaveSecondId(incoming, known[nth]))
+      const unsure = some.filter(({ incoming }, nth) => needsSecondLookup(incoming, known[nth]))
       const seconds = unsure.map(({ incoming }) => withSecondId(incoming))
       const knownSeconds = await this.#identify(
         seconds.map(({ event }) => ({ event, id: event.id })),
@@ -174,8 +181,16 @@ export class Importer {
         const second = unsure[next] === item ? next++ : -1
         const state = knownSeconds[second] || known[nth]
         if (state === UNKNOWN) items.push(item)
-        else if (state !== OTHER) this.#skip(state === DELETED)
-        else items.push({ ...item, incoming: seconds[second] as ImportedEvent })
+        else if (state === OTHER)
+          items.push({ ...item, incoming: seconds[second] as ImportedEvent })
+        else {
+          this.#skip(state === DELETED)
+          const { event, secondId, isIdDerived } = item.incoming
+          if (known[nth] === OTHER && secondId === undefined) this.#doubtful.add('id', item.origin)
+          // A resumed import skips events only before its first new one.
+          else if (isIdDerived && event.clock === undefined && this.events + items.length > 0)
+            this.#doubtful.add('index', item.origin)
+        }
       }
     }
     return items
@@ -221,12 +236,20 @@ interface Identity extends Pick<ImportedEvent, 'event' | 'scope' | 'fact'> {
   readonly id: string
 }
 
-/** Whether an event may be stored under its second id, judging by the lookup of its first. */
-function mayHaveSecondId(
+/** An event without a second id is skipped whatever its fact, which is compared only for the warning. */
+function factToCompare({ event, fact, secondId }: ImportedEvent): string | undefined {
+  return secondId === undefined && typeof event.fact === 'string' ? event.fact : fact
+}
+
+/**
+ * Whether an event may be stored under its second id, judging by the lookup of its first. If it has none, the second
+ * lookup tells whether the different event with its id is deleted.
+ */
+function needsSecondLookup(
   { scope, fact, secondId }: ImportedEvent,
   known: number | undefined,
 ): boolean {
-  if (secondId === undefined) return false
+  if (secondId === undefined) return known === OTHER
   const isCompared = scope !== undefined || fact !== undefined
   return isCompared ? known === OTHER || known === DELETED : known === UNKNOWN
 }

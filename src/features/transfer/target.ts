@@ -2,7 +2,7 @@
 
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
@@ -13,15 +13,20 @@ import { zstdCompressed } from './zstd.js'
 const OTHER_FORMAT =
   /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd|lz4|br|snappy|gzip)(?:\.gz|\.zst)?$|\.zst\.gz$|\.(gz|zst)\.zst$/i
 
-/**
- * Writes all chunks. After an error or abort, an existing file is unchanged. With `isPrivate`, only its owner can read
- * a new file.
- */
+/** Decides who can read a new file. */
+interface Access {
+  /** Whether only its owner can. */
+  readonly isPrivate: boolean
+  /** The store's directory. Unless everybody can read the store's files, the new one gets their permissions. */
+  readonly directory: string | undefined
+}
+
+/** Writes all chunks. After an error or abort, an existing file is unchanged. */
 export async function writeTo(
   target: string | NodeJS.WritableStream,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
-  { argument, isPrivate }: { readonly argument: string; readonly isPrivate: boolean },
+  { argument, ...access }: Access & { readonly argument: string },
 ): Promise<void> {
   // `pipeline()` would never settle.
   if (typeof target !== 'string' && target.writable === false) {
@@ -36,7 +41,7 @@ export async function writeTo(
   }
   try {
     if (typeof target === 'string')
-      await writeFile(target, compressedFor(target, chunks), signal, isPrivate)
+      await writeFile(target, compressedFor(target, chunks), signal, access)
     else await pipeline(chunks, target, { signal })
   } catch (error) {
     if (signal.aborted) throw signal.reason
@@ -61,7 +66,7 @@ async function writeFile(
   path: string,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
-  isPrivate: boolean,
+  { isPrivate, directory }: Access,
 ): Promise<void> {
   // Resolve a symbolic link, so that it survives and points to the new file.
   const target = await realpath(path).catch(() => path)
@@ -70,11 +75,12 @@ async function writeFile(
   // error.
   if (existing !== undefined && !existing.isFile()) return writeAll(await open(target, 'w'), chunks)
   const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
-  // The new file must never be more widely readable than the old one, even while it is being written.
-  const file = await open(temporary, 'wx', existing || isPrivate ? 0o600 : undefined)
+  const model = existing ?? (isPrivate ? undefined : await restrictedManifest(directory))
+  // The new file must never be more widely readable than its model, even while it is being written.
+  const file = await open(temporary, 'wx', model || isPrivate ? 0o600 : undefined)
   try {
     await writeAll(file, chunks, async () => {
-      if (existing !== undefined) await copyPermissions(file, existing)
+      if (model !== undefined) await copyPermissions(file, model)
       await file.sync()
     })
     signal.throwIfAborted()
@@ -86,7 +92,14 @@ async function writeFile(
   await syncDirectory(dirname(target))
 }
 
-/** Copies the owner, group and mode of the replaced file to the new one, as far as this process is permitted to. */
+/** Returns the status of a store's manifest, unless everybody can read it. */
+async function restrictedManifest(directory: string | undefined): Promise<Stats | undefined> {
+  if (directory === undefined) return undefined
+  const manifest = await stat(join(directory, 'MANIFEST')).catch(() => undefined)
+  return manifest && (manifest.mode & 0o004) === 0 ? manifest : undefined
+}
+
+/** Copies the owner, group and mode of another file to the new one, as far as this process is permitted to. */
 async function copyPermissions(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
   // Only root may change a file's owner. Others may choose among their own groups.
   await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))

@@ -11,6 +11,7 @@ import {
   nativeStore,
   type OnOutcomes,
 } from '../../native/binding.js'
+import { reportingSetAside } from '../set-aside.js'
 import type { BucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
@@ -60,8 +61,10 @@ export async function openFiles(
   const { bucket } = options
   const [isNode, origin] = [node !== undefined, node?.origin]
   // The spread comes last, because V8 is several times slower at adding members to a copied object.
-  const open = (objects?: NativeObjects): Promise<NativeStore> =>
+  const openEngine = (objects?: NativeObjects): Promise<NativeStore> =>
     nativeStore.open({ path, isNode, origin, objects, opening, onOutcomes, ...options })
+  const open = (objects?: NativeObjects): Promise<NativeStore> =>
+    options.readOnly ? openEngine(objects) : reportingSetAside(path, () => openEngine(objects))
   if (bucket === undefined) return open()
   const { objects, start } = objectsIn(bucket.location)
   try {

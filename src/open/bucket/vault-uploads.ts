@@ -4,6 +4,7 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { newestPosition } from '../../log/read/session.js'
 import { uploadStore } from '../../log/upload.js'
+import { isLoopback } from '../serve-options.js'
 import { openVaultChannel, type VaultChannel } from './vault-channel.js'
 
 export function serveVaultUploads(vault: StoreContext): VaultChannel {
@@ -16,7 +17,7 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
       const hasNoBucket = bucketReason(error) === 'unconfigured'
       // A client that is not allowed to upload the vault cannot create keys in it either.
       if (!hasNoBucket && !hasCode(error, 'ERR_FORBIDDEN')) throw error
-      if (hasNoBucket && !hasWarned && !vault.session.isRemote) warnOfLocalVault()
+      if (hasNoBucket && !hasWarned && isOnThisMachine(vault)) warnOfLocalVault()
       hasWarned = true
     })
     uploaded = head
@@ -35,6 +36,15 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
       close()
     },
   }
+}
+
+/** A server that is elsewhere, or is a node of a cluster, survives the loss of this machine. */
+function isOnThisMachine({ session, info, connection }: StoreContext): boolean {
+  if (!session.isRemote) return true
+  const url = connection?.().url
+  return (
+    url !== undefined && !info.isNode && isLoopback(new URL(url).hostname.replace(/[[\]]/g, ''))
+  )
 }
 
 function warnOfLocalVault(): void {

@@ -10,6 +10,8 @@ import { Restriction } from './restriction.js'
 export interface Claim {
   readonly right: Permission
   readonly restriction?: Restriction | undefined
+  /** Set if the token lacks the claim. */
+  readonly isImplied?: true
 }
 
 /** The name of the claim, unless `--jwt-claim` sets another one for an identity provider. */
@@ -39,7 +41,7 @@ export function claimIn(payload: Claims, ofProvider = CLAIM): Claim {
   const misplaced = claim
     ? MISPLACED_LIMITS.find((name) => Object.hasOwn(payload, name))
     : misplacedIn(payload, ofProvider)
-  if (misplaced === undefined) return claim ?? { right: 'append' }
+  if (misplaced === undefined) return claim ?? { right: 'append', isImplied: true }
   throw invalidArgument(
     misplaced,
     'is not a known claim: write tetralog: { right, entity, scope }, or name its claim with --jwt-claim',

@@ -12,6 +12,7 @@ import {
 import { describe } from '../../base/describe.js'
 import { decodedText } from '../../base/plain-text.js'
 import { stringifyJson } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
 import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
 import { CLAIM, type Claim, claimIn, requiredClaimIn } from './claim.js'
 import type { Limits } from './limits.js'
@@ -43,9 +44,13 @@ export class SignedTokens {
   /** Keyed by a hash of the token. The cache is replaced whenever the keys change. */
   #cache = new Map<string, VerifiedToken>()
   readonly #watches: (() => void)[] = []
+  /** Whether tokens seem to go to end users: the server allows origins, or has accepted a limited token. */
+  #hasUsers: boolean
+  #claimless: 'unseen' | 'seen' | 'reported' = 'unseen'
 
-  constructor(settings: JwtSettings) {
+  constructor(settings: JwtSettings, allowsOrigins: boolean) {
     this.#settings = settings
+    this.#hasUsers = allowsOrigins
   }
 
   /** Reads the keys, now and whenever they change. A provider that is unavailable does not keep the server from starting. */
@@ -114,7 +119,21 @@ export class SignedTokens {
     if (cache !== this.#cache) return this.verify(token, mayFetch)
     if (cache.size >= MAX_CACHED_TOKENS) cache.delete(cache.keys().next().value as string)
     cache.set(digest(token), verified)
+    this.#warnOfMissingClaim(verified)
     return verified
+  }
+
+  /** A server that only replaces EventfoldDB stays quiet, because none of its tokens has the claim. */
+  #warnOfMissingClaim({ restriction, isImplied }: Claim): void {
+    if (this.#claimless === 'reported') return
+    if (restriction !== undefined) this.#hasUsers = true
+    if (isImplied) this.#claimless = 'seen'
+    if (!this.#hasUsers || this.#claimless === 'unseen') return
+    this.#claimless = 'reported'
+    warn(
+      'TETRALOG_TOKEN_UNLIMITED',
+      `A signed token without the claim "${CLAIM}" was accepted, and may read and append everything. If that is intended, add ${CLAIM}: { right: 'append' } to it. Otherwise replace the secret with one that signs nothing else.`,
+    )
   }
 
   /** Throws unless a token with a valid signature is meant for this server. */

@@ -1,4 +1,5 @@
 // EventfoldDB's Append call.
+
 import { isUtf8 } from 'node:buffer'
 import { TetralogError } from '../../base/errors.js'
 import { isJson } from '../../features/transfer/json-scanner.js'
@@ -6,6 +7,7 @@ import { JsonText } from '../../log/codec/json.js'
 import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { indexOfUnsetId } from '../core/repetition.js'
+import { noteAppend } from '../core/unvalidated.js'
 import type { Exchange } from '../grpc/exchange.js'
 import { Writer } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
@@ -54,6 +56,7 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
 }
 
 async function appendEvents(store: Store, events: NewEvent[], expect: Expected): Promise<Receipt> {
+  noteAppend()
   const receipt = await store.append(events, { expect })
   const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
   if (unset < 0) return receipt

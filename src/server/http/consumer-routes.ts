@@ -102,7 +102,10 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     parameters: [CONSUMER],
     body: jsonBody(
       onlyOf({
-        'match?': about({ anyOf: [oneOrMore(ref('Filter')), NULL] }, 'Its events. Default: all.'),
+        'match?': about(
+          { anyOf: [oneOrMore(ref('Filter')), NULL] },
+          'Its events. Default: all, even if it had a filter.',
+        ),
         'from?': about(
           { anyOf: [COUNT, { ...TEXT, enum: ['start', 'now'] }, NULL] },
           'Where a new consumer begins. Default: start.',

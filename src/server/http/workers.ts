@@ -13,6 +13,7 @@ import { stopping } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
 import { consumerOf, noConsumer, sendInfo } from './consumers.js'
+import { hasFilter, warnOfDroppedFilter } from './dropped-filter.js'
 import { matchOf } from './filters.js'
 import { sendList } from './pump.js'
 import { eventOf } from './reading.js'
@@ -23,11 +24,10 @@ const BODY = { limit: LISTS_BODY_BYTES, allowsNull: true }
 export async function createConsumer(call: Call): Promise<void> {
   const { store, exchange, parameters } = call
   const { match, ...options } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
-  await store.consumers.create(
-    parameters.get('name') as string,
-    matchOf(match) as Filter,
-    options as PullOptions,
-  )
+  const name = parameters.get('name') as string
+  const dropsFilter = match === undefined && (await hasFilter(store, name))
+  await store.consumers.create(name, matchOf(match) as Filter, options as PullOptions)
+  if (dropsFilter) warnOfDroppedFilter(name)
   sendInfo(exchange, 200, await consumerOf(call))
 }
 

@@ -16,10 +16,20 @@ export class Server {
   readonly locks = new Locks()
   readonly storeOf: StoreOf
   #shouldWarnOfAcl: boolean
+  #shouldWarnOfLimits = true
 
   constructor(storeOf: StoreOf, hasTokens: boolean) {
     this.storeOf = storeOf
     this.#shouldWarnOfAcl = hasTokens
+  }
+
+  warnOfIgnoredLimits(): void {
+    if (!this.#shouldWarnOfLimits) return
+    this.#shouldWarnOfLimits = false
+    warn(
+      'TETRALOG_METADATA_IGNORED',
+      "A KurrentDB client set a stream's $tb, $maxCount or $maxAge in malformed metadata, which hides no events: send strict JSON, with integers for those fields.",
+    )
   }
 
   warnOfAcl(): void {

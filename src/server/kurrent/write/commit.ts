@@ -1,18 +1,20 @@
 // Every write in KurrentDB's protocol goes through `commit()`. KurrentDB's expectations depend on soft deletes and tombstones,
 // which the store knows nothing about. So `commit()` checks them against the state of each stream, and appends on condition
 // that this state has not changed. A stream without metadata takes a fast path that needs no read.
+
 import { hasCode } from '../../../base/errors.js'
 import { dateNow, randomUUID } from '../../../base/platform.js'
 import { isReserved } from '../../../log/append/reserved.js'
 import { JSON_TYPE } from '../../../log/codec/payload.js'
 import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
 import { indexOfUnsetId } from '../../core/repetition.js'
+import { noteAppend } from '../../core/unvalidated.js'
 import { GrpcError } from '../../grpc/status.js'
 import type { Call } from '../call.js'
 import { accessDenied, invalid } from '../errors.js'
 import { isTombstone } from '../events.js'
 import { END } from '../messages/shared.js'
-import { MAX_METADATA_BYTES, objectIn, withTruncation } from '../metadata.js'
+import { hasIgnoredLimits, MAX_METADATA_BYTES, objectIn, withTruncation } from '../metadata.js'
 import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf, quoted } from '../names.js'
 import { StreamState } from '../stream-state.js'
 import { type Check, isMet, type ObservedCheck, observe } from './checks.js'
@@ -87,7 +89,10 @@ function refuseForbidden(call: Call, { events, checks }: Write): void {
       throw invalid('A metastream has no metadata, and cannot be deleted: name its stream.')
   }
   for (const event of events) {
-    if (!isMetastream(event.entity)) continue
+    if (!isMetastream(event.entity)) {
+      noteAppend()
+      continue
+    }
     const data = event.payload as Uint8Array
     if (data.length > MAX_METADATA_BYTES)
       throw invalid(
@@ -96,6 +101,7 @@ function refuseForbidden(call: Call, { events, checks }: Write): void {
     if (isTombstone(event) && checks[0]?.purpose !== 'tombstone')
       throw invalid('A tombstone cannot be appended: call Tombstone.')
     if ('$acl' in objectIn(data)) call.server.warnOfAcl()
+    if (hasIgnoredLimits(data)) call.server.warnOfIgnoredLimits()
   }
 }
 

@@ -1,0 +1,91 @@
+// Opening a store warns of events that are about to be lost.
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { run } from '../helpers/child.js'
+import { folders } from '../helpers/cleanup.js'
+import { tetralog } from '../helpers/command.js'
+import { fillSegments, SMALL } from '../helpers/compression.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+import { startServe } from '../server/serve-process.js'
+import { tokensFile } from '../server/servers.js'
+
+test.each([false, true])(
+  'only the opening that sets newer segments aside warns (shared: %s)',
+  async (shared) => {
+    const [path, backup] = [temporaryFolder(), temporaryFolder()]
+    const older = await openStore(path, SMALL)
+    await older.append(eventsOf('a', 1))
+    await older.close()
+    cpSync(path, backup, { recursive: true })
+    const newer = await openStore(path, SMALL)
+    await fillSegments(newer)
+    await newer.close()
+    cpSync(backup, path, { recursive: true })
+    const open = () =>
+      warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
+        (await openStore(path, { shared })).close(),
+      )
+    const namesFolder = expect.stringContaining(join(path, 'damaged', '0001'))
+    expect([await open(), await open()]).toEqual([[namesFolder], []])
+    expect((await tetralog(['compact', path, '--dry-run'])).stderr).toEqual(namesFolder)
+  },
+)
+
+test('a server logs the bytes that recovery has cut off', async () => {
+  const path = temporaryFolder()
+  await run(
+    `const store = await Store.open(process.argv[1], { segmentMaxBytes: 1 << 20 })
+    await store.append({ entity: 'a', fact: 'f', payload: 'the last event' })
+    process.kill(process.pid, 'SIGKILL')`,
+    [path],
+  )
+  const [name = ''] = readdirSync(join(path, 'segments')).filter((one) => one.endsWith('.seg')).sort()
+  const bytes = readFileSync(join(path, 'segments', name))
+  const end = bytes.indexOf('the last event') + 512
+  writeFileSync(join(path, 'segments', name), bytes.fill(0x55, end, end + 8192))
+  const server = startServe([path, '--port', '0'])
+  await server.started()
+  await server.stop('SIGTERM')
+  expect(server.logs('started')[0].tornBytes).toBeGreaterThan(0)
+})
+
+const TMPFS = '/dev/shm'
+
+describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on tmpfs', () => {
+  function folder(): string {
+    const path = mkdtempSync(join(TMPFS, 'tetralog-test-'))
+    folders.add(path)
+    return path
+  }
+
+  test('the only copy of a durable store warns once, in production', async () => {
+    const { stdout } = await run(
+      `const [, folder, bucket] = process.argv
+      process.on('warning', ({ code, message }) => console.log(code, message))
+      const open = async (name, options) =>
+        (await Store.open(folder + '/' + name, { segmentMaxBytes: 1 << 20, ...options })).close()
+      await open('test')
+      process.env.NODE_ENV = 'production'
+      await open('test', { readOnly: true })
+      await open('cache', { durability: 'none' })
+      await open('uploaded', { bucket: { url: 'file:' + bucket } })
+      await open('first')
+      await open('second')`,
+      [folder(), temporaryFolder()],
+    )
+    expect(stdout).toMatch(/^TETRALOG_EPHEMERAL .*first is on tmpfs.*\n$/)
+  })
+
+  test.each([
+    ['127.0.0.1', []],
+    ['0.0.0.0', [{ code: 'TETRALOG_EPHEMERAL' }]],
+  ])('a server on %s logs %j', async (host, warnings) => {
+    const flags = `--create --insecure --port 0 --host ${host} --tokens`.split(' ')
+    const server = startServe([folder(), ...flags, tokensFile()])
+    await server.started()
+    await server.stop('SIGTERM')
+    expect(server.logs('warning')).toMatchObject(warnings)
+  })
+})

@@ -1,0 +1,68 @@
+// Requests that a server accepts, but that are probably mistakes.
+import { randomUUID } from 'node:crypto'
+import { expect, test } from 'vitest'
+import * as z from 'zod'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+import { appending, clientOf, proposed } from './grpc-clients.js'
+import { bareClient } from './kurrent/bare.js'
+import { bearer, PLACED, served } from './servers.js'
+import { fileWith, SECRET, signed } from './signing.js'
+
+const LIMITED = { tetralog: { right: 'read', entity: 'acme/*' } }
+const WHOLE = { tetralog: { right: 'append' } }
+const ORIGINS = ['https://shop.example']
+
+test.each([
+  [[{}, WHOLE], [], 0],
+  [[LIMITED, WHOLE], ORIGINS, 0],
+  [[{}, { sub: 'other' }], ORIGINS, 1],
+  [[LIMITED, {}], [], 1],
+  [[{}, LIMITED], [], 1],
+])('the claims %j with the origins %j cause %i warnings', async (claims, origins, count) => {
+  const { call } = await served({ origins, jwt: { secret: fileWith(SECRET) } })
+  const warnings = await warningsOf('TETRALOG_TOKEN_UNLIMITED', async () => {
+    for (const one of claims)
+      expect((await call('/events', { headers: bearer(signed(one)) })).status).toBe(200)
+  })
+  expect(warnings).toHaveLength(count)
+})
+
+test("a PUT warns only if it drops a consumer's filter by omission", async () => {
+  const { call } = await served()
+  const counts: number[] = []
+  const some = { fact: 'placed' }
+  for (const match of [undefined, undefined, some, {}, some, undefined, some, null]) {
+    const warnings = await warningsOf('TETRALOG_FILTER_DROPPED', async () =>
+      expect((await call('/consumers/jobs', { method: 'PUT', body: { match } })).status).toBe(200),
+    )
+    counts.push(warnings.length)
+  }
+  expect(counts).toEqual([0, 0, 0, 0, 0, 1, 0, 1])
+})
+
+const POST = {
+  method: 'POST',
+  headers: { 'content-type': 'application/json' },
+  body: JSON.stringify(PLACED),
+}
+
+test.each<[string, number, (url: string) => Promise<unknown>]>([
+  ['reads', 0, async (url) => (await fetch(`${url}/events`)).text()],
+  ['appends over HTTP', 1, async (url) => (await fetch(`${url}/events`, POST)).text()],
+  ["KurrentDB's appends", 1, (url) => bareClient(url).append('a')],
+  [
+    "EventfoldDB's appends",
+    1,
+    (url) => clientOf(url).call('Append', appending(randomUUID(), [proposed()])),
+  ],
+])("without its store's schemas, a server warns of %s %i times", async (_, count, request) => {
+  const store = await openStore(temporaryFolder(), { schemas: { placed: z.number() } })
+  const warnings = await warningsOf('TETRALOG_UNCHECKED', async () => {
+    const { url, close } = await store.serve({ host: '127.0.0.1', port: 0 })
+    await request(url)
+    await request(url)
+    await close()
+  })
+  expect(warnings).toHaveLength(count)
+})

@@ -1,0 +1,81 @@
+// What exports and backups say about the things that they lack, and who can read them.
+
+import { chmodSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { tetralog } from '../helpers/command.js'
+import { declaringStore, keys, registered } from '../helpers/encryption.js'
+import { filesIn } from '../helpers/keys.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
+
+const newFile = () => join(temporaryFolder(), 'events.ndjson')
+const modeOf = (path: string) => statSync(path).mode & 0o777
+
+test('the export of a whole store names what it lacks', async () => {
+  const { store, path } = await declaringStore()
+  await store.append(eventsOf('b', 1))
+  await store.consumers.create('later', { entity: 'b' }, { due: { afterMs: 86_400_000 } })
+  await store.consumers.receive('later')
+  await store.consumers.create('mail', { entity: 'b' })
+  const leases = await store.consumers.receive('mail', { waitMs: 20_000 })
+  await store.consumers.settle('mail', { park: leases.map(({ lease }) => lease) })
+  await expect
+    .poll(() => store.consumers.get('later'), { timeout: 20_000 })
+    .toMatchObject({ scheduled: 1 })
+  await store.append({ entity: 'a', fact: 'old', clock: new Date(0) })
+  await store.retention.set({
+    name: 'old',
+    match: { entity: 'a' },
+    maxAgeMs: 86_400_000,
+    ageOf: 'clock',
+  })
+  await store.meta.set('value', 1)
+  await store.indexes.create({ name: 'ids', on: 'id' })
+  await store.close()
+  expect((await tetralog(['export', path])).stderr).toMatch(
+    /'tetralog backup'.*checkpoints.*timers.*dead letters.*expired.*rules.*meta.*indexes.*personal data\n$/,
+  )
+  expect(await tetralog(['export', path, '--entity', 'b'])).toMatchObject({ code: 0, stderr: '' })
+})
+
+test("the export of a subject names the other facts of the subject's entity, unless it has a match", async () => {
+  const { store } = await declaringStore()
+  await store.append([registered('ada', 'a'), registered('bob', 'b'), ...eventsOf('ada', 2)])
+  const warnings = await warningsOf('TETRALOG_EVENTS_LEFT_OUT', async () => {
+    await store.export(newFile(), { subject: 'bob' })
+    await store.export(newFile(), { subject: 'ada', match: {} })
+    await store.export(newFile(), { subject: 'ada' })
+  })
+  expect(warnings).toEqual([expect.stringContaining("'f0', 'f1'")])
+})
+
+test.skipIf(process.platform === 'win32').each([
+  [0o600, false],
+  [0o640, true],
+  [0o666, false],
+])(
+  'exports and archives are as private as a store with the mode %i (shared: %s)',
+  async (mode, shared) => {
+    const [path, usual, file, archive] = [temporaryFolder(), newFile(), newFile(), newFile()]
+    writeFileSync(usual, '')
+    await (await openStore(path)).close()
+    for (const one of filesIn(path)) chmodSync(one, mode)
+    const store = await openStore(path, { shared })
+    await store.append(eventsOf('a', 1))
+    await store.export(file)
+    await store.delete('a', { archive })
+    const wanted = mode === 0o666 ? modeOf(usual) : mode
+    expect([modeOf(file), modeOf(archive)]).toEqual([wanted, wanted])
+  },
+)
+
+test('the backup of a protected store warns without its keys', async () => {
+  const path = temporaryFolder()
+  await openStore(path, { integrity: { keys } })
+  for (const integrity of [{ keys }, undefined]) {
+    const reader = await openStore(path, { readOnly: true, integrity })
+    const warnings = await warningsOf('TETRALOG_UNCHECKED', () => reader.backup(temporaryFolder()))
+    expect(warnings).toHaveLength(integrity ? 0 : 1)
+  }
+})
