@@ -1,5 +1,13 @@
 // Opening a store warns of events that are about to be lost.
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  statfsSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
@@ -41,7 +49,9 @@ test('a server logs the bytes that recovery has cut off', async () => {
     process.kill(process.pid, 'SIGKILL')`,
     [path],
   )
-  const [name = ''] = readdirSync(join(path, 'segments')).filter((one) => one.endsWith('.seg')).sort()
+  const [name = ''] = readdirSync(join(path, 'segments'))
+    .filter((one) => one.endsWith('.seg'))
+    .sort()
   const bytes = readFileSync(join(path, 'segments', name))
   const end = bytes.indexOf('the last event') + 512
   writeFileSync(join(path, 'segments', name), bytes.fill(0x55, end, end + 8192))

@@ -18,7 +18,7 @@ interface Access {
   /** Whether only its owner can. */
   readonly isPrivate: boolean
   /** The store's directory. Unless everybody can read the store's files, the new one gets their permissions. */
-  readonly directory: string | undefined
+  readonly directory?: string | undefined
 }
 
 /** Writes all chunks. After an error or abort, an existing file is unchanged. */
