@@ -123,7 +123,7 @@ function startServer(
   logger: Logger | undefined,
 ): ServerThread {
   const vaultPort = vault && vaultPortOf(vault)
-  const settings = { ...given, vaultPort }
+  const settings = { ...given, vaultPort, storeHasSchemas: context.queue.schemas !== undefined }
   const { session, shared, path, integrity } = context
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
