@@ -151,6 +151,25 @@ test.each([false, true])(
   },
 )
 
+test('twice() drops no pending timer, which would warn', async () => {
+  const timers = [3000, -3000].map((days, nth) => ({
+    entity: `e${nth}`,
+    fact: 'set',
+    payload: { at: Date.now() + days * 86_400_000 },
+  }))
+  const fired: string[] = []
+  const start = (store: Store) =>
+    store.consume('c', { fact: 'set' }, ({ entity }) => void fired.push(entity), {
+      due: { at: 'payload.at' },
+    })
+  await given(...timers)
+    .with({ start })
+    .after(1)
+    .twice()
+    .appends()
+  expect(fired).toEqual(['e1', 'e1'])
+})
+
 test('the tags of a declared event are compared without its entries in the blind index', async () => {
   const event = { ...registered('a', 'ada@example.com'), tags: ['vip'] }
   // The vault has to be of the kit's own class, which is the bundled one when the tests run from dist/.

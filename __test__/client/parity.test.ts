@@ -5,6 +5,7 @@ import { type Client, connect } from '../../src/client/index.js'
 import { encryptingStore, thrownBy } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, memoryStore, positions, versions } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 
 const sum: Fold<number> = {
@@ -471,6 +472,7 @@ describe.each(['Store', 'client'])('%s', (kind) => {
   })
 
   test('a pull consumer leases, retries and settles', async () => {
+    allowWarnings('TETRALOG_AMBIGUOUS_LEASE')
     const { api, store } = await open()
     const name = 'mail/jobs'
     await api.consumers.create(

@@ -5,6 +5,7 @@ import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
 import type { NodeRequests } from '../../src/cluster/requests.js'
 import { contextOf } from '../../src/store.js'
 import { embeddedContextOf } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { filesWith, gate, twoNodes } from './nodes.js'
 
 const ADDRESS = 'ada@example.org'
@@ -78,6 +79,7 @@ test("a node's request or reply that nobody removes is erased", async () => {
 test.each(['before', 'after'])(
   "a worker's error that is forwarded %s a compaction is not stored after it",
   async (when) => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const { a, b } = await twoNodes()
     await a.store.consumers.create('mails', {}, { attempts: 1 })
     await a.store.append(REGISTERED)

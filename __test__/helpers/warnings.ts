@@ -1,4 +1,5 @@
 // Warnings of the process. A warning fails the running test unless the test allows its code.
+import { on } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
 import { afterAll, beforeAll, beforeEach, TestRunner } from 'vitest'
 
@@ -53,6 +54,14 @@ export async function warningsOf(code: string, run: () => unknown): Promise<stri
     process.off('warning', listen)
   }
   return messages
+}
+
+/** Allows warnings with a code, and resolves to the message of the next one. */
+export async function nextWarning(code: string): Promise<string> {
+  allowWarnings(code)
+  for await (const [warning] of on(process, 'warning'))
+    if (warning.code === code) return warning.message
+  throw new Error('The warnings have ended.')
 }
 
 function record(warning: Warning): void {

@@ -38,7 +38,7 @@ const PROGRAM = `
   }
   if (way !== 'readOnly') {
     const fail = () => Promise.reject(new Error('refused'))
-    kept.push(await store.consume('parks', { fact: 'f0' }, fail, { attempts: 1, onRetry() {} }))
+    kept.push(await store.consume('parks', { fact: 'f0' }, fail, { attempts: 1, onRetry() {}, onParked() {} }))
     await kept.at(-1).upTo()
   }
   const paused = store.subscribe({}, { from: 'start' })[Symbol.asyncIterator]()

@@ -49,7 +49,7 @@ export class Lane {
     this.#firstJob = (await own.append(many(`${this.name}/job`, JOBS))).position
     await this.revive(own)
     const fail = () => Promise.reject(new Error('refused'))
-    const options = { attempts: 1, retryDelayMs: [1, 1], onRetry() {} } as const
+    const options = { attempts: 1, retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
     await worker.consume(`${this.name}/failing`, { entity: `${this.name}/job` }, fail, options)
     await this.#untilParked(own)
   }

@@ -89,6 +89,7 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
   })
 
   test('a consumer is created, used, changed and deleted from either side', async () => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const [a, b] = await pair()
     await Promise.all([a, b].map(({ consumers }) => consumers.create('c', JOB)))
     await a.append(jobs('xx'))
@@ -128,6 +129,7 @@ describe('a node that has not heard of a change hands out no leases of its earli
   }
 
   test('after new options', async () => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const { a, b, received } = await receiveAfter(({ consumers }) =>
       consumers.create('c', JOB, { attempts: 1 }),
     )

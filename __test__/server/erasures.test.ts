@@ -4,6 +4,7 @@ import { Store } from '../../index.js'
 import { startCommand } from '../helpers/command.js'
 import { keys, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { collected, eventually, served } from './servers.js'
 
 async function ask(url: string, query = 'subject=a&subject=b&subject=c') {
@@ -28,6 +29,7 @@ test('a server without a vault says that it cannot tell', async () => {
 })
 
 test('the command reads a vault without master keys', async () => {
+  allowWarnings('TETRALOG_SUBJECT')
   const [path, vaultPath] = [temporaryFolder(), temporaryFolder()]
   const encryption = { keys, vault: await openStore(vaultPath) }
   const store = await openStore(path, { shared: true, encryption })

@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process'
 import { expect, test, vi } from 'vitest'
 import { embeddedContextOf } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { blocks, untilTestEnds } from './documented.js'
 import { bearer, eventually, isInstalled, PLACED, served, TOKENS, tokensFile } from './servers.js'
 
@@ -86,6 +87,7 @@ test.skipIf(!isInstalled('python3'))(
   'two Python workers of the manual share the events',
   { timeout: 120_000 },
   async () => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const program = blocks('reference/http.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(30)
     const { url, store } = await served({ tokens: tokensFile() })

@@ -17,13 +17,12 @@ test.each(['retry', 'release', 'park'])(
     const store = await withJob()
     const { url, token } = await store.serve({ port: 0 })
     await using connected = await Store.connect(url, { token })
-    for (const { consumers } of [connected]) {
-      await consumers.receive('c')
-      expect(await consumers.settle('c', { retry: [0] })).toEqual({ ignored: [] })
-      expect(await store.consumers.receive('c')).toHaveLength(1)
-      expect(await consumers.settle('c', { [list]: [0] })).toEqual({ ignored: [0] })
-      expect(await store.consumers.settle('c', { release: [0] })).toEqual({ ignored: [] })
-    }
+    const { consumers } = connected
+    await consumers.receive('c')
+    expect(await consumers.settle('c', { retry: [0] })).toEqual({ ignored: [] })
+    expect(await store.consumers.receive('c')).toHaveLength(1)
+    expect(await consumers.settle('c', { [list]: [0] })).toEqual({ ignored: [0] })
+    expect(await store.consumers.settle('c', { release: [0] })).toEqual({ ignored: [] })
   },
 )
 

@@ -43,6 +43,8 @@ export const EXPECTED_WARNINGS = [
   // A rule expires some timers on purpose.
   'TETRALOG_TIMERS_MAY_EXPIRE',
   'TETRALOG_EVENTS_MISSED',
+  // A lane may erase a subject before it has appended anything for it.
+  'TETRALOG_SUBJECT',
   // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
   'TETRALOG_BUCKET',
 ]

@@ -100,6 +100,7 @@ test('skip() does not hold up appends, for which its consumer may be waiting', a
   const consumer = await store.consume('work', { fact: 'added' }, fail, {
     attempts: 1,
     onRetry() {},
+    onParked() {},
   })
   await consumer.upTo()
   const calls = [

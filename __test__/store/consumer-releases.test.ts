@@ -22,7 +22,11 @@ function releases(options: ConsumerOptions = {}) {
   }
   const start = async (fact: string[]) => {
     const store = await openStore(folder, { shared: true })
-    const consumer = await store.consume('mails', { fact }, handle, { onRetry() {}, ...options })
+    const consumer = await store.consume('mails', { fact }, handle, {
+      onRetry() {},
+      onParked() {},
+      ...options,
+    })
     /** Resolves with what it has handled on taking over. */
     const afterClosing = async (other: Store) => {
       handled.length = 0

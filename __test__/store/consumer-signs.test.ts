@@ -133,7 +133,11 @@ test.each(['runs', 'is closed', 'still has the event'])(
       if (state === 'still has the event') await erase()
       throw new Error(`${JSON.stringify(payload)} bounces`)
     }
-    const consumer = await store.consume('mails', {}, bounce, { attempts: 1, onRetry() {} })
+    const consumer = await store.consume('mails', {}, bounce, {
+      attempts: 1,
+      onRetry() {},
+      onParked() {},
+    })
     await consumer.upTo()
     if (state === 'is closed') await consumer.close()
     if (state !== 'still has the event') await erase()

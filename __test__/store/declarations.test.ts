@@ -94,6 +94,7 @@ describe('a process that does not declare a fact', () => {
   })
 
   test('stores plaintext only after stopEncrypting()', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const open = await releases()
     await expect((await open(STRICT)).stopEncrypting(fact)).rejects.toThrow(/still declares/)
     const store = await open()
@@ -186,6 +187,7 @@ describe('erase()', () => {
   })
 
   test('does not list the events of others because a subject was once declared wrongly', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const open = await releases()
     await open({ placed: { subject: 'payload.agent' } })
     const store = await open(STRICT)
@@ -206,6 +208,7 @@ describe('erase()', () => {
   })
 
   test('finds plaintext that was deleted during an earlier erasure, and is back', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const open = await releases()
     await (await open()).append(order('a'))
     const store = await open(STRICT)
@@ -391,4 +394,11 @@ test('erase() warns if a dead letter keeps its event from a consumer', async () 
   expect(await warningsFor('a')).toEqual([
     expect.stringContaining(": 'index' at position 0. Retry"),
   ])
+})
+
+test('a new field in except does not count as encrypted because upcast gives it a default', async () => {
+  const open = await releases()
+  await (await open(STRICT)).append(order('a', { address: 'Lane 1' }))
+  const upcast = ({ payload }: { payload: object }) => ({ phone: null, ...payload })
+  expect(await warningsOf('TETRALOG_DECLARATION', () => open(LOOSE, { upcast }))).toEqual([])
 })

@@ -13,6 +13,7 @@ import { gate } from '../cluster/nodes.js'
 import { encryptingStore, keys, payloads, secretOf, thrownBy } from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const TYPE = 'application/vnd.tetralog.encrypted'
 const ORDER = {
@@ -371,6 +372,7 @@ describe('an append', () => {
   })
 
   test('of any size and mix is stored whole and in order, or refused whole', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const random = randomNumbers(SEED)
     for (let round = 0; round < 2 * SCALE; round++) {
       const { store: first, open } = await encryptingStore()
@@ -413,6 +415,7 @@ describe('an append', () => {
 
 describe('an erasure', () => {
   test('makes the payloads of its subjects unreadable, also those that were read but not decoded', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store, open } = await encryptingStore()
     const appending = store.append(['a', 'b', 'c'].map((subject) => secretOf(subject, subject)))
     expect(await store.erase('a')).toEqual({ keys: 1 })
@@ -455,6 +458,7 @@ describe('an erasure', () => {
   })
 
   test('is no outage for a consumer whose appends it refuses', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store } = await encryptingStore()
     await store.erase('a')
     await store.append(['x', 'y', 'z'].map((entity) => ({ entity, fact: 'placed' })))

@@ -231,7 +231,11 @@ describe('under a retention rule', () => {
   test('a parked event that has expired does not keep her name', async () => {
     await store.append(HERS)
     const fail = () => Promise.reject(new Error(SECRET))
-    const consumer = await store.consume('mails', {}, fail, { attempts: 1, onRetry() {} })
+    const consumer = await store.consume('mails', {}, fail, {
+      attempts: 1,
+      onRetry() {},
+      onParked() {},
+    })
     await consumer.upTo()
     await consumer.close()
     await new Promise((resolve) => setTimeout(resolve, 5))

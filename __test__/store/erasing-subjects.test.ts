@@ -11,13 +11,14 @@ import {
   registered,
 } from '../helpers/encryption.js'
 import { openStore, testWithFiles } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const ERASED = { entity: 'ada', fact: 'erased' }
 
 describe('the option append of erase()', () => {
   test('is stored once the subject is erased, and only once', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store } = await declaringStore()
     await store.append(registered('ada', ADA))
     const seen: unknown[] = []
@@ -57,6 +58,7 @@ describe('the option append of erase()', () => {
   })
 
   test('may have a schema that answers later', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const validate = async (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
     const schemas = { erased: { '~standard': { version: 1, vendor: 'test', validate } } } as const
     const { store, vault } = await encryptingStore({ schemas })

@@ -17,7 +17,7 @@ import { eventually } from '../server/servers.js'
 allowWarnings('TETRALOG_EVENTS_MISSED')
 
 const HOUR = 3_600_000
-const QUIET = { onRetry() {} }
+const QUIET = { onRetry() {}, onParked() {} }
 const KINDS = [
   ['a handler', QUIET],
   ['a worker', { ...QUIET, distribute: true, leaseMs: 60_000, concurrency: 16 }],

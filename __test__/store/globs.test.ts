@@ -67,7 +67,7 @@ describe.each([...GLOBS, ['a list of ids', IDS] as [string, Filter]])('%s', (_, 
     'finds the parked events of a consumer by %s',
     async (by) => {
       const store = await shop()
-      const options = { order: by, attempts: 1, onRetry() {} }
+      const options = { order: by, attempts: 1, onRetry() {}, onParked() {} }
       const failing = await store.consume(
         'c',
         match,

@@ -18,6 +18,7 @@ import {
   temporaryFolder,
   testOfWriter,
 } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -125,6 +126,7 @@ describe('definitions', () => {
 
 onEachBackend((make) => {
   test('an index compares values as filters do', async () => {
+    allowWarnings('TETRALOG_FILTER')
     const store = await make()
     await store.indexes.create({ name: 'b', on: 'payload.a.b' })
     const spellings = new Map<number | string | boolean | null, string[]>([

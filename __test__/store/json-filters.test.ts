@@ -7,6 +7,7 @@ import { matchesJson } from '../helpers/json-match.js'
 import { rejected } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, onEachBackend, positions } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const JSON_TYPE = 'application/json'
 
@@ -99,6 +100,7 @@ async function found(store: Store, filter: Filter): Promise<number[]> {
 
 describe('a filter on payloads agrees with JSON.parse', () => {
   test('for any JSON, whole or broken', async () => {
+    allowWarnings('TETRALOG_FILTER')
     const store = await memoryStore()
     const property = fc.asyncProperty(
       fc.array(text, { minLength: 1, maxLength: 30 }),
@@ -119,6 +121,7 @@ describe('a filter on payloads agrees with JSON.parse', () => {
   })
 
   test('for numbers of any length', async () => {
+    allowWarnings('TETRALOG_FILTER')
     const store = await memoryStore()
     const digits = fc.stringMatching(/^-?[1-9][0-9]{0,25}(\.[0-9]{1,30})?(e[+-]?[0-9]{1,2})?$/)
     const property = fc.asyncProperty(fc.array(digits, { minLength: 1 }), async (numbers) => {

@@ -9,6 +9,7 @@ import { parseExact } from '../../src/log/codec/exact-numbers.js'
 import { JsonText } from '../../src/log/codec/json.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const [ADA, BOB] = [1420000000000000001n, 1420000000000000002n]
 const ROUND = 1420000000000000000n
@@ -35,6 +36,7 @@ const linesOf = (...lines: string[]) => Readable.from([Buffer.from(lines.join('\
 
 describe('a filter', () => {
   test.each([false, true])('compares every digit (with an index: %s)', async (isIndexed) => {
+    allowWarnings('TETRALOG_FILTER')
     const store = await storeOfAuthors()
     if (isIndexed) await store.indexes.create({ name: 'author', on: 'payload.author' })
     expect(await authorsOf(store, { payload: { author: BOB } })).toEqual([BOB])
@@ -64,6 +66,7 @@ describe('a filter', () => {
 })
 
 test('a deletion takes the events of one id, and refuses a number that may be rounded', async () => {
+  allowWarnings('TETRALOG_FILTER')
   const store = await storeOfAuthors()
   const rounded = { payload: { author: Number(ADA) } }
   for (const call of [

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { type Lease, manualTime, type PullOptions, Store } from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const jobs = (entities: string) => [...entities].map((entity) => ({ entity, fact: 'job' }))
 const shown = (leases: Lease[]) =>
@@ -51,6 +52,7 @@ test.each([
 ] as const)(
   'with the order %s, retries come first, and the last one parks',
   async (order, key, waiting) => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const { consumers, receive, settle } = await pulled('aba', { order, attempts: 2 })
     expect(await receive(1)).toBe('0#1')
     await settle({ release: [0] })
@@ -101,6 +103,7 @@ test('an event that is deleted and then parked does not block its entity', async
 })
 
 testOfWriter('a lease expires unless it is renewed, and a late success counts', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const time = manualTime()
   await using store = await Store.memory({ time })
   const { consumers, receive, settle } = await pulled('abca', { attempts: 2 }, store)
@@ -168,6 +171,7 @@ test('after a restart, unsettled events come again, and the others do not', asyn
 test.each(['entity', 'log', 'none'] as const)(
   'with the order %s, attempts count across restarts',
   async (order) => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const folder = temporaryFolder()
     await (await pulled('a', { order, attempts: 3 }, await openStore(folder))).store.close()
     const seen: string[] = []

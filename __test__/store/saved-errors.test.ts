@@ -7,7 +7,7 @@ import { emmettStore } from '../../src/emmett/index.js'
 import { filesWith } from '../cluster/nodes.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { counting, memoryDatabase } from '../sql/databases.js'
 
@@ -33,7 +33,7 @@ const RUNNERS: Record<string, (store: Store, attempt: () => Promise<void>) => Pr
   },
   async 'SQL projection'(store, attempt) {
     const before = ({ entity }: typeof JOB) => entity === JOB.entity && attempt()
-    const warned = new Promise((resolve) => process.once('warning', resolve))
+    const warned = nextWarning(SQL_FAILED)
     const projection = await counting(store, memoryDatabase(), { before })
     await warned
     await projection.close()
@@ -45,6 +45,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
     ['a plain event', JOB],
     ["another person's event", secretOf('bob', 1, 'job')],
   ])('at %s is destroyed with the person whom it quotes', async (_, job) => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store, path, vault } = await encryptingStore()
     await store.append([secretOf('ada', ADA), job])
     await store.erase('earlier')
@@ -63,6 +64,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('outlives the erasure of others if it used only the data of its own subject', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
     await run(store, async () => {
@@ -77,6 +79,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('is in the warning, and lasts until any erasure, if nothing was decrypted', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const { store, path } = await encryptingStore()
     await store.append(JOB)
     const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
@@ -237,6 +240,7 @@ test.each([
 )
 
 test('erase() warns of a plaintext message for an event of its subject, until that is skipped', async () => {
+  allowWarnings('TETRALOG_SUBJECT')
   const { store: first, path, open } = await encryptingStore()
   await first.append(secretOf('ada', ADA, 'job'))
   await first.close()
@@ -256,6 +260,7 @@ test('erase() warns of a plaintext message for an event of its subject, until th
 })
 
 test('the error at the event of an erasure is readable, also after the call is repeated', async () => {
+  allowWarnings('TETRALOG_STILL_READABLE')
   const { store } = await encryptingStore()
   await store.append(secretOf('bob'))
   await store.event(0)

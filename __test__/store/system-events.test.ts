@@ -65,7 +65,7 @@ test('a key that is read again after a dead letter passes over any number of the
     if (fact === 'first') throw new Error('it is parked')
     handled.push(fact)
   }
-  const options = { order: 'scope', attempts: 1, onRetry() {} } as const
+  const options = { order: 'scope', attempts: 1, onRetry() {}, onParked() {} } as const
   await (await store.consume('work', {}, handle, options)).upTo()
   await store.consumers.skip('work', '')
   await vi.waitFor(() => expect(handled).toEqual(['second']), 10_000)

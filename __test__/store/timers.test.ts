@@ -156,6 +156,14 @@ test('a time decades before its event is parked, unless the event is as old', as
   )
 })
 
+test("a time in seconds is parked even if the event's clock is a counter", async () => {
+  const store = await memoryStore()
+  await store.append({ ...timer('a', Math.floor(Date.now() / 1000)), clock: new Uint8Array(8) })
+  const { consumer, info } = await consuming(store, { ...DUE, onParked() {} })
+  await consumer.upTo()
+  expect(await info()).toMatchObject({ parked: 1 })
+})
+
 test('an event without a valid time is parked, with a message that names the path', async () => {
   const store = await memoryStore()
   const seconds = Math.floor(Date.now() / 1000) + 60
@@ -269,6 +277,7 @@ test('consume() and create() warn only of rules that can expire their timers', a
 })
 
 test('a timer that fails is retried, and holds up no other', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   await store.append([timer('a', PAST), timer('a', PAST + 1)])
   const calls: string[] = []
@@ -332,6 +341,7 @@ test('a wrong due is refused', async () => {
 const RENAMED = { due: { at: 'payload.on', formerly: 'payload.at' } }
 
 test.each(KINDS)('%s keeps its timers through a rename of the field', async (_, kind) => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   const later = Date.now() + DAY
   const renamed = (entity: string, on: number) => ({ entity, ...SET, payload: { on } })

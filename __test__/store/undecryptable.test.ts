@@ -75,6 +75,7 @@ describe.each([
     [{ onExhausted: 'stop' }, { parked: 0, missed: 1 }],
     [{ order: 'log', distribute: true }, { parked: 0 }],
   ] as const)('does not hold up a consumer with %j', async (options, info) => {
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const [store, seen] = [await filled(), [] as unknown[]]
     const run = async () =>
       (

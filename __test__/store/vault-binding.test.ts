@@ -3,8 +3,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
-import { nodeOf, problemOf } from '../cluster/nodes.js'
+import { nodeOf } from '../cluster/nodes.js'
 import { stores } from '../helpers/cleanup.js'
 import {
   keys,
@@ -236,6 +237,7 @@ describe('acceptVault()', () => {
   })
 
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
+    allowWarnings('TETRALOG_VAULT', 'TETRALOG_SUBJECT')
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
     const declaring = (one: Store) =>
       openStore(path, { encryption: { keys, vault: one, personal } } as never)
@@ -312,7 +314,8 @@ describe('a limited token', () => {
       code: 'ERR_CONDITION_FAILED',
     })
     const beforeErasure = await openStore(await backupOf(vault))
-    await acme.erase('acme/2')
+    expect(await acme.erase('acme/2')).toEqual({ keys: 1, partlyChecked: true })
+    expect(await store.erase('acme/2')).toEqual({ keys: 0 })
     await expect(
       connect(url, { token: signed(), encryption: { keys, vault: beforeErasure } }),
     ).rejects.toMatchObject(OLDER)
@@ -323,6 +326,7 @@ describe('a limited token', () => {
   })
 
   test('of the store erases only its own people, and is refused before the first step', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
     const [vault, own] = [await memoryVault(), await memoryVault()]
     const store = await open(temporaryFolder(), vault)
     const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
@@ -408,7 +412,8 @@ test('a node of the vault that has lost its journal decrypts nothing until it is
   const two = await open(path, far.store, { readOnly: true })
   expect((await two.event(0))?.erased).toBe(false)
   far.way.isCut = true
-  await vi.waitUntil(() => problemOf(far.store), 20_000)
+  // Reads learn of the problem a moment later than `stats()`.
+  await vi.waitUntil(() => contextOf(far.store, 'test').session.health.problem, 20_000)
   await one.erase('a')
   await expect(two.event(0)).rejects.toMatchObject({
     code: 'ERR_JOURNAL',

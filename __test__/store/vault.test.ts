@@ -180,6 +180,7 @@ test('a store cannot be its own vault', async () => {
 })
 
 test('no file, backup, export or journal has plaintext or a key, and an erasure purges the wrapped one', async () => {
+  allowWarnings('TETRALOG_VAULT')
   const [vaultPath, backup, journal] = [temporaryFolder(), temporaryFolder(), new MemoryJournal()]
   const vault = await openStore(vaultPath)
   const { store, folder } = await nodeOf(journal, { encryption: { keys, vault } })
@@ -350,7 +351,7 @@ test('a deletion that waits for an unreachable vault does not fail the appends a
 })
 
 test('a client stops when its vault is restored, and puts back a key in use once that is accepted', async () => {
-  allowWarnings(...OUTAGE_WARNINGS)
+  allowWarnings('TETRALOG_VAULT', ...OUTAGE_WARNINGS)
   const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
   const first = await served.serve({ port: 0, host: '127.0.0.1' })
   const relay = await relayTo(Number(new URL(first.url).port))
@@ -396,6 +397,7 @@ test('a subscription and a projection outlast an outage of the vault', async () 
 })
 
 test('a store that cannot follow its vault warns, and learns of erasures once it can', async () => {
+  allowWarnings('TETRALOG_SUBJECT')
   shrinkTimeouts({ longWait: 0 })
   const vault = await memoryVault()
   const [store, other] = [await storeWith(vault), await storeWith(vault)]

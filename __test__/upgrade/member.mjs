@@ -48,7 +48,7 @@ const commands = {
     await store.append(
       Array.from({ length: count }, (_, nth) => ({ entity: `job:${nth}`, fact: 'job' })),
     )
-    const options = { attempts: 1, onRetry() {} }
+    const options = { attempts: 1, onRetry() {}, onParked() {} }
     const consumer = await store.consume(
       'jobs',
       { fact: 'job' },
@@ -158,6 +158,7 @@ const commands = {
     const consumer = await store.consume(by, { entity: `${by}/kept` }, fail, {
       attempts: 1,
       onRetry() {},
+      onParked() {},
     })
     await consumer.upTo()
     await store.consumers.skip(by, `${by}/kept`)

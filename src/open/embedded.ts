@@ -27,6 +27,7 @@ import { Deduplication } from '../log/deduplication.js'
 import { StoreInfo } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { Session } from '../log/read/session.js'
+import { upcastRenameCheck } from '../log/read/upcast-renames.js'
 import { RecentStates } from '../log/recent-states.js'
 import { SharedLocks } from '../log/shared-lock.js'
 import { ShutdownSteps } from '../log/shutdown-steps.js'
@@ -129,6 +130,7 @@ export function newContext(
   const durability = new BucketDurability({ writer, shutdown, info }, bucketLevel)
   queue.durability = durability
   session.declarations = queue.declarations
+  if (session.hasUpcast) queue.declarations.onFilters = upcastRenameCheck(weakRef(session))
   return {
     durability,
     openedAt: dateNow(),

@@ -10,8 +10,10 @@ import { suggest } from '../base/validate/suggestion.js'
 import { recordOwnDeclaration } from '../features/encryption/declaring.js'
 import { VaultGate } from '../features/encryption/gate.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
+import { watchForMistypedFacts } from '../features/encryption/mistyped-facts.js'
 import { BlindIndexSearch } from '../features/encryption/search.js'
 import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
+import { warnIfInMemory } from '../features/encryption/vault-warnings.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { readBucketRecord } from '../log/bucket-record.js'
 import { closeStore } from '../log/close.js'
@@ -180,6 +182,7 @@ async function attachVault(
     isVerified: (fact) => verified.has(fact),
     isLimited: store.isLimited === true,
   })
+  watchForMistypedFacts(store)
   keys.onErased((key) => recentStates.deleteWith(key))
   await gate.verify()
   const loadIndexKey = async (): Promise<void> => {
@@ -190,4 +193,5 @@ async function attachVault(
   declarations.watch(() => void loadIndexKey().catch(() => {}))
   await loadIndexKey()
   await recordOwnDeclaration(store)
+  warnIfInMemory(store, vault.store)
 }

@@ -19,8 +19,8 @@ const MAX_ROUNDS = 200
 type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 
 interface Watched {
-  /** The position of the first event that its handler received. */
-  first: number | undefined
+  /** Where a replay begins. Undefined until its handler has received an event. */
+  first: number | 'start' | Promise<number> | undefined
   restart(): Promise<Consumer>
 }
 
@@ -66,8 +66,17 @@ export class WatchedConsumers {
       first: undefined,
       restart: () => this.#consume(name, filter, handler, options),
     }
+    // Timers are delivered out of order, so a replay from the first delivered one would drop others.
+    const from = options?.due && (options.from ?? 'start')
+    const start =
+      from === 'now'
+        ? this.#store.head().then(
+            (head) => head + 1,
+            () => 0,
+          )
+        : from
     const watching: Handler = async (event, delivery) => {
-      watched.first ??= event.position
+      watched.first ??= start ?? event.position
       this.#handling++
       try {
         await handler(event, delivery)
@@ -116,7 +125,7 @@ export class WatchedConsumers {
     for (const [consumer, { first, restart }] of [...this.#running]) {
       if (first === undefined) continue
       await consumer.close()
-      await this.#store.consumers.reset(consumer.name, { from: first })
+      await this.#store.consumers.reset(consumer.name, { from: await first })
       await restart()
     }
   }

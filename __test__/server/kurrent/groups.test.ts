@@ -36,6 +36,7 @@ function join(client: KurrentDBClient, stream: string, bufferSize = 10) {
 }
 
 test('events are retried first, parked after the last retry, and replayed', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const { client, store } = await withClient()
   await client.appendToStream('s', events(5))
   await client.createPersistentSubscriptionToStream(
@@ -73,6 +74,7 @@ test('events are retried first, parked after the last retry, and replayed', asyn
 })
 
 test('an event without an answer comes again after the timeout, and a late ack still counts', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const { client } = await withClient()
   await client.appendToStream('s', events())
   await client.createPersistentSubscriptionToStream(

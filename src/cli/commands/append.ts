@@ -31,7 +31,7 @@ export const append = command({
     `tetralog append data order:1 refunded '{"cents":500}' --expect 4 --metadata '{"by":"ada"}'`,
   ],
   notes: `If a service has the store open, its schemas do not check this event. Commands cannot encrypt, so
-the payload is stored as plaintext.`,
+a fact that is declared as personal is refused.`,
   manual: ['docs/operating/command-line.md'],
   async run(call) {
     const { args, values, terminal } = call

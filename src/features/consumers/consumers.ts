@@ -17,7 +17,6 @@ import {
   GET_CONSUMER,
   GET_CONSUMERS,
   LIST_PARKED,
-  RESET_CONSUMER,
   RETRY_PARKED,
   SKIP_PARKED,
 } from './calls.js'
@@ -25,6 +24,7 @@ import { withReadableError } from './encrypted-errors.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
+import { resetConsumer } from './resetting.js'
 import { knownRecord } from './state/records.js'
 
 export function consumersOf(context: StoreContext): Consumers {
@@ -99,7 +99,7 @@ export function consumersOf(context: StoreContext): Consumers {
       const reset = { name: stopped(name), isAgain, since: randomUUID() }
       return order.run(
         async (slot) =>
-          writer().call(RESET_CONSUMER, {
+          resetConsumer(context, {
             ...reset,
             start: start === 'now' ? await slot.position() : start,
           }),

@@ -76,8 +76,9 @@ export function dueFieldOf(
 export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | string {
   const { at, value } = dueFieldOf(due, event)
   const time = timeOf(value)
-  if (typeof time === 'number' && isPlausible(time + due.afterMs, event)) return time + due.afterMs
   if (typeof time === 'number') {
+    if (isPlausible(time + due.afterMs, event) && !isInSeconds(value, event))
+      return time + due.afterMs
     const guess = typeof value === 'number' ? 'seconds instead of milliseconds' : 'a placeholder'
     return `The event has no due time, because ${at.join('.')} is ${describe(value)}, which is more than ${MAX_OVERDUE_YEARS} years before the event, and looks like ${guess}.`
   }
@@ -95,6 +96,12 @@ export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | strin
 function isPlausible(dueAt: number, { recordedAtUs, occurredAt }: RecordedEvent): boolean {
   const eventTime = Math.min(recordedAtUs / 1000, occurredAt?.getTime() ?? Infinity)
   return dueAt >= eventTime - (MAX_OVERDUE_YEARS * CENTURY_MS) / 100
+}
+
+/** `isPlausible()` misses these if the event's clock is a counter, which reads as a time in 1970. */
+function isInSeconds(value: unknown, { recordedAtUs }: RecordedEvent): boolean {
+  const seconds = recordedAtUs / 1e6
+  return typeof value === 'number' && value > seconds / 2 && value < seconds * 10
 }
 
 /** Reads the stored value, without decrypting or upcasting, so that all processes agree on it. */

@@ -123,6 +123,7 @@ async function hide(
   const given =
     entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
   const filters = session.personal?.blind(given, 'match') ?? given
+  session.declarations?.onFilters?.(filters)
   refuseRoundedNumbers(filters, 'match')
   const packing = queue.pack(
     fields.append ?? [],

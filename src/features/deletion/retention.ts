@@ -47,6 +47,7 @@ export function retentionOf(context: StoreContext): Retention {
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
     const match = session.personal?.forWriter(named.match, 'rule.match', 'a retention rule')
+    session.declarations?.onFilters?.(match ?? named.match)
     const checked = match === undefined ? named : { ...named, match }
     // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
@@ -274,7 +275,7 @@ export class RetentionRules {
     this.#hasWarnedOfLost = true
     warn(
       'TETRALOG_STATE_LOST',
-      'Retention rules may be lost, because state/ is damaged or older than the log, and are not applied: set them again. Store.repair() says which.',
+      'Retention rules may be lost, because state/ is damaged or older than the log, and are not applied: set them again. Store.repair() says which. A declaration of personal data may be lost too, so start the program that makes it before any other appends.',
     )
   }
 

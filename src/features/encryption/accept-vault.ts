@@ -10,6 +10,7 @@ import type { AcceptedVault } from '../../types/index.js'
 import { isSameBinding } from './binding-record.js'
 import { ACCEPT_VAULT, READ_BINDING } from './calls.js'
 import { inVault, refuseOwnVault, type Vault } from './vault.js'
+import { warnOfOlderVault } from './vault-warnings.js'
 
 export async function acceptVault(
   store: StoreContext,
@@ -51,6 +52,9 @@ async function bind(store: StoreContext, vault: Vault): Promise<void> {
     acceptedUpTo,
   }
   let previous = await writer.call(READ_BINDING, info.id)
+  const isOlder =
+    previous?.vault === info.id && !(await inVault(vault.hasReached(previous.checkpoint)))
   do previous = await writer.call(ACCEPT_VAULT, { previous, next })
   while (!isSameBinding(previous, next))
+  if (isOlder) warnOfOlderVault()
 }

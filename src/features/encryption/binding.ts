@@ -6,14 +6,14 @@
 // encrypted events.
 
 import { isUnknownCall } from '../../base/error-data.js'
-import { hasCode, isWriterUnavailable, keyError } from '../../base/errors.js'
+import { isWriterUnavailable, keyError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isVaultError } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
-import type { Checkpoint, RecordedEvent } from '../../types/index.js'
+import type { RecordedEvent } from '../../types/index.js'
 import { isSameBinding, positionIn } from './binding-record.js'
 import { BIND_VAULT, type Binding, READ_BINDING } from './calls.js'
 import { newestEnvelopeBound } from './envelope-bound.js'
@@ -45,6 +45,10 @@ export class VaultBinding {
   constructor(store: StoreContext, vault: Vault) {
     this.#store = store
     this.#vault = vault
+  }
+
+  get isAccepted(): boolean {
+    return this.#binding?.acceptedUpTo !== undefined
   }
 
   /** Rejects if the store is bound to another vault, or to a later state of this one. */
@@ -102,7 +106,7 @@ export class VaultBinding {
     const { info, isLimited } = this.#vault.store
     if (isLimited) return false
     const binding = await this.read()
-    return binding?.vault === info.id && this.#hasReached(binding.checkpoint)
+    return binding?.vault === info.id && this.#vault.hasReached(binding.checkpoint)
   }
 
   /** Records that the store relies on the vault up to a position. */
@@ -158,27 +162,11 @@ export class VaultBinding {
       const problem = `This store is bound to the vault with the id ${binding.vault}, but was opened with the one with the id ${id}: open it with its own vault.`
       throw keyError('vault', `${problem} ${ADVICE}`)
     }
-    if (binding !== undefined && !(await inVault(this.#hasReached(binding.checkpoint)))) {
+    if (binding !== undefined && !(await inVault(this.#vault.hasReached(binding.checkpoint)))) {
       const problem = `The vault is older than this store: it lacks keys or erasures up to its position ${positionIn(binding)}. Use a newer backup of the vault.`
       throw keyError('vault', `${problem} ${ADVICE}`)
     }
     this.#binding = binding
-  }
-
-  async #hasReached(checkpoint: Checkpoint): Promise<boolean> {
-    if (checkpoint === '') return true
-    const { session } = this.#vault.store
-    const isThere = () =>
-      new LogQuery(session, EVERYTHING, { after: checkpoint }).first().then(
-        () => true,
-        (error: unknown) => {
-          if (hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED'))
-            return false
-          throw error
-        },
-      )
-    // This process's view of the vault may merely lag behind its writer, so catch up and check again.
-    return (await isThere()) || newestPosition(session).then(isThere)
   }
 
   /** Returns a position of the vault that is durable, or -1 if this process cannot sync the vault. */

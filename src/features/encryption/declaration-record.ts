@@ -75,6 +75,7 @@ export class DeclarationRecord {
   }
 
   async declare({ facts: given, encrypted = [] }: DeclareRequest): Promise<void> {
+    if (!Array.isArray(encrypted)) throw invalidArgument('encrypted', 'must be an array')
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
     await this.#change(
       (history) => history.declaring(facts, encrypted),

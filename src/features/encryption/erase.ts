@@ -23,6 +23,7 @@ import { KeyCache } from './key-cache.js'
 import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
 import { reportReadable } from './readable.js'
 import { inVault } from './vault.js'
+import { warnIfUnrecorded, warnOfUnknownSubjects } from './vault-warnings.js'
 
 const ERASE = 'erase()'
 const REWRAP = 'rewrap()'
@@ -38,7 +39,8 @@ export async function erase(
   given: unknown,
   options: unknown,
 ): Promise<Erased> {
-  const subjects = [...new Set(checkSubjects(given))]
+  const listed = checkSubjects(given)
+  const subjects = [...new Set(listed)]
   // `map()` and `forEach()` pass an index as the second argument.
   const { append } = readFields(Number.isInteger(options) ? {} : (options ?? {}), 'options', [
     'append',
@@ -51,7 +53,11 @@ export async function erase(
     if (subjects.length === 0) return { keys: 0 }
     if (store.isLimited) await checkLimits(store, cache.gate.store.info.id, subjects, events)
     const vault = await cache.gate.forDestroying(ERASE)
-    const marking = vault.markErased(subjects, (subject) => cache.noteErased(subject))
+    const unknown = new Set<string>()
+    const marking = vault.markErased(subjects, (subject, wasKnown) => {
+      cache.noteErased(subject)
+      if (!wasKnown) unknown.add(subject)
+    })
     const position = await inVault(marking, ERASE)
     const recording = cache.gate.relyOn(position).then(() => record(store, events, subjects))
     // The keys must be destroyed even if the store fails. Its error is reported afterwards.
@@ -63,7 +69,9 @@ export async function erase(
     ]).catch(throwAfterErasure)
     // These snapshots are unreadable, and only delay retention rules. If one stays, a later load replaces it.
     await removeErasedSnapshots(store, subjects).catch(() => {})
-    const readable = await reportReadable(store, subjects)
+    const readable = await reportReadable(store, subjects, (subject) => unknown.delete(subject))
+    warnOfUnknownSubjects(cache.gate, listed, unknown)
+    warnIfUnrecorded(store)
     if (readable.readable !== 'unknown') await warnOfConsumers(store, subjects, receipt)
     return {
       keys,

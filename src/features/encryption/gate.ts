@@ -63,6 +63,11 @@ export class VaultGate {
     return this.#binding.isReached()
   }
 
+  /** Whether `acceptVault()` has bound the store, so that the vault may lack subjects of its events. */
+  get isReplacement(): boolean {
+    return this.#binding.isAccepted
+  }
+
   get mayWrite(): boolean {
     return this.#vault.mayWrite
   }

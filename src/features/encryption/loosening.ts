@@ -7,6 +7,7 @@ import { ENVELOPE_TYPE } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FactField } from '../../log/read/declaration-history.js'
 import { clearNames, namesOf } from '../../log/read/declarations.js'
+import { payloadBeforeUpcast } from '../../log/read/event.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { CODE } from './declaration-warnings.js'
@@ -51,7 +52,9 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
 }
 
 function encryptedFields(event: RecordedEvent): string[] {
-  if (event.subject === undefined || event.erased || !isRecord(event.payload)) return []
+  if (event.subject === undefined || event.erased) return []
+  const payload = payloadBeforeUpcast(event)
+  if (!isRecord(payload)) return []
   const stored = event.contentType === ENVELOPE_TYPE ? {} : (event.json() as object)
-  return Object.keys(event.payload).filter((name) => !Object.hasOwn(stored, name))
+  return Object.keys(payload).filter((name) => !Object.hasOwn(stored, name))
 }

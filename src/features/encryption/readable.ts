@@ -31,10 +31,11 @@ const NEAR = 1024
 
 type Readable = Pick<Erased, 'readable' | 'readableEvents' | 'needsCompaction'>
 
-/** Never rejects, because the subjects are already erased. */
+/** Never rejects, because the subjects are already erased. `onFound` gets the subject of each readable event. */
 export async function reportReadable(
   store: StoreContext,
   subjects: readonly string[],
+  onFound: (subject: string) => void,
 ): Promise<Readable> {
   const search = new ReadableSearch(store, subjects)
   try {
@@ -44,6 +45,7 @@ export async function reportReadable(
     warn('TETRALOG_STILL_READABLE', message)
     return { readable: 'unknown' }
   }
+  for (const subject of search.found) onFound(subject)
   const { count, events } = search
   if (count === 0) return search.needsCompaction ? { needsCompaction: true } : {}
   events.sort((one, other) => one.position - other.position)
@@ -61,6 +63,7 @@ class ReadableSearch {
   count = 0
   needsCompaction = false
   readonly events: ReadableEvent[] = []
+  readonly found = new Set<string>()
   readonly #store: StoreContext
   readonly #subjects: ReadonlySet<string>
 
@@ -136,8 +139,9 @@ class ReadableSearch {
         const last = unprotected.at(-1)
         if (last !== undefined && position - last[1] < NEAR) last[1] = position
         else unprotected.push([position - 1, position])
-        if (this.#isAmong([named, subject]))
-          this.#add(event, fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields)
+        if (!this.#isAmong([named, subject])) continue
+        for (const one of [named, subject]) if (one !== undefined) this.found.add(one)
+        this.#add(event, fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields)
       }
     }
     return isByEntity ? undefined : unprotected

@@ -10,11 +10,11 @@ import { opened, sealed } from '../../log/codec/cipher.js'
 import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import { opensWith } from '../../log/read/event.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { readEachLatest } from '../../log/read/single-events.js'
-import type { ExpectedVersion, Receipt, RecordedEvent } from '../../types/index.js'
+import type { Checkpoint, ExpectedVersion, Receipt, RecordedEvent } from '../../types/index.js'
 import { compactStore } from '../deletion/compact.js'
 import { deleteEvents } from '../deletion/delete.js'
 import { READ_BINDING } from './calls.js'
@@ -140,6 +140,22 @@ export class Vault {
     return binding !== undefined
   }
 
+  async hasReached(checkpoint: Checkpoint): Promise<boolean> {
+    if (checkpoint === '') return true
+    const { session } = this.store
+    const isThere = () =>
+      new LogQuery(session, EVERYTHING, { after: checkpoint }).first().then(
+        () => true,
+        (error: unknown) => {
+          if (hasCode(error, 'ERR_POSITION_AHEAD') || hasCode(error, 'ERR_CHECKPOINT_DIVERGED'))
+            return false
+          throw error
+        },
+      )
+    // This process's view of the vault may merely lag behind its writer, so catch up and check again.
+    return (await isThere()) || newestPosition(session).then(isThere)
+  }
+
   /** Syncs the vault, and returns the position up to which it is now durable. */
   async sync(): Promise<number> {
     const position = await newestPosition(this.store.session)
@@ -188,7 +204,7 @@ export class Vault {
   /** Marks subjects as erased, after which no key can be appended for them. Returns the position of the newest mark. */
   async markErased(
     subjects: readonly string[],
-    onMarked: (subject: string) => void,
+    onMarked: (subject: string, wasKnown: boolean) => void,
   ): Promise<number> {
     let position = -1
     for (const part of inParts(subjects)) {
@@ -197,7 +213,7 @@ export class Vault {
       const receipt = await this.#append(unmarked.map((entity) => ({ entity, fact: ERASED })))
       const positions = newest.map((event) => event?.position ?? -1)
       position = Math.max(position, ...positions, unmarked.length > 0 ? receipt.lastPosition : -1)
-      for (const subject of part) onMarked(subject)
+      for (const [nth, subject] of part.entries()) onMarked(subject, newest[nth] !== undefined)
     }
     return position
   }

@@ -364,9 +364,9 @@ export function matchInputOf<E extends EventType>(
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  if (personal === undefined) return input
-  const filters = personal.blind(input.filters, 'over')
-  if (inputOptions.decrypt === false && personal.hasSearch(filters)) {
+  const filters = personal?.blind(input.filters, 'over') ?? input.filters
+  context.session.declarations?.onFilters?.(filters)
+  if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =
       'cannot be false over a search for an encrypted value, because an erasure changes what matches: leave it out'
     throw invalidArgument('fold.decrypt', problem)

@@ -176,6 +176,7 @@ export class EventPacker {
       this.#schemas === undefined
         ? given
         : this.#validated(entity as string, fact as string, given, contentType, encrypts)
+    if (this.#schemas === undefined) this.#sought?.warnOfLists(fact as string, payload)
     if (isEnvelope)
       this.#checkEnvelope({ fact: fact as string, contentType, payload, tags }, declared)
     let kind: number
@@ -185,6 +186,8 @@ export class EventPacker {
       this.#tagsOfEnvelope(tags, header + EVENT.tagCount)
     } else {
       kind = this.#contentType(contentType, payload, header)
+      if (encrypt === undefined && !isEnvelope && payload !== undefined)
+        this.#declarations?.onPlaintext?.(fact as string)
       if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
     }
     if (metadata !== undefined) {

@@ -64,6 +64,12 @@ const isOneEditApart = (one: string, other: string): boolean =>
   withoutDigits(one) !== withoutDigits(other) &&
   editDistance(one, other) === 1
 
+/** Whether two names differ only in case, separators or one typo. */
+export function isNearlySame(one: string, other: string): boolean {
+  const [first, second] = [lettersOf(one), lettersOf(other)]
+  return first === second || isOneEditApart(first, second)
+}
+
 const warned = new Set<string>()
 const MAX_WARNED = 100
 

@@ -1,8 +1,9 @@
 // Refuses an append whose condition looks for a value as the caller wrote it, while the schema stores it in another form,
-// such as lower case. That condition would never find a duplicate.
+// such as lower case. That condition would never find a duplicate, and neither would one that looks for an item of a list.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
 import { memberPath } from '../codec/json.js'
 import type { CheckedFilter } from '../read/filter.js'
@@ -23,6 +24,7 @@ type Values = ReadonlyMap<string, readonly Scalar[]>
 type Captured = Readonly<Record<string, unknown>> | Values
 
 const NO_FILTERS: readonly CheckedFilter[] = []
+const IS_LIST = 'is a list, whose items a condition cannot find: put them in tags, and match those'
 
 const isFlat = (payload: unknown): payload is Record<string, unknown> =>
   isRecord(payload) &&
@@ -35,6 +37,7 @@ export class SoughtValues {
   #filters: readonly CheckedFilter[] = NO_FILTERS
   /** By the field's path. They are made on demand, because a schema usually changes nothing. */
   readonly #tests = new Map<string, FieldTest[]>()
+  #hasWarned = false
 
   constructor(declarations?: KnownDeclarations) {
     this.#declarations = declarations
@@ -102,6 +105,18 @@ export class SoughtValues {
     return values.filter((value) => tests.some(({ seeks }) => seeks(value))).length
   }
 
+  /** For a store without schemas. It only warns, because other events of the fact may have a single value there. */
+  warnOfLists(fact: string, payload: unknown): void {
+    if (this.isEmpty || this.#hasWarned) return
+    for (const filter of this.#filters) {
+      const path = isOnlyFor(filter, fact) && pathToList(filter.payload, payload)
+      if (!path) continue
+      this.#hasWarned = true
+      warn('TETRALOG_FILTER', `In '${fact}' events, ${memberPath('payload', path)} ${IS_LIST}.`)
+      return
+    }
+  }
+
   /** `input` is the result of `capture()` for the schema's input, and `event` the event's name in error messages. */
   refuseChanged(fact: string, input: Captured, output: unknown, event: string): void {
     if (
@@ -119,10 +134,7 @@ export class SoughtValues {
       ]
       const argument = () => memberPath(`${event}.payload`, path)
       if (tests.some((test) => isMissedList(test, fact, output) && after.some(test.seeks)))
-        throw invalidArgument(
-          argument(),
-          'is a list, whose items a condition cannot find: put them in tags, and match those',
-        )
+        throw invalidArgument(argument(), IS_LIST)
       if (before.every((value, at) => value === after[at])) continue
       const lost = this.#soughtAmong(fact, name, without(before, after))
       if (lost === 0) continue
@@ -145,10 +157,29 @@ export class SoughtValues {
   }
 }
 
-/** Only the blind index finds the items of a list. A filter that names other facts too may be meant for those. */
+/** A filter that names other facts too may be meant for those. */
+const isOnlyFor = (filter: CheckedFilter, fact: string): boolean =>
+  filter.fact?.length === 1 && filter.fact[0] === fact
+
+/** Returns the path of a list that has a wanted value among its items. */
+function pathToList(wanted: unknown, value: unknown): string[] | undefined {
+  if (wanted === undefined || typeof value !== 'object' || value === null) return undefined
+  if (!isRecord(wanted)) {
+    if (!Array.isArray(value)) return undefined
+    const values = new Set([wanted].flat())
+    return value.some((item) => values.has(item)) ? [] : undefined
+  }
+  for (const name in wanted) {
+    const path = pathToList(Reflect.get(wanted, name), Reflect.get(value, name))
+    if (path !== undefined) return [name, ...path]
+  }
+  return undefined
+}
+
+/** Only the blind index finds the items of a list. */
 function isMissedList({ filter, path }: FieldTest, fact: string, payload: unknown): boolean {
   const isPlain = filter.payload !== undefined && Object.hasOwn(filter.payload, path[0] ?? '')
-  if (!isPlain || filter.fact?.length !== 1 || filter.fact[0] !== fact) return false
+  if (!isPlain || !isOnlyFor(filter, fact)) return false
   return Array.isArray(path.reduce((value, name) => Object(value)[name], payload))
 }
 

@@ -46,7 +46,7 @@ export class Submission {
   readonly #eventPacker: EventPacker
   readonly #onCondition: ConditionHook
   readonly #declarations: KnownDeclarations
-  readonly #sought: SoughtValues | undefined
+  readonly #sought: SoughtValues
   #busy = false
   #readsOptions = false
   // The remaining fields describe the append that is being packed. Its header is at #start.
@@ -70,14 +70,15 @@ export class Submission {
     encryption?: Encryption,
   ) {
     const envelopes = encryption && new EnvelopePacker(this.packer, encryption, declarations)
-    const sought = schemas && new SoughtValues(declarations)
+    const sought = new SoughtValues(declarations)
     this.envelopes = envelopes
     this.#declarations = declarations
     this.#sought = sought
     this.#onCondition = (given, afterAt, argument) => {
       const filters = declarations.personal?.blind(given, argument) ?? given
       envelopes?.addCondition(filters, afterAt, argument)
-      sought?.add(filters)
+      sought.add(filters)
+      declarations.onFilters?.(filters)
       return filters
     }
     this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, {
@@ -124,7 +125,7 @@ export class Submission {
     this.#busy = true
     this.#readsOptions = true
     this.envelopes?.beginAppend(appended, this.#start)
-    this.#sought?.clear()
+    this.#sought.clear()
     try {
       const hasCommonExpect = this.#writeHeader(appended, sequence, options)
       this.packer.bytes[this.#start + APPEND.declaration] = this.#declarations.stamp

@@ -55,6 +55,9 @@ export let hasGeneratedId: (event: RecordedEvent) => boolean
 /** Whether an event has an ASCII tag. This is cheaper than reading `tags`. */
 export let hasTag: (event: RecordedEvent, tag: string) => boolean
 
+/** Returns an event's payload, decrypted if necessary, as `upcast` would receive it. */
+export let payloadBeforeUpcast: (event: RecordedEvent) => unknown
+
 /** Returns the data key that an encrypted event was read with. */
 export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
@@ -327,6 +330,11 @@ class LogEvent implements EventView<string, unknown, unknown> {
     hasTag = (given, tag) => {
       const event = given as unknown as LogEvent
       return event.#intact().hasTag(event.#row, tag)
+    }
+    payloadBeforeUpcast = (given) => {
+      const event = given as unknown as LogEvent
+      const batch = event.#intact()
+      return event.#decodePayload(batch, batch.encoding(event.#row))
     }
     keyOfEvent = (given) => {
       const event = given as unknown as LogEvent

@@ -16,6 +16,10 @@ export class KnownDeclarations {
   stamp = 0
   /** Whether this store has appended envelopes of a declared fact that it has not sealed itself. */
   hasCopiedEnvelopes = false
+  /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
+  onPlaintext: ((fact: string) => void) | undefined
+  /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
+  onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
   #index: BlindIndex | undefined
   readonly #warnedOf = new Set<string>()
   readonly #listeners = new Set<() => void>()

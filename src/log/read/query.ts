@@ -103,7 +103,9 @@ export class LogQuery<E extends EventType = EventType>
 
   /** This is deferred until the query is read, because `fact()` may be called after a searchable field was filtered. */
   #blinded(): readonly CheckedFilter[] {
-    return this.#personal?.blind(this.#filters, 'filter') ?? this.#filters
+    const filters = this.#personal?.blind(this.#filters, 'filter') ?? this.#filters
+    this.#session.declarations?.onFilters?.(filters)
+    return filters
   }
 
   /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */

@@ -45,6 +45,8 @@ export class Session {
   keys: DataKeys | undefined
   /** Set with the store's context. */
   declarations: KnownDeclarations | undefined
+  /** Whether a subscription that misses events may still warn. Only one does, because a server's clients open many. */
+  warnsOfMissed = true
   readonly health = new Health()
   /** Limits its reads on the thread pool. A client has none, because its server does that. */
   readonly turns: ReadTurns | undefined

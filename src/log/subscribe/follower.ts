@@ -119,6 +119,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
     this.#endGuard = session.declarations?.guard(filters)
+    session.declarations?.onFilters?.(filters)
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined

@@ -8,6 +8,7 @@ import { bindAsyncContext } from '../../base/loop/context.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import { isThenable } from '../../base/thenable.js'
 import { strictMethods } from '../../base/validate/arity.js'
+import { warn } from '../../base/warnings.js'
 import type {
   Checkpoint,
   EventType,
@@ -58,7 +59,12 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly #checkpointAt: (position: number) => Checkpoint | undefined
   /** The last known checkpoint before the current batch. Nothing matches between it and the batch. */
   #before: Checkpoint | undefined
-  readonly #path: string | undefined
+  readonly #session: Session
+  /**
+   * How many events it may miss without a warning. That is undefined until a subscription from the start of the log has
+   * caught up, and unlimited once the program has read `missed`.
+   */
+  #mayMiss: number | undefined
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
   /** The current batch, and the number of its events that were delivered. */
@@ -80,7 +86,8 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#idleEvents = idleEvents
     this.#checkpointAt = session.checkpoints()
     this.#before = typeof start === 'string' ? start : undefined
-    this.#path = session.path
+    this.#session = session
+    this.#mayMiss = start === -1 || start === '' ? undefined : 0
     this.caughtUp = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
@@ -146,6 +153,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
         this.#emitter.emit('caughtUp', this.position)
       }
       const before = this.position
+      this.#warnOfMissed(before)
       const batch = await this.#follow(idleEvents)
       if (batch === undefined) {
         this.#end(subscriptionClosed())
@@ -166,10 +174,21 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     }
   }
 
+  #warnOfMissed(position: number): void {
+    const missed = this.#follower.missed.upTo(position)
+    if (this.#isLive) this.#mayMiss ??= missed
+    if (missed <= (this.#mayMiss ?? missed) || !this.#session.warnsOfMissed) return
+    this.#session.warnsOfMissed = false
+    warn(
+      'TETRALOG_EVENTS_MISSED',
+      `A subscription has skipped events up to position ${position}, because they expired before it reached them, or were lost to damage. Keep events for longer, or check subscription.missed in its loop. This warning appears once.`,
+    )
+  }
+
   #follow(idleEvents: number): Promise<FollowedBatch<E> | undefined> {
     if (!channels.subscription.hasSubscribers) return this.#follower.next(idleEvents)
     const start: SubscriptionTrace = {
-      path: this.#path,
+      path: this.#session.path,
       events: 0,
       position: this.position,
       live: this.#isLive,
@@ -223,6 +242,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get missed(): number {
+    this.#mayMiss = Infinity
     return this.#follower.missed.upTo(this.position)
   }
 

@@ -23,6 +23,7 @@ export class RestrictedSession extends Session {
   readonly restriction: Restriction
   readonly deletions: OwnDeletions
   readonly #whole: Session
+  override warnsOfMissed = false
 
   constructor(whole: Session, restriction: Restriction) {
     const deletions = new OwnDeletions(whole, restriction)

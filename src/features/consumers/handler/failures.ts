@@ -15,6 +15,8 @@ import type { HandlerJob } from '../job.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
 
+export const PARKED = 'The event is parked until you call consumers.retry() or skip().'
+
 /** Truncates an error message, so that the records of waiting keys stay small. */
 export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()
 
@@ -36,7 +38,7 @@ export class FailureReports {
   readonly #name: string
   readonly #options: CheckedConsumerOptions
   readonly #skipped: SkippedEvents
-  #hasWarned = false
+  readonly #hasWarnedOf = { failure: false, parking: false }
 
   constructor({ name, options }: HandlerJob) {
     this.#name = name
@@ -52,18 +54,19 @@ export class FailureReports {
     return isSkipped
   }
 
-  /** Calls the listeners for the outcome. The first failure that has no listener raises a warning instead. */
+  /** Calls the listeners for the outcome. Without a listener, the first failure and the first parking raise a warning instead. */
   report(failure: Failure, outcome: Outcome, use?: KeyUse): void {
     const { onPaused, onRetry, onParked } = this.#options
-    const hasListener = onRetry !== undefined || (outcome === 'park' && onParked !== undefined)
-    if (!hasListener) this.#warnOnce(failure, use)
+    const listener = outcome === 'park' ? onParked : onRetry
+    if (listener === undefined)
+      this.#warnOnce(outcome === 'park' ? 'parking' : 'failure', failure, use)
     if (outcome === 'pause') notify(onPaused, failure)
-    if (outcome !== 'stop') notify(outcome === 'park' ? onParked : onRetry, failure)
+    if (outcome !== 'stop') notify(listener, failure)
   }
 
-  #warnOnce({ event, error }: Failure, use: KeyUse): void {
-    if (this.#hasWarned) return
-    this.#hasWarned = true
+  #warnOnce(kind: 'failure' | 'parking', { event, error }: Failure, use: KeyUse): void {
+    if (this.#hasWarnedOf[kind]) return
+    this.#hasWarnedOf[kind] = true
     // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = use !== undefined
     const text = isPrivate
@@ -73,6 +76,7 @@ export class FailureReports {
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The handler of the consumer '${this.#name}' failed for the event at position ${event.position}: ${text}\n` +
+        (kind === 'parking' ? `${PARKED} ` : '') +
         'This warning appears once. Set onRetry and onParked to be told of every failure, or call store.consumers.get() to see what is unfinished.',
       isPrivate ? framesOf(error) : stack,
     )

@@ -2,9 +2,12 @@
 
 import { FOREVER_MS } from '../../../base/loop/alive.js'
 import { type Time, type Timer, within } from '../../../base/loop/time.js'
+import { clearTimeout, setTimeout } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
 import { currentDelivery, type EventDelivery } from './delivery.js'
 
+/** A handler that outlasts a whole period of this length probably hangs. */
+const HUNG_MS = 15 * 60_000
 const LONG_WAIT_MS = 10_000
 /** This warning is raised at most once per process. */
 let hasWarnedOfLongWait = false
@@ -13,18 +16,42 @@ export class RunningHandlers {
   readonly #consumer: string
   readonly #running = new Set<EventDelivery>()
   #onIdle: (() => void) | undefined
+  readonly #hungMs: number
+  /** The handler that was the oldest when the watchdog was set, until it ends. */
+  #watched: EventDelivery | undefined
+  /** Stays set after the warning, so that it appears once. */
+  #watchdog: NodeJS.Timeout | undefined
 
-  constructor(consumer: string) {
+  constructor(consumer: string, hungMs = HUNG_MS) {
+    this.#hungMs = hungMs
     this.#consumer = consumer
   }
 
   add(delivery: EventDelivery): void {
     this.#running.add(delivery)
+    if (this.#watchdog === undefined) this.#watchOldest()
+  }
+
+  /** Uses real time, because a test's manual clock may skip days while a handler runs. */
+  #watchOldest(): void {
+    const [oldest] = this.#running
+    this.#watched = oldest
+    this.#watchdog = oldest && setTimeout(() => this.#checkWatched(), this.#hungMs).unref()
+  }
+
+  #checkWatched(): void {
+    if (this.#watched === undefined) this.#watchOldest()
+    else
+      warn(
+        'TETRALOG_LONG_WAIT',
+        `The handler of the consumer '${this.#consumer}' has been running for over ${this.#hungMs / 60_000} minutes for the event at position ${this.#watched.position}, and holds up the later events of its key. If it hangs, restart the consumer, and set timeouts on the calls that it makes.`,
+      )
   }
 
   /** Call this when a handler ends. Returns false if `drain()` had already stopped waiting for it. */
   end(delivery: EventDelivery): boolean {
     const wasRunning = this.#running.delete(delivery)
+    if (delivery === this.#watched) this.#watched = undefined
     if (this.#running.size === 0) this.#onIdle?.()
     return wasRunning
   }
@@ -65,6 +92,7 @@ export class RunningHandlers {
     }
     const left = [...this.#running]
     this.#running.clear()
+    clearTimeout(this.#watchdog)
     for (const delivery of left) {
       delivery.abort(reason)
       if (delivery === caller) warnOfOwnClose(this.#consumer, delivery.position)

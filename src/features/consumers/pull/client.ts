@@ -46,6 +46,7 @@ export async function createConsumer(
   const name = consumerName(rawName)
   const named = followedFilters(match, 'filter')
   const filters = context.session.personal?.forWriter(named, 'filter', 'a consumer') ?? named
+  context.session.declarations?.onFilters?.(filters)
   const options = pullOptions(rawOptions)
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)

@@ -5,7 +5,7 @@ import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { Mutex } from '../../../base/loop/mutex.js'
 import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
 import { readEvents } from '../../../log/read/by-position.js'
-import type { WorkerInfo } from '../../../types/index.js'
+import type { RecordedEvent, WorkerInfo } from '../../../types/index.js'
 import type { LogConsumer } from '../run/consumer.js'
 import type { DeliveryStrategy } from '../run/parts.js'
 import type { Key, Positioned } from '../state/key.js'
@@ -79,6 +79,10 @@ export class LeaseDispatcher implements DeliveryStrategy {
   /** Reads nothing, because `#load()` checks whether an event is hidden when it is leased. */
   async read(positions: readonly number[]): Promise<Positioned[]> {
     return positions.map((position) => ({ position }))
+  }
+
+  onParked({ position }: RecordedEvent): void {
+    this.#leases.warnOfParking(position, 'It has no valid due time.')
   }
 
   runState(isClosed: boolean): RunState {

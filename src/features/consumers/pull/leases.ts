@@ -4,7 +4,7 @@ import { invalidArgument } from '../../../base/errors.js'
 import { randomInt } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
 import { readEvents } from '../../../log/read/by-position.js'
-import { shortened } from '../handler/failures.js'
+import { PARKED, shortened } from '../handler/failures.js'
 import type { LogConsumer } from '../run/consumer.js'
 import type { Cause } from '../run/retries.js'
 import { type Key, keyOf } from '../state/key.js'
@@ -21,6 +21,8 @@ const SWEEP_MS = 20
 const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
 const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
+const EXHAUSTED = 'All its attempts have failed.'
+const NO_DELAY = 'Set retryDelayMs, or else even a short outage uses them up.'
 
 interface ActiveLease {
   readonly id: number
@@ -46,7 +48,7 @@ export class Leases {
   /** Earlier runs may have delivered the events up to this position. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
-  #hasWarned = false
+  readonly #hasWarnedOf = { ambiguity: false, parking: false }
   #toInherit: LeasingRecord['leases']
   /** Starts at a random number, so that different runs use different ids. */
   #lastId = randomInt(0, 2 ** 47)
@@ -209,18 +211,34 @@ export class Leases {
       const isRedelivery = position <= this.#earlierUpTo || this.#expiredIds(key).length > 0
       if (leaseId === undefined && isRedelivery) key.readEpoch = 0
       const message = shortened(String(entry.error ?? UNEXPLAINED))
-      return retries.failed(key, {
+      const outcome = retries.failed(key, {
         cause: this.#causeOf(action, lease, hasSuccess),
         message,
         error: message,
       })
+      // The server's own consumers, such as KurrentDB's groups, have no such option.
+      const lacksDelay = !state.record.pull?.retryDelayMs && !state.name.startsWith('$')
+      // A worker with a handler reports this itself, and one that asks for parking knows of it.
+      if (outcome === 'park' && action !== 'park' && !lease.worker?.isDistributed)
+        this.warnOfParking(position, lacksDelay ? `${EXHAUSTED} ${NO_DELAY}` : EXHAUSTED)
+      return outcome
     }
     return 'ok'
   }
 
+  /** Warns once per run. The reason must not quote a worker's message or a payload, which may be personal data. */
+  warnOfParking(position: number, reason: string): void {
+    if (this.#hasWarnedOf.parking) return
+    this.#hasWarnedOf.parking = true
+    warn(
+      'TETRALOG_HANDLER_FAILED',
+      `The consumer '${this.#consumer.state.name}' has given up on the event at position ${position}. ${reason} ${PARKED} This warning appears once, and consumers.parked() lists all such events.`,
+    )
+  }
+
   #warnIfAmbiguous(key: Key): void {
-    if (this.#hasWarned || this.#ended.get(key)?.position !== key.nextPosition) return
-    this.#hasWarned = true
+    if (this.#hasWarnedOf.ambiguity || this.#ended.get(key)?.position !== key.nextPosition) return
+    this.#hasWarnedOf.ambiguity = true
     warn(
       'TETRALOG_AMBIGUOUS_LEASE',
       `A worker of the consumer '${this.#consumer.state.name}' has settled a redelivered event by its position, which may have ended another worker's lease. Pass the lease that came with the event instead.`,
@@ -257,17 +275,18 @@ export class Leases {
   #sweep(): void {
     const now = this.#consumer.alarms.now()
     let next = Infinity
-    for (const lease of this.#active.values()) {
+    for (const [position, lease] of this.#active) {
       if (lease.expiresAt > now) next = Math.min(next, lease.expiresAt)
       else {
         this.#end(lease, [lease.id])
         const cause = lease.isStarted ? 'event' : 'undelivered'
-        this.#consumer.retries.failed(lease.key, {
+        const outcome = this.#consumer.retries.failed(lease.key, {
           cause,
           message: EXPIRED,
           error: EXPIRED,
           isExpiry: true,
         })
+        if (outcome === 'park') this.warnOfParking(position, EXPIRED)
       }
     }
     this.#sweepBy(Math.max(next, now + SWEEP_MS))

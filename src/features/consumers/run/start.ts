@@ -136,7 +136,7 @@ async function adoptSavedState(
     const from = Math.min(timers.minPosition, first)
     throw invalidArgument(
       'options.due',
-      `differs from that of '${name}', which has events that are scheduled, waiting or parked. If the field was renamed, list its former path in due.formerly. To schedule them again, call consumers.reset() first, with from: ${from}, the position of the oldest one that is not parked. Over HTTP, delete the consumer and create it with that from`,
+      `differs from that of '${name}', which has events that are scheduled, waiting or parked. If the field was renamed, list its former path in due.formerly. To schedule them again, call consumers.reset() first, with from: ${from}, the position of the oldest one that is not parked. That drops any parked events before it, so resolve those first. Over HTTP, delete the consumer and create it with that from`,
     )
   }
   if (stored.order !== record.order && waiting.size > 0) {

@@ -1,0 +1,98 @@
+// An event that a consumer or subscription leaves unhandled causes a warning, unless the program is told otherwise.
+
+import { expect, test } from 'vitest'
+import { PermanentError } from '../../index.js'
+import type { EventDelivery } from '../../src/features/consumers/handler/delivery.js'
+import { RunningHandlers } from '../../src/features/consumers/handler/running-handlers.js'
+import { memoryStore } from '../helpers/stores.js'
+import { nextWarning, warningsOf } from '../helpers/warnings.js'
+
+const FAILED = 'TETRALOG_HANDLER_FAILED'
+const MISSED = 'TETRALOG_EVENTS_MISSED'
+
+async function withJobs(entities = ['a', 'b', 'c']) {
+  const store = await memoryStore()
+  await store.append(entities.map((entity) => ({ entity, fact: 'job' })))
+  return store
+}
+
+test.each([
+  [{}, [false, true]],
+  [{ onRetry() {} }, [true]],
+  [{ onRetry() {}, distribute: true }, [true]],
+  [{ onRetry() {}, onParked() {} }, []],
+])('the first parking warns unless onParked is set: %o', async (options, expected) => {
+  const store = await withJobs()
+  const warnings = await warningsOf(FAILED, async () => {
+    const consumer = await store.consume(
+      'c',
+      {},
+      (_, { attempt }) => {
+        throw attempt === 1 ? new Error('later') : new PermanentError('never')
+      },
+      { retryDelayMs: [1, 1], ...options },
+    )
+    await consumer.upTo()
+  })
+  expect(warnings.map((message) => message.includes('is parked'))).toEqual(expected)
+})
+
+test('a pull consumer warns once of exhausted attempts, but not of a requested parking', async () => {
+  const { consumers } = await withJobs()
+  await consumers.create('c', {}, { attempts: 1 })
+  await consumers.receive('c')
+  expect(await warningsOf(FAILED, () => consumers.settle('c', { park: [0] }))).toEqual([])
+  expect(await warningsOf(FAILED, () => consumers.settle('c', { retry: [1, 2] }))).toEqual([
+    expect.stringMatching(/position 1\. .*Set retryDelayMs/),
+  ])
+})
+
+test.each([
+  ['lease expired', { attempts: 1, leaseMs: 100 }],
+  ['no valid due time', { due: { at: 'payload.at' } }],
+])('a pull consumer warns of a parked event: %s', async (reason, options) => {
+  const { consumers } = await withJobs()
+  const warning = nextWarning(FAILED)
+  await consumers.create('c', {}, options)
+  await consumers.receive('c')
+  expect(await warning).toContain(reason)
+})
+
+test('a handler that never ends is reported', async () => {
+  const handlers = new RunningHandlers('c', 1)
+  const [quick, hung] = [{ position: 0 } as EventDelivery, { position: 1 } as EventDelivery]
+  handlers.add(quick)
+  handlers.add(hung)
+  handlers.end(quick)
+  expect(await nextWarning('TETRALOG_LONG_WAIT')).toContain('at position 1,')
+})
+
+test.each([
+  ['timers', { due: { afterMs: 86_400_000 } }],
+  ['parked events', {}],
+])('a reset warns if it drops %s', async (_, options) => {
+  const { consumers } = await withJobs()
+  await consumers.create('c', { entity: ['b', 'c'] }, options)
+  const reset = async (from: number | 'now') => {
+    const park = (await consumers.receive('c')).map(({ lease }) => lease)
+    if (park.length > 0) await consumers.settle('c', { park })
+    return warningsOf(MISSED, () => consumers.reset('c', { from }))
+  }
+  expect(await reset(1)).toEqual([])
+  expect(await reset('now')).toEqual([expect.stringContaining('reset it to position 1,')])
+})
+
+test('a subscription that resumes behind expired events warns once, unless its loop reads missed', async () => {
+  const store = await withJobs(['a', 'a', 'a'])
+  await store.retention.set({ name: 'last', match: { fact: 'job' }, maxCount: 1 })
+  const follow = (options: object, missed?: number) =>
+    warningsOf(MISSED, async () => {
+      const events = store.subscribe({ fact: 'job' }, options)
+      void events.caughtUp.then(() => events.close())
+      for await (const _ of events) if (missed) expect(events.missed).toBe(missed)
+    })
+  expect(await follow({})).toEqual([])
+  expect(await follow({ after: 0 }, 1)).toEqual([])
+  expect(await follow({ after: 0 })).toHaveLength(1)
+  expect(await follow({ after: 0 })).toEqual([])
+})

@@ -1,0 +1,34 @@
+// A mistyped fact in a declaration leaves the real one in plaintext. Without schemas, only the appended events reveal that.
+
+import { warn } from '../../base/warnings.js'
+import { isNearlySame } from '../../log/append/payload-fields.js'
+import type { StoreContext } from '../../log/context.js'
+import { LogQuery } from '../../log/read/query.js'
+import { CODE } from './declaration-warnings.js'
+
+/** Limits the memory for a program that generates the names of its facts. */
+const MAX_FACTS = 4096
+
+export function watchForMistypedFacts({
+  session,
+  queue: { declarations, schemas },
+}: StoreContext): void {
+  if (declarations.own.size === 0 || schemas !== undefined) return
+  const check = async (fact: string, declared: string): Promise<void> => {
+    // The caller is in the middle of packing an append.
+    await undefined
+    const events = new LogQuery(session, [{ fact: [declared] }], { decrypt: false })
+    if (await events.first().catch(() => undefined)) return
+    warn(
+      CODE,
+      `'${fact}' events are stored as plaintext, because encryption.personal declares '${declared}' instead. If that is a typo, correct it.`,
+    )
+  }
+  const seen = new Set<string>()
+  declarations.onPlaintext = (fact) => {
+    if (seen.has(fact) || seen.size >= MAX_FACTS) return
+    seen.add(fact)
+    for (const declared of declarations.own.keys())
+      if (isNearlySame(fact, declared)) void check(fact, declared)
+  }
+}

@@ -1,0 +1,77 @@
+// Warns of uses of a vault that succeed, but lose data or leave it readable. No message quotes a subject.
+
+import { realpathSync } from 'node:fs'
+import { sep } from 'node:path'
+import { ERASURE_TAG } from '../../base/index-tags.js'
+import { getBuiltinModule } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
+import type { VaultGate } from './gate.js'
+
+/** How many indexes a warning lists. */
+const LISTED = 10
+const ADDRESS = /[^\s@]@[\w.-]+\.[a-z]{2,}\b/i
+const warnedOfAddress = new WeakSet<VaultGate>()
+
+/** Tests often keep their vault in memory, so stores below the temporary folder are exempt. */
+export function warnIfInMemory({ path, info }: StoreContext, vault: StoreContext): void {
+  if (vault.path !== undefined || vault.session.isRemote) return
+  if (path === undefined || info.readOnly || isTemporary(path)) return
+  warn(
+    'TETRALOG_VAULT',
+    'The store is on disk, but its vault is in memory, so nothing that it encrypts can be read after this process ends. Open the vault with Store.open().',
+  )
+}
+
+function isTemporary(path: string): boolean {
+  try {
+    return realpathSync
+      .native(path)
+      .startsWith(realpathSync.native(getBuiltinModule('node:os').tmpdir()) + sep)
+  } catch {
+    // There is no such folder, or the runtime denies access to it.
+    return false
+  }
+}
+
+export function warnIfAddress(gate: VaultGate, subject: string): void {
+  if (!ADDRESS.test(subject) || warnedOfAddress.has(gate)) return
+  warnedOfAddress.add(gate)
+  warn(
+    'TETRALOG_SUBJECT',
+    'The subject of an encrypted event looks like an e-mail address. Subjects are not encrypted, and stay in the store and the vault after an erasure. Use an opaque id instead.',
+  )
+}
+
+/** A replacement for a lost vault is exempt, because the subjects that it lacks have to be erased. */
+export function warnOfUnknownSubjects(
+  gate: VaultGate,
+  subjects: readonly string[],
+  unknown: ReadonlySet<string>,
+): void {
+  if (unknown.size === 0 || gate.isReplacement) return
+  const names = subjects.flatMap((subject, nth) =>
+    unknown.has(subject) ? [`subjects[${nth}]`] : [],
+  )
+  const more = names.length > LISTED ? ` and ${names.length - LISTED} more` : ''
+  const which = subjects.length === 1 ? 'its subject' : names.slice(0, LISTED).join(', ') + more
+  warn(
+    'TETRALOG_SUBJECT',
+    `erase() has erased no data for ${which}, which never had a key. If the person has encrypted events, pass exactly what event.subject shows.`,
+  )
+}
+
+export function warnIfUnrecorded({ info, permission }: StoreContext): void {
+  if (!info.readOnly && permission?.() !== 'read') return
+  warn(
+    'TETRALOG_VAULT',
+    'erase() has destroyed the keys, but may not write to the store, which would therefore accept an older backup of the vault that still has them. Repeat the call on a writable store.',
+  )
+}
+
+export function warnOfOlderVault(): void {
+  warn(
+    'TETRALOG_VAULT',
+    `acceptVault() has accepted an older copy of the vault, so anybody who was erased after that copy was made is readable again. Erase them again. The events that erase() has appended have the tag '${ERASURE_TAG}'.`,
+  )
+}
