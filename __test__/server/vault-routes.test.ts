@@ -44,6 +44,7 @@ test('the command reads a vault without master keys', async () => {
   onTestFinished(() => void command.process.kill('SIGKILL'))
   const printed = collected(command.process.stdout as NodeJS.ReadableStream)
   const { url } = await eventually(() => JSON.parse(printed()))
+  await store.append(secretOf('c'))
   await store.erase('c')
   expect(await ask(url)).toEqual([200, { erased: ['c'] }])
   expect(await statusAt(url)).toEqual({ id: encryption.vault.id, backup: 'unknown' })

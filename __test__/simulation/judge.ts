@@ -45,6 +45,8 @@ export const EXPECTED_WARNINGS = [
   'TETRALOG_EVENTS_MISSED',
   // The projection without a filter has both deleted and expired events.
   'TETRALOG_PROJECTION_OUTDATED',
+  // A lane may erase a subject before it has appended anything for it.
+  'TETRALOG_SUBJECT',
   // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
   'TETRALOG_BUCKET',
 ]

@@ -25,6 +25,7 @@ export class RestrictedSession extends Session {
   readonly restriction: Restriction
   readonly deletions: OwnDeletions
   readonly #whole: Session
+  override warnsOfMissed = false
 
   constructor(whole: Session, restriction: Restriction) {
     const turns = new ReadTurns(false)
