@@ -31,7 +31,13 @@ loses its earlier restore points too, unless the service defers that.`,
     const open: typeof withReader = dryRun
       ? withReader
       : (opening, work) => withWriter(opening, false, work)
+    const known = foldersSetAside(args[0] as string)
     await open(call, async (store) => {
+      const folder = foldersSetAside(args[0] as string).find((one) => !known.includes(one))
+      if (folder !== undefined)
+        throw new Error(
+          `opening the store has moved log files to ${folder}, which a compaction may delete: move that folder out of the store if you need it, and run this again`,
+        )
       const compacted = await store.compact({
         dryRun,
         rekey,
