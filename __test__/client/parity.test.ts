@@ -539,6 +539,11 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     expect(leases.map(({ event }) => everythingOf(event))).toEqual(
       (await store.all({ limit: 2 }).toArray()).map(everythingOf),
     )
+    const settle = (settlement: object) => expect(api.consumers.settle(name, settlement)).rejects
+    await settle({ done: leases }).toThrow(/^settlement\.done\[0\] .* pass its lease/)
+    await settle({ error: new Error('a') }).toThrow(/^settlement\.error .* pass its message/)
+    await settle({ done: [Number.NaN] }).toThrow(/^settlement\.done\[0\]/)
+    await expect(api.consumers.receive('unknown')).rejects.toThrow('consumers.create()')
     const [done, failed] = leases.map(({ lease }) => lease) as [string, string]
     expect(
       await api.consumers.settle(name, { done: [done], retry: [failed], error: 'bounced' }),

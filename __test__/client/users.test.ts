@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { type Client, connect, type Fold } from '../../src/client/index.js'
 import { rejected } from '../helpers/refusals.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { blocks } from '../server/documented.js'
 import { served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
 import { interceptFetch, loseResponse } from './fetches.js'
@@ -80,14 +81,17 @@ test('an append that waits for a token is not made in the name of the next user'
   expect(await store.head()).toBe(2)
 })
 
-test('a subscription delivers nothing more once the next user has made a call', async () => {
-  const { client, session } = await setUp()
-  const next = follow(client)
-  expect(await next()).toBe(0)
-  session.token = () => tokenOf('bob')
-  await client.latest('bob/note')
-  await rejected(next, 'ERR_FORBIDDEN')
-})
+test.each(['bob', 'ada'])(
+  'a subscription ends at a call of the next user, who has the limits of %s',
+  async (limits) => {
+    const { client, session } = await setUp()
+    const next = follow(client)
+    expect(await next()).toBe(0)
+    session.token = () => tokenOf(limits, { sub: 'bob' })
+    await client.latest(`${limits}/note`)
+    await rejected(next, 'ERR_FORBIDDEN')
+  },
+)
 
 test('a subscription does not resume with other limits', async () => {
   const { client, session, relay } = await setUp()
@@ -126,4 +130,45 @@ test.each([
   relay.reset()
   await store.append(noteOf('ada'))
   expect([await next(), failures]).toEqual([3, -1])
+})
+
+test.each(['ada', 'bob'])(
+  'a subscription waits after a call without a token, until %s signs in',
+  async (user) => {
+    const { client, session } = await setUp()
+    const next = follow(client)
+    expect(await next()).toBe(0)
+    let failures = 3
+    session.token = () => (failures-- > 0 ? '' : tokenOf(user))
+    await rejected(() => client.latest('ada/note'), 'ERR_INVALID_ARGUMENT')
+    const outcome = await next().catch(({ code }) => code)
+    expect([outcome, failures]).toEqual([user === 'ada' ? 1 : 'ERR_FORBIDDEN', -1])
+  },
+)
+
+test.each([
+  [null, 'signed in'],
+  [' ', 'signed in'],
+  [{ token: 'secret' }, 'type object'],
+  ['Bearer secret', "begins with 'Bearer'"],
+  ['<!doctype html>\nsecret', 'HTML'],
+  ['<p>secret</p>', 'HTML'],
+  ['a secret', 'ASCII'],
+])('the token %j is explained, and not quoted', async (token, advice) => {
+  const { client, session } = await setUp()
+  session.token = () => token
+  const { message } = await rejected(() => client.latest('ada/note'), 'ERR_INVALID_ARGUMENT')
+  expect(message).toContain(advice)
+  expect(message).not.toContain('secret')
+})
+
+test("the guide's token function caches only a token", async () => {
+  const source = /let cached.*(?=const client)/s.exec(blocks('guides/browser-client.md', 'js'))?.[0]
+  const responses = [502, 401, 200].map((status) => new Response('t', { status }))
+  const token = new Function('fetch', 'Date', `${source}; return token`)(
+    async () => responses.shift(),
+    { now: () => 0 },
+  )
+  await expect(token()).rejects.toThrow('502')
+  expect([await token(), await token(), await token()]).toEqual(['', 't', 't'])
 })

@@ -168,6 +168,19 @@ const FORMS = {
     if (isFirst) fail()
   },
   ...(adapterSource && { unsent: (sql, n) => prepare(sql, n) && insert(sql, n) }),
+  ...(builder === 'kysely' && {
+    async 'unsent table'(trx, n) {
+      await trx.schema.createTable('other').addColumn('a', 'text')
+      await insert(trx, n)
+    },
+    'unsent in a schema': (trx, n) => trx.withSchema('a').schema.dropTable('b') && insert(trx, n),
+    async 'schema changes'(trx, n) {
+      await trx.schema.createTable('other').addColumn('a', 'text').execute()
+      await trx.executeQuery(trx.schema.alterTable('other').addColumn('b', 'text').compile())
+      await trx.schema.dropTable('other').execute()
+      await insert(trx, n)
+    },
+  }),
 }
 
 let outcome

@@ -36,6 +36,11 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
     'DROP TABLE tetralog_projections': retried,
     nested: retried,
     unsent: 'adapterSource' in setup ? warned : undefined,
+    ...(setup.builder === 'kysely' && {
+      'unsent table': warned,
+      'unsent in a schema': warned,
+      'schema changes': applied,
+    }),
   })
 }
 
@@ -52,15 +57,28 @@ test.runIf(hasTools && NEWEST).each([
   },
 ])('$driver with the builder $builder (needs __test__/tools)', (setup) => expectOnce(setup, NEWEST))
 
-test.runIf(hasTools && NEWEST)(
-  "Drizzle's synchronous transaction() is refused as an adapter (needs __test__/tools)",
-  async () => {
-    const adapterSource = `const adapter = { transaction: (work) => db.transaction(work), query: async (tx, text) => tx.all(text) }`
-    await expect(
-      expectOnce({ driver: 'better-sqlite3', builder: 'drizzle', adapterSource }, NEWEST),
-    ).rejects.toThrow('pass the database itself')
-  },
-)
+const refusalOf = (adapter: string) => {
+  // An unhandled rejection must not pass for the refusal.
+  const adapterSource = `process.on('unhandledRejection', () => process.exit(2))
+    process.on('uncaughtException', (error) => setImmediate(() => { console.error(error); process.exit(1) }))
+    const adapter = ${adapter}`
+  return expect(expectOnce({ driver: 'better-sqlite3', builder: 'drizzle', adapterSource }, NEWEST))
+    .rejects
+}
+
+describe.runIf(hasTools && NEWEST)('Drizzle on better-sqlite3 (needs __test__/tools)', () => {
+  test.each([
+    '(work) => db.transaction(work)',
+    '(work) => db.transaction(async (tx) => { await work(tx) })',
+    'async (work) => await db.transaction(async (tx) => { await work(tx) })',
+  ])('is refused as the adapter %s', (transaction) =>
+    refusalOf(`{ transaction: ${transaction}, query: async (tx, text) => tx.all(text) }`).toThrow(
+      'pass the database itself',
+    ),
+  )
+
+  test('is refused as the database', () => refusalOf('db').toThrow("pass the driver's database"))
+})
 
 describe.runIf(hasPostgres && hasTools)('PostgreSQL (needs __test__/tools)', () => {
   let postgres: Postgres

@@ -181,3 +181,19 @@ test('a SQLite file that cannot roll back is refused, or warned of if only a kil
   expect(await warningsOf(UNSAFE, start)).toEqual([])
   database.close()
 })
+
+test('the warning for a returned query says how to run it', async () => {
+  const store = await memoryStore()
+  let calls = 0
+  const apply = () => calls++ === 0 && { toOperationNode() {} }
+  const projection = await counting(store, memoryDatabase(), { apply })
+  const run = async () => projection.upTo(await store.append(eventsOf('a', 1)))
+  expect(await warningsOf('TETRALOG_PROJECTION_FAILED', run)).toEqual([
+    expect.stringMatching(
+      /apply\(\) failed .*0: The projection's reset or apply returned .*execute/,
+    ),
+  ])
+  await expect(projection.upTo(0, { timeoutMs: 1 } as never)).rejects.toThrow(
+    'there is only signal',
+  )
+})

@@ -329,7 +329,7 @@ test('an apply that throws rolls back its append, is reported, and is retried', 
   })
   expect(countsIn(database)).toEqual({ a: 2, b: 1 })
   expect(await store.consumers.get(projection.consumer)).toMatchObject({
-    error: 'apply() threw for the event at position 4: no such column',
+    error: 'apply() failed for the event at position 4: no such column',
     ...{ lag: 3, unfinished: 1, paused: false, running: true },
   })
   isBroken = false

@@ -3,6 +3,7 @@ import { invalidArgument } from '../base/coded-error.js'
 import { isRecord } from '../base/describe.js'
 import { ReceivedEvents } from '../base/received-events.js'
 import { optionalSignal, readFields } from '../base/validate/options.js'
+import { refuseReceived, settlementError } from '../base/validate/settlement.js'
 import { wellFormed } from '../base/validate/text.js'
 import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
 import { eventOf, filtersFrom, memberAfter } from './decode.js'
@@ -66,14 +67,15 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
 
     async settle(name: string, given: unknown) {
       const settlement = isRecord(given) ? { ...given } : given
+      settlementError(Object(settlement).error ?? undefined)
       // A lease id makes the request safe to repeat. It is translated back in the result.
       const positions = new Map<unknown, number>()
       let isOnce = false
-      for (const list of HANDING_ON) {
-        const ids: unknown = Object(settlement)[list]
+      for (const [list, ids] of Object.entries(isRecord(settlement) ? settlement : {})) {
         if (!Array.isArray(ids)) continue
-        Object(settlement)[list] = ids.map((id) => {
-          if (typeof id !== 'number') return id
+        Object(settlement)[list] = ids.map((id, nth) => {
+          refuseReceived(id, `settlement.${list}[${nth}]`)
+          if (typeof id !== 'number' || !HANDING_ON.includes(list)) return id
           const lease = received.get(name, id)?.lease
           if (lease === undefined) isOnce = true
           else positions.set(lease, id)
@@ -81,7 +83,8 @@ export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
         })
       }
       const request = { isWrite: true, isOnce, member: 'ignored' } as const
-      const { ignored } = JSON.parse(await send(pathOf(name, '/settle'), settlement, request))
+      const body = new RawJson(jsonOf(settlement, 'settlement'))
+      const { ignored } = JSON.parse(await send(pathOf(name, '/settle'), body, request))
       return { ignored: ignored.map((id: unknown) => positions.get(id) ?? id) }
     },
 

@@ -193,8 +193,9 @@ export class ClientSubscription extends Unproxied implements Subscription {
   }
 
   /**
-   * Ends the subscription if its user has changed. Another call's token does not prove that, because a backend's token
-   * function may return a different token for each incoming request. So this makes a request with a fresh one.
+   * Ends the subscription if its user has changed, and waits while there is none. Another call's token proves neither,
+   * because a backend's token function may return a different token for each incoming request.
+   * So this makes a request with a fresh one.
    */
   #confirmUser(token: CallToken): Promise<boolean> {
     token.forget()

@@ -56,11 +56,25 @@ export interface TokenSource {
   readonly token: Token
   /** The identity with which the latest call began. */
   latest?: Identity
-  /** How often a call has begun with other limits than the one before it. */
+  /** How often a call has got no token, or has begun with another identity than the one before it. */
   changes: number
 }
 
 const invalidToken = (problem: string): Error => invalidArgument('options.token', problem)
+
+/** Checks a token without quoting it, as the error from `fetch()` would. */
+function checked(given: unknown): string {
+  const text = given ?? ''
+  if (typeof text !== 'string')
+    throw invalidToken(`gave a value of type ${typeof text}: pass only the token's string`)
+  const token = text.trim()
+  if (token === '') throw invalidToken('gave no token: check that a user is signed in')
+  if (/^bearer\s/i.test(token)) throw invalidToken("begins with 'Bearer': pass only the token")
+  if (/^<(?:!doctype|html)|^<.*<\/\w+>$/is.test(token))
+    throw invalidToken('gave HTML: check the address and the status of the request for the token')
+  if (/[^!-~]/.test(token)) throw invalidToken('must have only visible ASCII characters')
+  return token
+}
 
 /** The token of one call, which all its requests and retries use. Creating it asks the token function. */
 export class CallToken {
@@ -109,7 +123,8 @@ export class CallToken {
     if (bearer === undefined || !this.isRenewable) return
     const next = identityOf(bearer)
     const own = this.#identity ?? (this.#isRenewed ? this.#before : undefined) ?? next
-    const isOtherUser = this.kind === 'write' && own.user !== undefined && own.user !== next.user
+    const keepsUser = this.kind === 'write' || (this.kind === 'subscription' && this.isUsed)
+    const isOtherUser = keepsUser && own.user !== undefined && own.user !== next.user
     if (isOtherUser || (this.isUsed && own.limits !== next.limits)) {
       const detail = `The token function now returns a token of another user, or with other limits: ${this.kind === 'subscription' ? 'discard what this subscription has delivered, and subscribe again' : 'repeat the call if it is still wanted'}.`
       throw errorOf({ code: 'ERR_FORBIDDEN', detail, needed: 'read' })
@@ -127,23 +142,25 @@ export class CallToken {
     } catch (cause) {
       throw tokenFailed(messageOf(cause), cause)
     }
-    // Check the token here, because the error from `fetch()` would quote it.
-    if (typeof given !== 'string' || !/^\s*[!-~]+\s*$/.test(given))
-      throw invalidToken('must be, or return, a string of visible ASCII characters')
-    if (!this.isRenewable) return given.trim()
-    const identity = identityOf(given)
+    const bearer = checked(given)
+    if (!this.isRenewable) return bearer
+    const identity = identityOf(bearer)
     // This is probably the body of an error response, rather than another user's token.
-    if (this.#identity?.limits && identity.user === undefined)
+    if (
+      (this.#identity?.limits || (this.kind === 'subscription' && this.#identity?.user)) &&
+      identity.user === undefined
+    )
       throw invalidToken('returned a signed token before, but now something else')
     this.#changesSeen = changes
     if (this.#identity === undefined) {
-      if (identity.limits !== (source.latest ?? identity).limits) {
+      const { user, limits } = source.latest ?? identity
+      if (identity.user !== user || identity.limits !== limits) {
         source.changes++
         this.#changesSeen++
       }
       source.latest = identity
     }
-    return given.trim()
+    return bearer
   }
 }
 

@@ -194,6 +194,7 @@ export class Transport {
       } catch (thrown) {
         throwIfAborted(signal)
         token.forget()
+        this.tokens.changes++
         const error = connection.signal.aborted
           ? tokenFailed('it timed out', thrown)
           : (thrown as CodedError)

@@ -33,8 +33,8 @@ export interface ClientOptions {
    * The access token, or a function that returns that of the current user. The function is called once for each call,
    * after the server has rejected a token, and whenever a subscription reconnects. It should cache its token.
    *
-   * A call or subscription that would have to continue with other limits, or a write with another user's token, fails
-   * with ERR_FORBIDDEN.
+   * A call or subscription that would have to continue with other limits, or a write or subscription with another
+   * user's token, fails with ERR_FORBIDDEN.
    */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined
   /**

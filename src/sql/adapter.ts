@@ -1,4 +1,5 @@
 // Runs transactions through a program's own adapter, which may be wrong in ways that a driver is not.
+import { messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { Mutex } from '../base/loop/mutex.js'
 import type { Steps } from '../base/projection-target.js'
@@ -37,6 +38,9 @@ class Sharing {
   }
 }
 
+/** How better-sqlite3 refuses an asynchronous function, after it has called it. */
+const CANNOT_WAIT = 'cannot return a promise'
+
 const sharings = new WeakMap<object, Sharing>()
 
 export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
@@ -50,6 +54,8 @@ export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
     let outcome: { readonly result: T } | undefined
     let last: { readonly sql: Sql; readonly ended: Promise<void> } | undefined
     let hasReturned = false
+    let hasFailed = false
+    let isSynchronous = false
     async function work(sql: Sql): Promise<void> {
       outcome = undefined
       // A pool gives each statement any of its connections.
@@ -60,8 +66,19 @@ export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
     try {
       const transaction = adapter.transaction((sql) => {
         const working = work(sql)
-        last = { sql, ended: working.catch(() => {}) }
-        return working
+        last = {
+          sql,
+          ended: working.catch(() => {
+            hasFailed = true
+          }),
+        }
+        // A synchronous driver has dropped the promise of the adapter's callback, so a rejection would end the process.
+        // Resolving instead would ask for a commit.
+        const reported = working.catch((error) =>
+          isSynchronous ? new Promise<void>(() => {}) : Promise.reject(error),
+        )
+        reported.catch(() => {})
+        return reported
       })
       hasReturned = true
       await transaction
@@ -69,11 +86,12 @@ export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
       return outcome.result
     } catch (error) {
       if (last === undefined) throw error
+      isSynchronous = !hasReturned || (!hasFailed && messageOf(error).includes(CANNOT_WAIT))
       // An adapter can give up early, as after a timeout. A retry must not begin beside the old steps.
       abandoned.add(last.sql)
       await last.ended
       abandoned.delete(last.sql)
-      throw hasReturned ? error : refusal()
+      throw isSynchronous ? refusal() : error
     }
   }
 

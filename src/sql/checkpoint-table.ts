@@ -82,7 +82,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     this.#name = literal(name, 'options.name')
     this.#match = match
     this.#driver = openDriver()
-    this.#program = new Program(this.#driver, (problem) => this.#warnOnce(problem))
+    this.#program = new Program(this.#name, this.#driver, (problem) => this.#warnOnce(problem))
   }
 
   get isClosed(): boolean {

@@ -52,6 +52,11 @@ export function driverFor(database: unknown): () => Driver<unknown> {
   if (has('exec', 'prepare') && !has('parallelize'))
     return () => sqliteDriver(database as SqliteDatabase)
   if (has('transaction', 'query')) return () => adapterDriver(database as SqlAdapter<unknown>)
+  if (has('transaction') && typeof Object(database).$client?.prepare === 'function')
+    throw invalidArgument(
+      'database',
+      "is a Drizzle database for SQLite: pass the driver's database, db.$client, and use drizzle(sql) in reset and apply, as docs/guides/sql.md shows",
+    )
   const given = has('connect', 'query') ? 'a single client' : describe(database)
   throw invalidArgument(
     'database',

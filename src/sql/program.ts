@@ -1,6 +1,7 @@
 // Runs the program's part of each transaction, under a guard.
 import type { Steps, Transaction, Work } from '../base/projection-target.js'
 import { Guard, type Guarded } from './guard.js'
+import { LongWait } from './long-wait.js'
 import type { Driver } from './steps.js'
 
 const SAVEPOINT = 'SAVEPOINT tetralog_event'
@@ -8,10 +9,12 @@ const SAVEPOINT = 'SAVEPOINT tetralog_event'
 export class Program<Sql> {
   readonly #driver: Driver<Sql>
   readonly #warn: (problem: string) => void
+  readonly #longWait: LongWait
 
-  constructor(driver: Driver<Sql>, warn: (problem: string) => void) {
+  constructor(name: string, driver: Driver<Sql>, warn: (problem: string) => void) {
     this.#driver = driver
     this.#warn = warn
+    this.#longWait = new LongWait(name)
   }
 
   /** Once this has ended, none of the program's statements is running, and no other can start. */
@@ -20,12 +23,16 @@ export class Program<Sql> {
     const open = (): Guard<Sql> => Guard.open(connection, transaction, this.#driver, this.#warn)
     let guard = open()
     const calls: Transaction<Sql> = {
-      call: (one) => guard.call(one),
+      call: (one) => {
+        const waiting = guard.call(one)
+        if (waiting !== undefined) this.#longWait.begin(transaction.isReset ? 'reset' : 'apply')
+        return waiting
+      },
       *callOrUndo(one, isSkipped) {
         let isDone = true
         yield query(SAVEPOINT)
         try {
-          yield guard.call(one)
+          yield calls.call(one)
         } catch (error) {
           if (!isSkipped(error)) throw error
           yield guard.close(true)
@@ -42,6 +49,7 @@ export class Program<Sql> {
       yield* work(calls)
       hasFailed = false
     } finally {
+      this.#longWait.end()
       yield guard.close(hasFailed)
     }
   }

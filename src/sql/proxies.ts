@@ -17,9 +17,16 @@ export interface Gate {
 const SENDS = new Set<unknown>(['query', 'exec', 'execute', 'run', 'raw', 'unsafe'])
 /** The methods that pass a nested transaction to a callback. */
 const NESTS = new Set<unknown>(['transaction', 'savepoint'])
-const BUILDS_WRITE = new Set<unknown>(
-  'insert update delete insertInto replaceInto mergeInto updateTable deleteFrom'.split(' '),
-)
+const BUILDS_WRITE = new Set<unknown>(['insert', 'update', 'delete'])
+/** Kysely's names are distinctive enough to count on any object, such as the result of `withSchema()`. */
+const BUILDS_KYSELY_WRITE = new Set<unknown>([
+  ...'insertInto replaceInto mergeInto updateTable deleteFrom'.split(' '),
+  ...'alterTable alterType refreshMaterializedView'.split(' '),
+  ...['Table', 'Index', 'Schema', 'View', 'Type'].flatMap((kind) => [
+    `create${kind}`,
+    `drop${kind}`,
+  ]),
+])
 const USES_BUILDER = new Set<unknown>(['prepare', 'getSQL', 'stream'])
 /** The methods that only free something, which is allowed at any time. */
 const FREES = new Set<unknown>(['finalize', 'return', Symbol.dispose])
@@ -69,7 +76,9 @@ class Wrapper implements ProxyHandler<object> {
     const real = this.#real
     const value = (real as Record<PropertyKey, unknown>)[name]
     if (typeof value !== 'function') {
-      const leadsOn = this.#isConnection ? typeof name === 'string' : name === 'database'
+      const leadsOn = this.#isConnection
+        ? typeof name === 'string'
+        : name === 'database' || (name === 'schema' && 'insertInto' in real)
       return leadsOn && isHandle(value) ? new Wrapper(this.#gate, value, true).proxy : value
     }
     if (name === 'constructor' || (typeof real === 'function' && name in Function.prototype))
@@ -126,7 +135,11 @@ class Wrapper implements ProxyHandler<object> {
       const control = controlIn(args[0])
       if (control) return this.#asControl(result, control)
     }
-    const beginsWrite = this.#isConnection && BUILDS_WRITE.has(name)
+    // A builder that returns itself keeps its proxy, which could not report that the write has run.
+    const beginsWrite =
+      result !== this.#real &&
+      write === undefined &&
+      (BUILDS_KYSELY_WRITE.has(name) || (this.#isConnection && BUILDS_WRITE.has(name)))
     if (beginsWrite) write = result
     if (write && (beginsWrite || (wasUnsent && !USES_BUILDER.has(name)))) gate.unsent.add(write)
     return result === this.#real ? this.proxy : new Wrapper(gate, result, false, write).proxy

@@ -1,6 +1,6 @@
 // Finds the statements of `reset` and `apply` that would end the projection's transaction. That has to happen before
 // they are sent, because whatever is queued behind one would be committed on its own.
-import { invalidArgument } from '../base/errors.js'
+import { coded } from '../base/errors.js'
 
 const MAY_CONTROL = /(?:^|[;\n/])\s*(?:begin|start|commit|end|rollback|abort)\b/i
 const QUOTED_OR_COMMENT =
@@ -12,7 +12,10 @@ const BODY = /\b(?:trigger|function|procedure)\b[\s\S]*\bbegin\b/i
 const SAVEPOINT = 'SAVEPOINT tetralog_nested'
 
 export const misuse = (problem: string): Error =>
-  invalidArgument('options', `has a reset or apply that ${problem}`)
+  coded('ERR_INVALID_ARGUMENT', `The projection's reset or apply ${problem}.`, {
+    argument: 'options',
+    suggestion: undefined,
+  })
 
 /** Returns a statement if it begins or ends a transaction. */
 export const controlIn = (statement: unknown): string | undefined =>

@@ -244,7 +244,10 @@ export interface Settlement<Id extends number | string = number> {
 
 /** The result of {@link Consumers.settle}. */
 export interface SettleResult<Id extends number | string = number> {
-  /** The leases or positions on which the call had no effect, because they were already settled or had expired. */
+  /**
+   * The leases or positions on which the call had no effect, because they were already settled or had expired. `done`
+   * takes effect even for an expired lease.
+   */
   readonly ignored: readonly Id[]
 }
 

@@ -15,7 +15,7 @@ export function refuseUnknownKeys(value: object, argument: string, known: readon
       const words = known.join(', ')
       throw invalidArgument(
         `${argument}.${key}`,
-        `is not known; there are ${words}`,
+        `is not known; ${known.length === 1 ? 'there is only' : 'there are'} ${words}`,
         suggest(key, known),
       )
     }

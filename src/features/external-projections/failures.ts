@@ -54,7 +54,7 @@ export class Failures {
         ? 'The database failed'
         : event === undefined
           ? `The database rejected the transaction for the events from position ${from}`
-          : `apply() threw for the event at position ${event.position}`
+          : `apply() failed for the event at position ${event.position}`
     const reason = reasonOf(error).slice(0, MAX_MESSAGE_LENGTH)
     const keys = this.#keys
     const isEncrypted = keys !== undefined && (event !== undefined || !isOutage)

@@ -33,8 +33,8 @@ export async function consumerOf({ store, exchange, parameters }: Call): Promise
   return info
 }
 
-export function noConsumer(name: string): HttpError {
-  const detail = `No consumer is called ${describe(name)}: GET /consumers lists them.`
+export function noConsumer(name: string, advice = 'GET /consumers lists them'): HttpError {
+  const detail = `No consumer is called ${describe(name)}: ${advice}.`
   return new HttpError(404, 'ERR_NOT_FOUND', detail, { argument: 'name' })
 }
 

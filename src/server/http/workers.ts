@@ -36,7 +36,12 @@ export async function createConsumer(call: Call): Promise<void> {
 
 /** Turns the error for an unknown consumer into a 404. Checking the name first would cost every call a round trip. */
 async function refuse(call: Call, error: unknown): Promise<never> {
-  if (hasCode(error, 'ERR_INVALID_ARGUMENT')) await consumerOf(call)
+  const name = call.parameters.get('name') as string
+  if (
+    hasCode(error, 'ERR_INVALID_ARGUMENT') &&
+    (await call.store.consumers.get(name)) === undefined
+  )
+    throw noConsumer(name, 'create it first, with consumers.create() or PUT /consumers/{name}')
   throw error
 }
 

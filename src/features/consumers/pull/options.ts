@@ -7,6 +7,7 @@ import { invalidArgument, limitExceeded, wrapThrown } from '../../../base/errors
 import { parseJson, stringifyJson } from '../../../base/platform.js'
 import { isDateValue } from '../../../base/validate/clock.js'
 import { integer, oneOf, readFields } from '../../../base/validate/options.js'
+import { refuseReceived, settlementError } from '../../../base/validate/settlement.js'
 import { dateOfTime, readTime } from '../../../base/validate/time.js'
 import { deliveryDurability } from '../../../log/bucket-durability.js'
 import { checkFilters } from '../../../log/read/filter.js'
@@ -163,6 +164,7 @@ function leaseOf(
   value: unknown,
   argument: string,
 ): Pick<SettlementEntry, 'position' | 'leaseId'> {
+  refuseReceived(value, argument)
   if (typeof value !== 'string') return { position: positionOf(value, argument) }
   const [first = '', second = ''] = value.split('.')
   const [position, leaseId] = [Number(first), Number.parseInt(second, 36)]
@@ -187,9 +189,8 @@ export function entriesOf(
   settlement: unknown,
 ): Map<number | string, SettlementEntry> {
   const given = readFields(settlement, 'settlement', [...SETTLEMENT_LISTS, 'error', 'retryAt'])
-  const { error, retryAt } = given
-  if (error !== undefined && typeof error !== 'string')
-    throw invalidArgument('settlement.error', `must be a string, not ${describe(error)}`)
+  const { retryAt } = given
+  const error = settlementError(given.error)
   if (retryAt !== undefined && given.release === undefined)
     throw invalidArgument(
       'settlement.retryAt',

@@ -242,7 +242,8 @@ export class PullConsumers {
       await session.catchUp?.()
       record = await this.#record(name)
     }
-    if (record === undefined) throw await unknownConsumer(state, name)
+    if (record === undefined)
+      throw await unknownConsumer(state, name, ': create it first, with consumers.create()')
     const { filters, order, due, pull, after } = record
     if (pull !== undefined) return { name, filters, order, due, pull, start: after }
     throw invalidArgument(

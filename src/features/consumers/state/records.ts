@@ -226,10 +226,10 @@ export async function* listKeys(
 }
 
 /** Creates the error for an unknown consumer. To limit the cost, it suggests names only from the first page. */
-export async function unknownConsumer(state: StateLog, name: string): Promise<Error> {
+export async function unknownConsumer(state: StateLog, name: string, advice = ''): Promise<Error> {
   const page = (await state.list('consumer', '').next()).value ?? []
   const known = page.map((entry) => entry.name)
-  const problem = `is ${describe(name)}, but no consumer has this name`
+  const problem = `is ${describe(name)}, but no consumer has this name${advice}`
   return invalidArgument('name', problem, suggest(name, known))
 }
 
