@@ -33,7 +33,7 @@ test.each(['userRegistred', 'UserRegistered', 'user.registered', 'user_registere
   async (declared) => {
     const personal = { [declared]: { subject: 'entity' }, linked: { subject: 'entity' } } as const
     const store = await openStore(temporaryFolder(), {
-      encryption: { keys, vault: await memoryVault(), personal },
+      encryption: { keys, vault: await memoryVault(), personal } as never,
     })
     const warning = nextWarning('TETRALOG_DECLARATION')
     for (const fact of ['linked', 'liked', 'userUnregistered', 'userRegistered'])

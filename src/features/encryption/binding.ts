@@ -182,7 +182,7 @@ export class VaultBinding {
       do {
         const change = { previous: this.#binding, next }
         const stored = await this.#store.writer.call(BIND_VAULT, change)
-        if (isSameBinding(stored, next)) this.#binding = next
+        if (isSameBinding(stored, next)) this.#binding = stored
         // Another process changed the binding first. It may be ahead of this copy of the vault, so it is verified.
         else await this.#adopt(stored)
       } while (!this.#covers(position))
