@@ -169,7 +169,7 @@ describe('compact()', () => {
     await store.delete('jane')
     await store.compact()
     await store.append(eventsOf('jack', 1))
-    expect(await names.upTo()).toEqual(['jane', 'jack', 'jack'])
+    expect(await names.upTo()).toEqual(['jack', 'jack'])
     await store.meta.set('a', 1)
     await store.close()
     expect(holds(join(folder, 'state'), 'jane')).toBe(false)

@@ -25,7 +25,7 @@ describe('a state that omits expired events', () => {
   test.each<[string, () => Promise<unknown>, string]>([
     ['a load of an entity', () => store.load({ ...count }, entity), 'List the facts'],
     ['a command', () => store.execute(named, entity, () => {}), "the fold 'count'"],
-    ['a load of a query', () => store.load(count, measured), 'its query'],
+    ['a load of a query', () => store.load(count, [measured]), 'its query'],
     ['a projection without a name', () => store.project(count).upTo(), 'Give the fold a name'],
   ])('warns once in %s', async (_, run, text) => {
     await expire()
@@ -38,8 +38,8 @@ describe('a state that omits expired events', () => {
     await store.compact()
     const loaded = await Promise.all([
       store.load({ ...count, facts: ['installed'] }, entity),
-      store.load(count, { fact: 'installed' }),
-      store.load(count, { tags: { any: ['installed'] } }),
+      store.load(count, [{ fact: 'installed' }]),
+      store.load(count, [{ tags: { any: ['installed'] } }]),
       store.load(count, 'machine:2'),
       store.load(named, entity),
       store.load(count, entity, { partial: true }),
