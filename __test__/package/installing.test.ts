@@ -49,7 +49,7 @@ test.each(['20', '22', '24', '26'])('the packed file runs on Node.js %s', async 
 })
 
 test("the manual's Dockerfile installs a packed file that lies in the project", async () => {
-  const manual = readFileSync(`${root}docs/operating/deployment.md`, 'utf8')
+  const manual = readFileSync(`${root}docs/reference/hosting.md`, 'utf8')
   const [, steps = ''] = /```dockerfile\n([\s\S]*?)\n```/.exec(manual) ?? []
   const service = project()
   mkdirSync(join(service, 'packages'))

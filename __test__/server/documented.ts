@@ -29,7 +29,7 @@ export const hasNginx = isInstalled('nginx') && isInstalled('openssl')
 /** Starts nginx before the server at a port. Returns the file with its certificate, which is for `localhost`. */
 export function startNginx(listen: string, port: number): string {
   const [folder, { cert, key }] = [temporaryFolder(), certificate()]
-  const site = blocks('operating/server.md', 'nginx')
+  const site = blocks('reference/proxies.md', 'nginx')
     .replaceAll(':2113', `:${port}`)
     .replace('listen 443', `listen ${listen}`)
     .replace('/etc/tetralog/fullchain.pem', cert)

@@ -1,4 +1,4 @@
-// What docs/reference/http.md, docs/operating/server.md and docs/guides/other-languages.md show, with the real programs. A test is skipped where its program is not installed.
+// What docs/reference/http.md, docs/reference/server.md, docs/reference/proxies.md and docs/guides/other-languages.md show, with the real programs. A test is skipped where its program is not installed.
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -35,7 +35,7 @@ test('the manual has every route with its permission, and every metric', async (
   }
   const { text } = await (await served()).call('/metrics')
   for (const [, name] of text.matchAll(/^# TYPE tetralog_(\w+)/gm)) {
-    expect(page('operating/server.md')).toContain(`\`${name}\``)
+    expect(page('reference/server.md')).toContain(`\`${name}\``)
   }
 })
 

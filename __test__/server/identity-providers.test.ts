@@ -1,4 +1,4 @@
-// The recipes of docs/guides/authentication.md, with tokens of each provider's shape from a local signer.
+// The recipes of docs/reference/identity-providers.md, with tokens of each provider's shape from a local signer.
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { startCommand } from '../helpers/command.js'
@@ -8,7 +8,10 @@ import { fileWith, providerKey, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 90_000 })
 
-const GUIDE = readFileSync(new URL('../../docs/guides/authentication.md', import.meta.url), 'utf8')
+const RECIPES = readFileSync(
+  new URL('../../docs/reference/identity-providers.md', import.meta.url),
+  'utf8',
+)
 const CLAIM = { right: 'append', entity: { prefix: 'acme/' } }
 const TEXT = JSON.stringify(CLAIM)
 const LIMITED = { right: 'append', isLimited: true }
@@ -80,7 +83,7 @@ const PROVIDERS: Record<string, { usual: object; claims: object[]; flags?: strin
 test.each(Object.entries(PROVIDERS))(
   'the recipe for %s lets in its tokens with the claim, and no others',
   async (name, provider) => {
-    const [, recipe = ''] = new RegExp(`### ${name}\n[^]*?\`\`\`text\n([^\`]*)`).exec(GUIDE) ?? []
+    const [, recipe = ''] = new RegExp(`### ${name}\n[^]*?\`\`\`text\n([^\`]*)`).exec(RECIPES) ?? []
     const flags = recipe.trim().split(/\s+/)
     flags[flags.indexOf('--jwks') + 1] = fileWith(KEY_SET)
     const words = [

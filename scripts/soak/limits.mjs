@@ -1,4 +1,4 @@
-// Clients that go beyond the limits of docs/operating/server.md, one after the other. Each must get the right error.
+// Clients that go beyond the limits of docs/reference/server.md, one after the other. Each must get the right error.
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { connect } from 'node:http2'

@@ -1,4 +1,4 @@
-// The limits of a server. docs/operating/server.md has the same figures.
+// The limits of a server. docs/reference/server.md has the same figures.
 const KIB = 1024
 const MIB = 1024 * KIB
 
