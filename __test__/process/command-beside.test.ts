@@ -62,7 +62,8 @@ test.each(['plain', 'shared'])('a %s service sees what commands change', async (
   const { code, stdout } = await service.ended
   expect([code, JSON.parse(stdout.trimEnd().split('\n').at(-1) as string)]).toEqual([
     0,
-    { model: ['joined', 'joined', 'appended', 'imported'], users: [{ n: 2 }] },
+    // The compaction has rebuilt the projection without the deleted event.
+    { model: ['joined', 'appended', 'imported'], users: [{ n: 2 }] },
   ])
 })
 

@@ -55,7 +55,7 @@ test('a rule is applied each minute while files are compacted, however long that
   const expire = async () => {
     applications++
     const found = [1, 0]
-    return { search: async () => found.shift() }
+    return { search: async () => found.shift(), newest: async () => null }
   }
   const compact = () => {
     compactions++
