@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use super::deduplication::ORIGINAL_ONLY;
 use super::deduplication::TokenWindow;
 use super::delivery::Delivery;
 use super::group::Savepoint;
@@ -79,8 +78,6 @@ impl Sequencer {
                 };
                 if self.tokens.refused.has(retry_header.token)
                     || refused.contains(&retry_header.token)
-                    || !retry_header.is_repeated
-                        && self.tokens.refused.has(retry_header.token | ORIGINAL_ONLY)
                 {
                     let reason =
                         "a node rejected this append, but its reply was lost: decide again"
@@ -88,14 +85,9 @@ impl Sequencer {
                     return Err(Error::Journal { fault: JournalFault::Away, reason });
                 }
                 let outcome = self.try_append(&append, tombstone, release);
-                match outcome {
-                    _ if !retry_header.is_repeated => {}
-                    Err(_) => refused.push(retry_header.token),
-                    Ok(Some(_)) if !self.group.is_empty() => {
-                        refused.push(retry_header.token | ORIGINAL_ONLY)
-                    }
-                    Ok(_) => {}
-                }
+                refused.extend(
+                    (retry_header.is_repeated && outcome.is_err()).then_some(retry_header.token),
+                );
                 outcome
             });
             let Some(outcome) = outcome.transpose() else { break };
