@@ -91,6 +91,19 @@ test('a writer that thaws does not store again what the sender has put itself', 
   expect(await numbersOf(a.store)).toEqual([0, 1, 2])
 })
 
+test('nor once those events are purged', async () => {
+  const { a, b, passage } = await forwarding()
+  const { sent, thaw } = freeze(passage)
+  await Promise.all([b.store.append(numbered(1)), sent()])
+  await b.store.delete('own')
+  await a.store.sync()
+  await a.store.compact()
+  expect(await numbersOf(a.store)).toEqual([])
+  await thaw()
+  await a.store.sync()
+  expect(await numbersOf(a.store)).toEqual([])
+})
+
 test('nor what the sender has refused meanwhile', async () => {
   const { a, b, passage } = await forwarding()
   const { sent, thaw } = freeze(passage)

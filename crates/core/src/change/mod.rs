@@ -76,8 +76,8 @@ pub(crate) struct Commit<'a> {
     pub(crate) links: Links,
     pub(crate) events: Vec<ValidatedEvent<'a>>,
     pub(crate) tombstone: Option<Tombstone>,
-    /// Deduplication tokens of retried appends that were refused. Another node may still have the original, and must
-    /// not store it.
+    /// Deduplication tokens of retried appends that were refused or, with `WAS_STORED`, stored. Another node may
+    /// still have the original, and must not store it.
     pub(crate) refused: Vec<u64>,
 }
 

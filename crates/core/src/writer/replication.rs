@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::deduplication::TokenWindow;
+use super::deduplication::WAS_STORED;
 use super::delivery::Delivery;
 use super::group::Savepoint;
 use super::release::LazyReleaseLock;
@@ -85,9 +86,14 @@ impl Sequencer {
                     return Err(Error::Journal { fault: JournalFault::Away, reason });
                 }
                 let outcome = self.try_append(&append, tombstone, release);
-                refused.extend(
-                    (retry_header.is_repeated && outcome.is_err()).then_some(retry_header.token),
-                );
+                match outcome {
+                    _ if !retry_header.is_repeated => {}
+                    Err(_) => refused.push(retry_header.token),
+                    Ok(Some(_)) if !self.group.is_empty() => {
+                        refused.push(retry_header.token | WAS_STORED);
+                    }
+                    Ok(_) => {}
+                }
                 outcome
             });
             let Some(outcome) = outcome.transpose() else { break };

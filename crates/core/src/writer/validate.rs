@@ -4,11 +4,11 @@
 
 use smallvec::SmallVec;
 
-use super::deduplication::{find_by_token, versions_of_repeated};
+use super::deduplication::{WAS_STORED, find_by_token, versions_of_repeated};
 use super::heads::WriterHead;
 use super::sequencer::{Sequencer, Verdict};
 use crate::chain::MetadataKind;
-use crate::error::{Argument, Error, Expected, Result};
+use crate::error::{Argument, Error, Expected, JournalFault, Result};
 use crate::filter::{Coordinates, Filter, Pattern};
 use crate::format::tombstone::Tombstone;
 use crate::index::{ANY_ENTITY, EntityHead};
@@ -149,6 +149,10 @@ impl Sequencer {
         }
         let written = view.cut(self.group.base);
         let Some(first) = find_by_token(&written, event.entity, retry_header)? else {
+            if self.tokens.refused.has(retry_header.token | WAS_STORED) {
+                let reason = "this append was already stored, and has since been purged".to_owned();
+                return Err(Error::Journal { fault: JournalFault::Away, reason });
+            }
             return Ok(IdSearch::New);
         };
         let versions = versions_of_repeated(&written, first, append)?;
