@@ -82,7 +82,7 @@ export class CallToken {
   isUsed = false
   readonly #source: TokenSource
   readonly kind: 'read' | 'write' | 'subscription'
-  /** The identity of the call before this one, which stands in for its own if the function fails at first. */
+  /** The identity of the previous call, which is the fallback if the function fails at first. */
   readonly #before: Identity | undefined
   #identity: Identity | undefined
   #answer: Promise<string | undefined> | undefined

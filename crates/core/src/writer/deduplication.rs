@@ -26,7 +26,7 @@ pub(super) struct RecentTokens {
     /// Tokens of appends that were stored by a retry. The original request may still arrive over a
     /// connection that its sender has abandoned.
     repeated: TokenWindow,
-    /// Tokens of retries that a node rejected. Their originals may still arrive too.
+    /// Tokens of retries that a node rejected, or marked `WAS_STORED`. Their originals may still arrive too.
     pub(super) refused: TokenWindow,
     /// The guard tokens of accepted appends, on which later ones may depend.
     pub(super) followed: TokenWindow,

@@ -252,7 +252,7 @@ impl Writer {
         })
     }
 
-    /// Remembers the deduplication tokens of appends that a node rejected.
+    /// Remembers the deduplication tokens of retries that a node rejected or stored.
     pub(crate) fn note_refused(&self, tokens: &[u64]) {
         for token in tokens {
             self.sequencer.lock().tokens.refused.add(*token);
