@@ -6,9 +6,8 @@ import { SCALE } from './__test__/helpers/seeded.js'
 
 const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
 
-/** Mocks and open sockets belong to the whole process, and these warnings come only once in it. */
-const NEEDS_OWN_PROCESS =
-  /vi\.mock\(|getActiveResourcesInfo|TETRALOG_(APPLY_FAILED|FOLD_CHANGED|LONG_WAIT|NO_PATTERN|NO_SNAPSHOT|RECORDED_AHEAD)/
+/** Mocks and open sockets belong to the whole process. */
+const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo/
 
 /** Test files share processes, because loading the package takes longer than most of them. These get one each. */
 const ISOLATED = ALL.filter(
@@ -110,6 +109,7 @@ export default defineConfig({
     execArgv: V8_FLAGS,
     // Many tests wait for timers and other processes, so two cores take three files at a time.
     maxWorkers: availableParallelism() + 1,
+    expect: { poll: { timeout: 10_000 * SCALE } },
     testTimeout: timeout ?? 30_000 * SCALE,
     hookTimeout: timeout ?? 30_000 * SCALE,
   },

@@ -11,6 +11,9 @@ if (!/__test__.package/.test(expect.getState().testPath ?? ''))
 for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) delete process.env[name]
 process.env.AWS_EC2_METADATA_DISABLED = 'true'
 
+// Some warnings appear once per process, which would make a file depend on those that ran before it.
+Reflect.deleteProperty(globalThis, Symbol.for('tetralog.warned'))
+
 failOnWarnings()
 afterAll(() => void vi.unstubAllEnvs().useRealTimers().restoreAllMocks().clearAllMocks())
 afterEach(closeStores)

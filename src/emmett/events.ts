@@ -4,7 +4,7 @@ import { uuidFrom } from '../../index.js'
 import { describe, isRecord } from '../base/describe.js'
 import { invalidArgument, wrapThrown } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
-import { warn } from '../base/warnings.js'
+import { isFirstWarning, warn } from '../base/warnings.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { EmmettEvent, Stored } from './types.js'
 
@@ -26,12 +26,9 @@ const isLostInJson = (value: unknown): boolean =>
     ? !Number.isFinite(value)
     : (value instanceof Map || value instanceof Set) && value.size > 0
 
-let hasWarned = false
-
 /** Emmett's own stores accept such values, so they are not refused. */
 function warnOfLostValue(argument: string): void {
-  if (hasWarned) return
-  hasWarned = true
+  if (!isFirstWarning('value lost')) return
   warn(
     'TETRALOG_VALUE_LOST',
     `${argument} has a Map or a Set, which is stored as {}, or a number that is not finite, which is stored as null. Convert it to an object, an array or a string.`,

@@ -2,7 +2,7 @@
 
 import { statfsSync } from 'node:fs'
 import process from 'node:process'
-import { warn } from '../base/warnings.js'
+import { isFirstWarning, warn } from '../base/warnings.js'
 import { DURABILITY } from '../native/layouts.js'
 import type { OpenOptions } from './options.js'
 
@@ -11,9 +11,6 @@ const EPHEMERAL = new Map([
   [0x794c7630, 'overlayfs, and disappears with its container'],
   [0x01021994, 'tmpfs, and disappears with its container or at the next reboot'],
 ])
-
-/** A process may open a store for each tenant. */
-let hasWarned = false
 
 /**
  * Tests and development use such file systems on purpose. So a store counts as in production only if `NODE_ENV` says
@@ -24,7 +21,7 @@ export function warnIfEphemeral(
   { readOnly, bucket, node, durability }: Omit<OpenOptions, 'shared'>,
   servesNetwork = false,
 ): void {
-  if (hasWarned || readOnly || bucket || node || durability === DURABILITY.none) return
+  if (readOnly || bucket || node || durability === DURABILITY.none) return
   let place: string | undefined
   try {
     if (servesNetwork || process.env.NODE_ENV === 'production')
@@ -32,8 +29,8 @@ export function warnIfEphemeral(
   } catch {
     // A sandbox may deny access to either.
   }
-  if (place === undefined) return
-  hasWarned = true
+  // A process may open a store for each tenant.
+  if (place === undefined || !isFirstWarning('ephemeral')) return
   warn(
     'TETRALOG_EPHEMERAL',
     `The store in ${directory} is on ${place}. Keep it on a volume, or give it a bucket. A program that can rebuild it may set durability: 'none' instead.`,

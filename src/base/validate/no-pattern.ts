@@ -2,15 +2,13 @@
 // get an empty result with no explanation.
 
 import { inspect } from 'node:util'
-import { warn } from '../warnings.js'
+import { isFirstWarning, warn } from '../warnings.js'
 
 const STAR = 42
-const warned = new Set<string>()
 
 /** Warns once per process for each `use`. `explain` receives the quoted name, and returns the message. */
 export function warnOfStar(name: string, use: string, explain: (quoted: string) => string): void {
-  if (name.charCodeAt(name.length - 1) !== STAR || warned.has(use)) return
-  warned.add(use)
+  if (name.charCodeAt(name.length - 1) !== STAR || !isFirstWarning('no pattern', use)) return
   const quoted = inspect(name.slice(-40))
   warn('TETRALOG_NO_PATTERN', explain(quoted))
 }

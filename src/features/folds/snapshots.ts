@@ -1,7 +1,7 @@
 // Finds and validates the snapshots from which folds continue instead of replaying every event. Snapshots are a
 // cache, so a failure to read one never fails a call.
 
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { noteKeys } from '../../log/read/key-use.js'
 import type { RecentState } from '../../log/recent-states.js'
@@ -22,8 +22,6 @@ import type { Bounds, FoldInput, StateAtOffset } from './input.js'
 export const DEFAULT_REVISION = 1
 /** A load uses the cache only for a state of this many events. Replaying fewer is no slower than copying the state. */
 export const RECENT_EVENTS = 50
-
-const warned = new Set<string>()
 
 export interface Snapshot<S> extends StateAtOffset<S> {
   /** How many of its events are not yet in any saved state. */
@@ -231,8 +229,5 @@ function warnOfRollback(fold: string, saved: number, own: number): void {
 }
 
 export function warnOnce(code: `TETRALOG_${string}`, fold: string, message: string): void {
-  const key = `${code} ${fold}`
-  if (warned.has(key)) return
-  warned.add(key)
-  warn(code, message)
+  if (isFirstWarning(code, fold)) warn(code, message)
 }

@@ -4,7 +4,7 @@
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { EventNames } from '../codec/envelope.js'
 import { memberPath } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
@@ -26,8 +26,6 @@ interface Search {
   readonly afterAt: number
   readonly owner: OwningAppend
 }
-
-let hasWarned = false
 
 export class EncryptedConditions {
   readonly #packer: Packer
@@ -92,8 +90,8 @@ export class EncryptedConditions {
     const path = memberPath(`${argument}.payload`, [field.name])
     const problem = `can never match '${fact}' events like this one, because the append encrypts that field: declare it as searchable in encryption.personal`
     if (repeating && own.every(({ field }) => field)) throw invalidArgument(path, problem)
-    if (!hasWarned) warn('TETRALOG_CONDITION_ENCRYPTED', `${path} ${problem}.`)
-    hasWarned = true
+    if (isFirstWarning('encrypted condition'))
+      warn('TETRALOG_CONDITION_ENCRYPTED', `${path} ${problem}.`)
   }
 
   /** Moves the `after` of each search past the matches of erased subjects, which the engine cannot tell from others. */

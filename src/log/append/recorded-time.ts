@@ -1,16 +1,14 @@
 // The warning for recorded times that are ahead of the machine's clock.
 
 import { dateNow } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 
 // Smaller differences are harmless.
 const MIN_SECONDS_AHEAD = 60
-let hasWarned = false
 
 /** Warns, once per process, that recorded times will not advance until the system clock has caught up with them. */
 export function checkRecordedTime(secondsAhead: number, path: string | undefined): void {
-  if (secondsAhead < MIN_SECONDS_AHEAD || hasWarned) return
-  hasWarned = true
+  if (secondsAhead < MIN_SECONDS_AHEAD || !isFirstWarning('recorded ahead')) return
   const time = new Date(dateNow() + secondsAhead * 1000).toISOString()
   const store = path === undefined ? 'A store in memory' : `The store at ${path}`
   warn(

@@ -4,7 +4,7 @@ import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { withinLimit } from '../../base/limits.js'
 import { isDateValue } from '../../base/validate/clock.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
 import { isRawJson } from '../codec/json.js'
@@ -75,15 +75,11 @@ export function refuseRoundedNumbers(filters: readonly Filter[], argument: strin
   for (const { payload, metadata } of filters) visit({ payload, metadata }, argument)
 }
 
-const warnedOf = new Set<string>()
-const MAX_WARNINGS = 100
-
 /** A number beyond 64 bits is probably a measurement, for which rounding is expected. */
 function warnIfRoundedId(value: number, argument: string): void {
   if (Math.abs(value) > 2 ** 64) return
   const field = argument.replace(/\[\d+\]/g, '')
-  if (warnedOf.has(field) || warnedOf.size >= MAX_WARNINGS) return
-  warnedOf.add(field)
+  if (!isFirstWarning('rounded number', field)) return
   warn(
     'TETRALOG_FILTER',
     `${argument} has more digits than a JavaScript number can hold exactly, so it also matches neighbouring ids. Pass a bigint with all digits, which event.text() shows.`,

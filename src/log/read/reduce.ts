@@ -4,7 +4,7 @@ import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { syncResult } from '../../base/validate/options.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { RecordedEvent, Reducer } from '../../types/index.js'
 
 /** Applies items to a state, and returns the next one. */
@@ -23,7 +23,6 @@ export function applyAll<S, T>(state: S, items: readonly T[], apply: Reducer<S, 
   return last
 }
 
-let hasWarned = false
 const NOTE = /\n {4}while applying the event at position .*/
 
 /** Names the event in an error's stack. The class and message are left alone, because programs may depend on them. */
@@ -36,8 +35,7 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
     if (Reflect.set(error, 'stack', `${stack.slice(0, frames)}\n    ${note}${stack.slice(frames)}`))
       return
   }
-  if (hasWarned) return
-  hasWarned = true
+  if (!isFirstWarning('apply failed')) return
   warn(
     'TETRALOG_APPLY_FAILED',
     `A function threw ${note}. This warning appears once: throw an Error, whose stack names the event.`,

@@ -3,14 +3,12 @@
 import { FOREVER_MS } from '../../../base/loop/alive.js'
 import { type Time, type Timer, within } from '../../../base/loop/time.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
+import { isFirstWarning, warn } from '../../../base/warnings.js'
 import { currentDelivery, type EventDelivery } from './delivery.js'
 
 /** A handler that outlasts a whole period of this length probably hangs. */
 const HUNG_MS = 15 * 60_000
 const LONG_WAIT_MS = 10_000
-/** This warning is raised at most once per process. */
-let hasWarnedOfLongWait = false
 
 export class RunningHandlers {
   readonly #consumer: string
@@ -65,8 +63,7 @@ export class RunningHandlers {
     const awaited = [...this.#running].filter(({ position }) => position <= upTo)
     const timer = time.after(LONG_WAIT_MS, () => {
       const slow = awaited.find((delivery) => this.#running.has(delivery))
-      if (slow === undefined || hasWarnedOfLongWait) return
-      hasWarnedOfLongWait = true
+      if (slow === undefined || !isFirstWarning('slow handler')) return
       warn(
         'TETRALOG_LONG_WAIT',
         `upTo() of the consumer '${this.#consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If that handler is itself awaiting upTo(), this is a deadlock.`,
