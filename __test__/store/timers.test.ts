@@ -156,13 +156,16 @@ test('a time decades before its event is parked, unless the event is as old', as
   )
 })
 
-test("a time in seconds is parked even if the event's clock is a counter", async () => {
-  const store = await memoryStore()
-  await store.append({ ...timer('a', Math.floor(Date.now() / 1000)), clock: new Uint8Array(8) })
-  const { consumer, info } = await consuming(store, { ...DUE, onParked() {} })
-  await consumer.upTo()
-  expect(await info()).toMatchObject({ parked: 1 })
-})
+test.each([1_900_000_000, 253_402_300_799, 60_000, 0])(
+  "a time of %i is parked even if the event's clock is a counter",
+  async (at) => {
+    const store = await memoryStore()
+    await store.append({ ...timer('a', at), clock: new Uint8Array(8) })
+    const { consumer, info } = await consuming(store, { ...DUE, onParked() {} })
+    await consumer.upTo()
+    expect(await info()).toMatchObject({ parked: 1 })
+  },
+)
 
 test('an event without a valid time is parked, with a message that names the path', async () => {
   const store = await memoryStore()

@@ -17,7 +17,8 @@ export interface CheckedDue {
   readonly formerly?: readonly (readonly string[])[]
 }
 
-const CENTURY_MS = 36_525 * 86_400_000
+const YEAR_MS = 365.25 * 86_400_000
+const CENTURY_MS = 100 * YEAR_MS
 /** The end of the year 9999. */
 const MAX_TIME_MS = 253_402_300_799_999
 const MAX_OVERDUE_YEARS = 20
@@ -77,8 +78,7 @@ export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | strin
   const { at, value } = dueFieldOf(due, event)
   const time = timeOf(value)
   if (typeof time === 'number') {
-    if (isPlausible(time + due.afterMs, event) && !isInSeconds(value, event))
-      return time + due.afterMs
+    if (at[0] === 'occurredAt' || isPlausible(time + due.afterMs, event)) return time + due.afterMs
     const guess = typeof value === 'number' ? 'seconds instead of milliseconds' : 'a placeholder'
     return `The event has no due time, because ${at.join('.')} is ${describe(value)}, which is more than ${MAX_OVERDUE_YEARS} years before the event, and looks like ${guess}.`
   }
@@ -91,17 +91,12 @@ export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | strin
 
 /**
  * A time in seconds, a duration or a placeholder such as 0 would fire at once. An imported event may really be old, so
- * its own time counts too.
+ * its own time counts too, unless that is in 1970, as it is if the clock is a counter.
  */
 function isPlausible(dueAt: number, { recordedAtUs, occurredAt }: RecordedEvent): boolean {
-  const eventTime = Math.min(recordedAtUs / 1000, occurredAt?.getTime() ?? Infinity)
-  return dueAt >= eventTime - (MAX_OVERDUE_YEARS * CENTURY_MS) / 100
-}
-
-/** `isPlausible()` misses these if the event's clock is a counter, which reads as a time in 1970. */
-function isInSeconds(value: unknown, { recordedAtUs }: RecordedEvent): boolean {
-  const seconds = recordedAtUs / 1e6
-  return typeof value === 'number' && value > seconds / 2 && value < seconds * 10
+  const occurred = occurredAt?.getTime() ?? 0
+  const eventTime = Math.min(recordedAtUs / 1000, occurred < YEAR_MS ? Infinity : occurred)
+  return dueAt >= eventTime - MAX_OVERDUE_YEARS * YEAR_MS
 }
 
 /** Reads the stored value, without decrypting or upcasting, so that all processes agree on it. */
