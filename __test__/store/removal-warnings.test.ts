@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, generateKey, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { nextWarning, warningsOf } from '../helpers/warnings.js'
 
 const PARTIAL = 'TETRALOG_FOLD_PARTIAL'
 const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
@@ -66,7 +66,7 @@ test.each([{ maxCount: 100 }, { behindSnapshot: 'other' }])(
     await store.retention.set({ name: 'behind', match, maxCount: 1, behindSnapshot: 'count' })
     await store.retention.set({ name: 'threat', match, ...limit })
     const warnings = await warningsOf(PARTIAL, async () => {
-      const warned = new Promise((resolve) => process.once('warning', resolve))
+      const warned = nextWarning(PARTIAL)
       for (const order of ['order:1', 'order:2']) await store.execute(named, order, () => {})
       await warned
     })
@@ -196,3 +196,64 @@ testOfWriter(
     expect([await vault.query().count(), await piano.query().count()]).toEqual([before, 0])
   },
 )
+
+describe('a reference to a state that a compaction has replaced', () => {
+  type Seen = { total: number; positions: Set<number> }
+  const seen: Fold<Seen> = {
+    initial: () => ({ total: 0, positions: new Set() }),
+    apply(state, { position }) {
+      state.total++
+      state.positions.add(position)
+      return state
+    },
+  }
+
+  test.each<[string, (state: Seen) => () => number]>([
+    ['the state', (state) => () => state.total],
+    [
+      'a collection in it',
+      ({ positions }) =>
+        () =>
+          positions.size,
+    ],
+  ])('warns when %s is used after it has missed an event', async (_, keep) => {
+    const projection = store.project(seen)
+    const read = keep(await projection.upTo())
+    await store.delete(measured)
+    await store.compact()
+    expect([(await projection.upTo()).total, read()]).toEqual([1, 4])
+    await store.append({ entity, ...measured })
+    expect((await projection.upTo()).total).toBe(2)
+    const readTwice = () => expect([read(), read()]).toEqual([4, 4])
+    expect(await warningsOf(OUTDATED, readTwice)).toEqual(once('its former state'))
+  })
+
+  test('is left alone if apply returns a new state for each event', async () => {
+    const apply = ({ total }: { total: number }) => ({ total: total + 1 })
+    const projection = store.project({ initial: () => ({ total: 0 }), apply })
+    const former = await projection.upTo()
+    await store.delete(measured)
+    await store.compact()
+    await projection.upTo()
+    await store.append({ entity, ...measured })
+    expect([former, await projection.upTo()]).toStrictEqual([{ total: 4 }, { total: 2 }])
+  })
+})
+
+test('close() ends the rebuild that a compaction has started', async () => {
+  const events = 20_000
+  await store.append(Array(events).fill({ entity, fact: 'kept' }))
+  let applied = 0
+  const projection = store.project({
+    initial: () => 0,
+    apply() {
+      if (++applied === events + 5) void projection.close()
+      return 0
+    },
+  })
+  await projection.upTo()
+  await store.delete(measured)
+  await store.compact()
+  await projection.stopped
+  expect(applied).toBeLessThan(2 * events)
+})

@@ -362,7 +362,7 @@ export interface ProjectOptions {
  * projection stops, and `state` and `upTo()` throw that error.
  */
 export interface Projection<S> extends AsyncDisposable {
-  /** The current state, which may lag behind the log. Only `apply` may change it. */
+  /** The current state, which may lag behind the log. Only `apply` may change it. Read it at each use, because a rebuild replaces it. */
   readonly state: S
   /** The state includes every matching event up to this position. -1 is the start of the log. */
   readonly position: number

@@ -11,7 +11,10 @@ import type { EventType, Fold } from '../../types/index.js'
 import { newestExpired } from '../snapshots/expired.js'
 import type { FoldInput } from './input.js'
 
-/** How many of a fold's loads are checked after each expiry, where a check needs the thread pool or the network. */
+/**
+ * Where a check needs the thread pool or the network, only this many of a fold's loads are checked. Afterwards it is one in
+ * this many, and the first after each expiry.
+ */
 const COSTLY_CHECKS = 100
 /** If a program generates more folds, the rest are not checked. */
 const MAX_FOLDS = 1000
@@ -19,9 +22,9 @@ const MAX_FOLDS = 1000
 interface Checks {
   hasWarned: boolean
   hasReadRules: boolean
-  /** The store's number of expiries, and the costly checks since it last changed. */
+  /** The store's number of expiries at the last check. */
   expiries: number
-  costly: number
+  loads: number
 }
 
 const checksByStore = new WeakMap<StoreContext, Map<string, Checks>>()
@@ -39,7 +42,7 @@ function checksOf<S, E extends EventType>(
   const key = fold.name ?? String(fold.apply)
   const known = all.get(key)
   if (known !== undefined || all.size === MAX_FOLDS) return known
-  const checks = { hasWarned: false, hasReadRules: false, expiries: 0, costly: 0 }
+  const checks = { hasWarned: false, hasReadRules: false, expiries: 0, loads: 0 }
   all.set(key, checks)
   return checks
 }
@@ -61,8 +64,10 @@ export async function warnOfOmitted<S, E extends EventType>(
   const checks = checksOf(context, fold)
   if (checks === undefined || checks.hasWarned || session.closed) return
   const { expiries } = session.native
-  if (checks.expiries !== expiries) Object.assign(checks, { expiries, costly: 0 })
-  if ((entity === undefined || session.isRemote) && checks.costly++ >= COSTLY_CHECKS) return
+  const isSampled = ++checks.loads <= COSTLY_CHECKS || checks.loads % COSTLY_CHECKS === 0
+  if ((entity === undefined || session.isRemote) && !isSampled && checks.expiries === expiries)
+    return
+  checks.expiries = expiries
   try {
     const omits =
       entity === undefined

@@ -5,7 +5,7 @@ import { messageOf } from '../../base/describe.js'
 import { fromNative, hasCode } from '../../base/errors.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { longWait, Task } from '../../base/loop/task.js'
+import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { now } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { OwnProjection, StoreContext } from '../../log/context.js'
@@ -34,6 +34,9 @@ import type { ProjectionReply, ProjectionRequest } from './running-projection.js
 import { newer, snapshotsOf, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
+export const titleOf = ({ name }: Pick<Fold<unknown>, 'name'>): string =>
+  name === undefined ? 'A projection' : `The projection '${name}'`
+
 /** The minimum time between two saves, unless a retention rule needs one sooner. */
 const MIN_SAVE_INTERVAL_MS = 60_000
 /** Serialising a state blocks the event loop, so the next save waits this many times as long as the last one took. */
@@ -54,8 +57,8 @@ export interface ProjectionProgress<S> {
   current(): StateAtOffset<S>
   /** Resolves when the state includes all events up to a position. */
   reach(position: number): Promise<unknown>
-  /** Pauses the projection, and replaces its state by the result of `load`, if there is one. */
-  replace(load: () => Promise<StateAtOffset<S> | undefined>): Promise<void>
+  /** Pauses the projection, and replaces its state by the result of `load`, if there is one. Closing aborts that. */
+  replace(load: (signal: AbortSignal) => Promise<StateAtOffset<S> | undefined>): Promise<void>
 }
 
 export class ProjectionState<S, E extends EventType> implements OwnProjection {
@@ -197,35 +200,37 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
    * Rebuilds the state, unless it already reflects a deletion epoch. A compaction must neither stop a projection nor
    * cost it its expired events, so in those cases this warns and returns undefined.
    */
-  async #withoutDeleted(epoch: number): Promise<StateAtOffset<S> | undefined> {
+  async #withoutDeleted(epoch: number, signal: AbortSignal): Promise<StateAtOffset<S> | undefined> {
     if (this.#deletionEpoch >= epoch) return undefined
     const { session } = this.#context
     const { skipped } = this.#input
     const skippedBefore = skipped?.count ?? 0
     const isComplete = async () => (await countMissed(session, this.filters, {})) === 0
-    let why = 'a rebuild would lose events that have expired'
+    let why =
+      'a rebuild may lose events that have expired. Remove the data with an event that apply handles'
     this.#isRebuilding = true
     try {
       const { deletionEpoch } = session.native
       const state =
         (await isComplete()) &&
-        (await this.#load(this.#context, this.#fold, this.#input, QUIET, false))
+        (await this.#load(this.#context, this.#fold, this.#input, { ...QUIET, signal }, false))
       if (state && (await isComplete())) {
         this.#noteRebuilt(deletionEpoch)
         return state
       }
-    } catch {
+    } catch (error) {
       // The error may quote personal data.
-      why = 'its rebuild failed, as when apply cannot handle the remaining events'
+      why = isTemporary(error)
+        ? 'the store was unavailable during its rebuild. Compact again'
+        : 'its rebuild failed. Check that apply can handle the remaining events, and start the projection again'
     }
     this.#isRebuilding = false
     if (skipped) skipped.count = skippedBefore
-    if (this.#hasWarnedOfDeleted || session.closed) return undefined
+    if (this.#hasWarnedOfDeleted || signal.aborted || session.closed) return undefined
     this.#hasWarnedOfDeleted = true
-    const title = this.key === undefined ? 'A projection' : `The projection '${this.fold}'`
     warn(
       'TETRALOG_PROJECTION_OUTDATED',
-      `${title} may still have deleted or redacted data in memory, because ${why}. Remove the data with an event that apply handles, or close the projection and start it again.`,
+      `${titleOf(this.#fold)} may still have deleted or redacted data in memory, because ${why}.`,
     )
     return undefined
   }
@@ -370,7 +375,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (!(await this.#isOutdated(this.#deletionEpoch, session.native.newest())))
       this.#deletionEpoch = deletionEpoch
     // This rejects only if the projection has failed, which it reports itself.
-    else this.#projection.replace(() => this.#withoutDeleted(deletionEpoch)).catch(() => {})
+    else
+      this.#projection
+        .replace((signal) => this.#withoutDeleted(deletionEpoch, signal))
+        .catch(() => {})
   }
 
   /** Whether deletions since an epoch affect events up to a position, which the projection has read at any time since. */

@@ -10,6 +10,7 @@ import { withCallerStack } from '../../base/rejection.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { boolean, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
+import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { type InspectArguments, shown, shownFilters } from '../../log/read/inspection.js'
 import { noteLiveKeys } from '../../log/read/key-use.js'
@@ -30,7 +31,8 @@ import { hasErased, refreshKeys, type StateKeys, withKeysOf } from './encrypted-
 import { applyEvents, checkFold } from './fold.js'
 import { type MatchInput, matchInputOf, type StateAtOffset } from './input.js'
 import { CatchUpProgress, type OnProgress } from './progress.js'
-import { ProjectionState } from './projection-state.js'
+import { ProjectionState, titleOf } from './projection-state.js'
+import { watchReplaced } from './replaced-state.js'
 
 const RETRY_MS = 500
 
@@ -58,9 +60,7 @@ export function project<S, E extends EventType>(
   const partial = boolean(given.partial ?? false, 'options.partial')
   context.session.refuseIfClosed()
   const input = matchInputOf<E>(context, filters, checked)
-  input.skipped = new SkippedEvents(
-    checked.name === undefined ? 'A projection' : `The projection '${checked.name}'`,
-  )
+  input.skipped = new SkippedEvents(titleOf(checked))
   return new FoldProjection(context, checked, input, { signal, partial, onProgress })
 }
 
@@ -78,11 +78,15 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   #rebuilding: Promise<void> | undefined
   /** Whether a rebuild was requested while the state was being replaced. */
   #isRebuildDue = false
+  /** Whether `apply` has always returned the state that it was given, so that a program could keep a reference to it. */
+  #isChangedInPlace = true
+  #appliedEvents = 0
+  #hasWarnedOfReplaced = false
   #position = -1
   /** False while events are being applied, and permanently if that fails, because an event may be half applied. */
   #isConsistent = true
   #isLive = false
-  #isClosed = false
+  readonly #closing = new AbortController()
   #end: StopReason | undefined
   /** Each wants the state to include all events up to a position. */
   readonly #waiting = new Waiters<number, S>()
@@ -105,7 +109,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       position: () => this.#position,
       current: () => this.#current(),
       reach: (position: number) => this.#reach(position, false),
-      replace: (load: () => Promise<StateAtOffset<S> | undefined>) =>
+      replace: (load: (signal: AbortSignal) => Promise<StateAtOffset<S> | undefined>) =>
         this.#replace(load, options.partial === true),
     }
     this.#saved = new ProjectionState(context, fold, input, progressing, options.partial === true)
@@ -174,7 +178,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true
+    this.#closing.abort()
     this.#follower?.close()
     await this.stopped.catch(() => {})
   }
@@ -202,6 +206,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   async #run(options: ProjectOptions): Promise<void> {
     const end = await this.#follow(options)
+    this.#closing.abort()
     await this.#saved.end(end.isFailure ? end.error() : undefined)
     this.#stop(end)
     if (end.isFailure) throw end.error()
@@ -243,7 +248,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const rebuild = async (): Promise<void> => {
       const warning = longWait('A projection is waiting to rebuild its state.')
       const task = new Task({ keeps: 'process', backoff: [RETRY_MS, RETRY_MS], warning })
-      const mayRetry = (error: unknown) => isTemporary(error) && !this.#isClosed
+      const mayRetry = (error: unknown) => isTemporary(error) && !this.#closing.signal.aborted
       do {
         this.#adopt(await task.retry(() => this.#saved.rebuild(partial), mayRetry))
       } while (hasErased(this.#content.keys))
@@ -256,14 +261,14 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   }
 
   async #replace(
-    load: () => Promise<StateAtOffset<S> | undefined>,
+    load: (signal: AbortSignal) => Promise<StateAtOffset<S> | undefined>,
     partial: boolean,
   ): Promise<void> {
     await this.#saved.begun
     while (this.#rebuilding !== undefined) await this.#rebuilding
-    if (this.#isClosed || this.#end !== undefined) return
+    if (this.#closing.signal.aborted || this.#end !== undefined) return
     this.#isRebuildDue = false
-    this.#rebuilding = load().then((loaded) => {
+    this.#rebuilding = load(this.#closing.signal).then((loaded) => {
       if (loaded !== undefined) this.#adopt(loaded)
       this.#rebuilding = undefined
       if (this.#isRebuildDue || hasErased(this.#content.keys)) this.#startRebuild(partial)
@@ -271,9 +276,23 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
   }
 
   #adopt({ state, offset, keys }: StateAtOffset<S>): void {
+    if (this.#isChangedInPlace) watchReplaced(this.#state, state, this.#replacedStateWarning())
     this.#state = state
     this.#position = offset
     this.#content = { keys }
+  }
+
+  /** A request may still be using the former state, which is harmless until that misses an event. */
+  #replacedStateWarning(): () => void {
+    const appliedBefore = this.#appliedEvents
+    return () => {
+      if (this.#hasWarnedOfReplaced || this.#appliedEvents === appliedBefore) return
+      this.#hasWarnedOfReplaced = true
+      warn(
+        'TETRALOG_PROJECTION_OUTDATED',
+        `${titleOf(this.#fold)} was rebuilt, as after a compaction or an erasure, but the program still uses its former state, which gets no new events. Read the projection's state property each time, instead of keeping its value.`,
+      )
+    }
   }
 
   /** Starts from the saved state, if there is one, and follows the log from there. */
@@ -288,7 +307,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const { decrypt } = this.#fold
     const follower = new Follower<E>(session, this.#input.filters, this.#position, signal, decrypt)
     this.#follower = follower
-    if (this.#isClosed) follower.close()
+    if (this.#closing.signal.aborted) follower.close()
     // A projection keeps the process alive only while a caller is waiting for it.
     if (this.#waiting.size === 0) follower.unref()
     follower.hurry(this.#waiting.size > 0)
@@ -304,7 +323,10 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const upTo = Math.max(batch.upTo, this.#position)
     this.#isConsistent = false
     if (this.#input.hasPlaintext) this.#content.keys = withKeysOf(events, this.#content.keys)
-    this.#state = this.#apply(this.#fold, this.#state, events, this.#input.skipped)
+    const state = this.#apply(this.#fold, this.#state, events, this.#input.skipped)
+    this.#isChangedInPlace &&= state === this.#state
+    this.#appliedEvents += events.length
+    this.#state = state
     this.#isConsistent = true
     this.#position = upTo
     this.#isLive = batch.live
