@@ -214,10 +214,11 @@ test('values within the limits need little memory and time', {
     const exported = '"sequence":"0000000000000009:0000000000000000",'
     await bomb(cloud + '"id":"1","metadata":[', '{},', 4, '1]}', { format: 'cloudevents' })
     await bomb(cloud + exported + '"id":"00000000-0000-4000-8000-000000000002","metadata":"[', '{},', 4, '1]"}', { format: 'cloudevents' })
+    await bomb(cloud + exported.replace('9:', '8:') + '"subject":"b","id":"3","metadata":"{\\\\"a\\\\":[', '{},', 4, '1]}"}', { format: 'cloudevents' })
     const state = Array.from({ length: 100 }, () => Object.assign([], { 4000000000: 1 }))
     await store.snapshots.save('a', { version: 0, state })
     console.log(await store.head())
     process.exit()`
   const { stdout, stderr } = await run(program, [], ['--max-old-space-size=80'], DEADLINE_MS)
-  expect(stdout.trim(), stderr).toBe('3')
+  expect(stdout.trim(), stderr).toBe('4')
 })

@@ -1,12 +1,13 @@
 // Converts between events and CloudEvents 1.0 in JSON. The fact maps to `type`, the entity to `subject`, the scope to
 // `source`, and the clock to `time`. Whatever these cannot hold goes into extension attributes.
 import { isUtf8 } from 'node:buffer'
-import { describe, isRecord } from '../../base/describe.js'
+import { describe } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { isoTime } from '../../base/validate/time.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
 import { JsonText } from '../../log/codec/json.js'
+import { eachMember } from '../../log/codec/json-members.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
@@ -25,7 +26,7 @@ import {
   typeOfCopy,
 } from './format.js'
 import { isJson as isValidJson } from './json-scanner.js'
-import { InputError, inOneLine, memberTexts } from './json-text.js'
+import { InputError, inOneLine, memberTexts, tooDeep } from './json-text.js'
 import { listWithin } from './list-within.js'
 
 /** The attributes that mean the same for every producer. */
@@ -212,7 +213,7 @@ export function readCloudEvent(
   if (own.redacted != null) event.contentType = typeOfCopy(event, own.redacted)
   if (own.clock !== undefined) event.clock = Uint8Array.from(Buffer.from(String(own.clock), 'hex'))
   else if (given.time != null) event.clock = clockOfTime(given.time, nameOf('time'))
-  if (own.tags !== undefined) event.tags = parsed(own.tags, 'tags')
+  if (own.tags !== undefined) event.tags = parsedTags(own.tags)
   const isUuid = UUID.test(id)
   const known =
     sequence === undefined ? STANDARD_ATTRIBUTES : [...STANDARD_ATTRIBUTES, ...EXPORT_ATTRIBUTES]
@@ -281,25 +282,35 @@ function payloadOf(
   return { payload: kind === PAYLOAD_KIND.text ? text : Buffer.from(text), contentType }
 }
 
+const MAX_MERGED_MEMBERS = 100_000
+/** Far more than the JSON of an event's tags can need. */
+const MAX_TAGS_LENGTH = 1 << 20
+
 /** Returns the exported metadata, merged with the attributes that map to no other field. */
 function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes): unknown {
   const hasOthers = Object.keys(others).length > 0
   if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')
   if (metadata === undefined) return hasOthers ? others : undefined
-  // Parsing could exhaust the heap, and only merging needs it.
-  if (!hasOthers && typeof metadata === 'string' && isValidJson(Buffer.from(metadata)))
-    return new JsonText(metadata)
-  const value = parsed(metadata, 'metadata')
-  return hasOthers && isRecord(value) && !(value instanceof JsonText)
-    ? { ...value, ...others }
-    : new JsonText(String(metadata))
+  // Parsing could exhaust the heap, so the values stay text.
+  if (typeof metadata !== 'string' || !isValidJson(Buffer.from(metadata)))
+    throw new InputError('metadata must be JSON in a string', 'metadata')
+  if (!hasOthers || !/^\s*\{/.test(metadata)) return new JsonText(metadata)
+  const members: [string, JsonText][] = []
+  eachMember(metadata, tooDeep, (name, _, start, end) => {
+    if (members.push([name, new JsonText(metadata.slice(start, end))]) <= MAX_MERGED_MEMBERS) return
+    const problem = `metadata has more than ${MAX_MERGED_MEMBERS} members, so the event cannot have further extension attributes`
+    throw new InputError(problem, 'metadata')
+  })
+  return { ...Object.fromEntries(members), ...others }
 }
 
-function parsed(value: unknown, name: string): unknown {
+function parsedTags(value: unknown): unknown {
+  if (typeof value === 'string' && value.length > MAX_TAGS_LENGTH)
+    throw new InputError('tags has more or longer tags than an event can have', 'tags')
   try {
     if (typeof value === 'string') return parseExact(value)
   } catch {
     // Reported below.
   }
-  throw new InputError(`${name} must be JSON in a string`, name)
+  throw new InputError('tags must be JSON in a string', 'tags')
 }
