@@ -8,7 +8,7 @@ import { measureCold, measureHot, measureOrders, measureTurns } from './measure-
 import { findRivals } from './rivals.js'
 import { eventsForOneMs } from './rounds.js'
 
-const usual = { events: 100_000, rounds: 5, smoke: 1000 }
+const usual = { events: 100_000, rounds: 7, smoke: 1000 }
 
 await runProgram({
   name: 'commands',

@@ -12,7 +12,7 @@ import type { Countable, Side } from './stores.js'
 export const manyCallers = 64
 /** Many callers go first. A lone one makes too few calls for V8 to optimise a new server's code. */
 export const callerCounts = [manyCallers, 1] as const
-export const eventsForOneMs = 500
+export const eventsForOneMs = 250
 /** Services run for long, so each store first works for this many rounds, until V8 has optimised its code and caches are filled. */
 const warmUpRounds = 15
 /** Each later round is preceded by this share of its time, which is not measured. */

@@ -16,7 +16,7 @@ import type { Orders } from './member.js'
 import { type ItemAdded, Workload } from './orders.js'
 import { postgresRebuilds, sqliteRebuilds } from './rebuilds.js'
 
-const usual = { events: 1_000_000, rounds: 3, smoke: 600 }
+const usual = { events: 100_000, rounds: 3, smoke: 600 }
 const MAX_OWN_WRITES = 500
 
 async function ownWrites({ events, folder }: Settings, server: PostgresServer, measure: Measure) {
