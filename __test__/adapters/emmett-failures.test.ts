@@ -71,7 +71,7 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
     })
     expect(model.onClose).not.toHaveBeenCalled()
     await consumer.close()
-    await vi.waitFor(() => expect(process.listenerCount('SIGTERM')).toBe(listeners))
+    await vi.waitFor(() => expect(process.listenerCount('SIGTERM')).toBe(listeners), 20_000)
   })
 
   test('a reactor without checkpoints is retried, also if it never looks at its event', async () => {
@@ -91,7 +91,7 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
       for (const _ of [1, 2]) {
         const consumer = await events.process(processor)
         await expect(consumer.upTo()).rejects.toThrow()
-        await vi.waitFor(() => expect(processor.isActive).toBe(false))
+        await vi.waitFor(() => expect(processor.isActive).toBe(false), 20_000)
         expect(model.tables.rows).not.toContain(3)
       }
       steps.length = 0

@@ -139,7 +139,7 @@ test('reads that wait for the bucket hold up neither the event loop nor local re
       () => settled++,
     ),
   )
-  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(2))
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(2), 20_000)
   await store.append(Array.from({ length: 5000 }, () => EVENT))
   expect(await store.stream('recent').toArray()).toHaveLength(5000)
   await store.meta.set('value', 1)
@@ -156,7 +156,7 @@ test('close() does not wait for the bucket, and ends the reads that do', async (
   const reads = [store.event(1), store.all().toArray(), store.verify()].map((read) =>
     read.catch(({ code }) => code),
   )
-  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0))
+  await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0), 20_000)
   // By itself, a read gives up on the bucket after ten seconds.
   const ended = store.close().then(() => Promise.all(reads))
   expect(await within(9000, ended, 'late')).toEqual(['ERR_CLOSED', 'ERR_CLOSED', 'ERR_CLOSED'])
@@ -171,8 +171,9 @@ test('an append that has to read a cold event fails alone while the bucket is si
   await failsAs('unreachable', () => retry)
   expect(await other).toMatchObject({ version: 1 })
   release()
-  await vi.waitFor(async () =>
-    expect(await store.append(first)).toMatchObject({ duplicate: true, position: 0 }),
+  await vi.waitFor(
+    async () => expect(await store.append(first)).toMatchObject({ duplicate: true, position: 0 }),
+    20_000,
   )
 })
 

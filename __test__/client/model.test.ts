@@ -13,6 +13,7 @@ import {
 import { type Client, connect } from '../../src/client/index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { randomOf } from '../rpc/random.mjs'
 import { served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
@@ -181,6 +182,9 @@ async function follow(api: Client, filters: Filter[]) {
   for await (const event of subscription) events.push(seen(event))
   return { events, missed: subscription.missed, position: subscription.position }
 }
+
+// The folds list no facts, and events expire.
+allowWarnings('TETRALOG_FOLD_PARTIAL')
 
 const seeds = Array.from({ length: 3 * SCALE }, (_, nth) => SEED * 10_000 + nth)
 

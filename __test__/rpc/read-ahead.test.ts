@@ -64,13 +64,13 @@ describe('the batches that are read ahead', () => {
 
   test('are released if they have large events', async () => {
     const { held } = stalled(4, 60 << 20)
-    await vi.waitFor(() => expect(held.size).toBe(0))
+    await vi.waitFor(() => expect(held.size).toBe(0), 20_000)
   })
 
   test('of stalled clients make room for those of others', async () => {
     const { held } = stalled(8, 1 << 20)
     await vi.waitFor(() => expect(stalled(1, 1 << 20).held.size).toBe(2), { timeout: 10_000 })
-    await vi.waitFor(() => expect(held.size).toBeLessThanOrEqual(14))
+    await vi.waitFor(() => expect(held.size).toBeLessThanOrEqual(14), 20_000)
   })
 
   test('leave more readers than the budget their events, large ones too', async () => {

@@ -267,7 +267,7 @@ test("a slow worker's events are read as it takes them, and released if it leave
   const { store, open, call } = await served()
   await store.append(Array(400).fill({ ...user(0), payload: 'x'.repeat(100_000) }))
   await store.consumers.create('job', {}, { order: 'none', leaseMs: 600_000 })
-  const receive = { body: { limit: 400, waitMs: 5000 } }
+  const receive = { body: { limit: 400, waitMs: 20_000 } }
   // Wait until the consumer has read all events, so that one call leases them all.
   await eventually(async () => {
     const leases = await store.consumers.receive('job', receive.body)

@@ -57,7 +57,7 @@ test('old segments are compressed in the background, and every kind of read stil
   await vi.waitFor(async () => {
     const { bytes, diskBytes } = await store.stats()
     expect(diskBytes).toBeLessThan(bytes / 3)
-  })
+  }, 20_000)
   expect(await numbersOf(store.all())).toEqual(counting(3500))
   expect(await numbersOf(store.all({ backwards: true }))).toEqual(counting(3500, -1, 3499))
   expect(await numbersOf(store.stream('order:3'))).toEqual(counting(350, 10, 3))

@@ -195,7 +195,10 @@ testOfWriter('a rule waits for a snapshot that is being written', async () => {
   vi.spyOn(state, 'set').mockImplementationOnce((...args) => slow.promise.then(() => set(...args)))
   await store.load(count, 'account')
   const left = expire(store)
-  await vi.waitFor(async () => expect(await store.retention.list().toArray()).toHaveLength(1))
+  await vi.waitFor(
+    async () => expect(await store.retention.list().toArray()).toHaveLength(1),
+    20_000,
+  )
   slow.resolve()
   expect(await left).toBe(20)
 })

@@ -17,13 +17,13 @@ test.each<[string, (store: Store) => unknown]>([
   ['a rule', (store) => store.retention.set({ name: 'r', match, maxAgeMs: 86_400_000 })],
 ])('%s warns if it lacks the stored name of a field that upcast renames', async (_, use) => {
   const upcast = ({ payload }: RecordedEvent) => {
-    const { mail, tel } = Object(payload)
-    return { email: mail, phone: tel, plan: 'free' }
+    const { mail, tel, paid } = Object(payload)
+    return { email: mail, phone: tel, plan: 'free', paid, archived: false }
   }
   const store = await openStore(temporaryFolder(), { upcast })
-  await store.append({ entity, fact, payload: { mail: 'x', tel: '5' } })
+  await store.append({ entity, fact, payload: { mail: 'x', tel: '5', paid: false } })
   const warning = nextWarning('TETRALOG_FILTER')
-  await store.query({ fact, payload: { plan: 'pro' } }).count()
+  await store.query({ fact, payload: { plan: 'pro', archived: true } }).count()
   await store
     .query([
       { fact, payload: { phone: '5' } },

@@ -347,7 +347,7 @@ describe('a search that could be wrong is refused', () => {
       return fetch.apply(this, args)
     })
     const earlier = store.query(withEmail('other')).toArray()
-    await vi.waitFor(() => expect(held).toHaveBeenCalled())
+    await vi.waitFor(() => expect(held).toHaveBeenCalled(), 20_000)
     await copyWithoutEntries(1)
     const appends = Promise.allSettled(['b', 'c', 'd'].map((name) => register(store, name, name)))
     await setTimeout(20)

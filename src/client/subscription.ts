@@ -195,14 +195,20 @@ export class ClientSubscription extends Unproxied implements Subscription {
   /**
    * Ends the subscription if its user has changed, and waits while there is none. Another call's token proves neither,
    * because a backend's token function may return a different token for each incoming request.
-   * So this makes a request with a fresh one.
+   * So this asks for a fresh one. If that fails, a request does the retrying and reporting.
    */
   #confirmUser(token: CallToken): Promise<boolean> {
     token.forget()
-    return this.#readHead().then(
-      () => true,
-      (error) => this.#fail(error),
-    )
+    return token
+      .bearer()
+      .then(
+        (bearer) => token.accept(bearer),
+        () => this.#readHead(),
+      )
+      .then(
+        () => true,
+        (error) => this.#fail(error),
+      )
   }
 
   #fail(error: unknown): false {

@@ -10,7 +10,7 @@ import { misuse, TransactionControl } from './transaction-control.js'
 const LATE =
   'refused a statement that came after its transaction had ended, so the tables may lack that write. Await everything that reset and apply start, and raise the revision to rebuild the tables.'
 const UNSENT =
-  'has a reset or apply that built a write and did not run it. End the query with execute(), which Kysely needs even after await, and raise the revision to rebuild the tables.'
+  'has a reset or apply that built a write and did not run it. Await the query, in Kysely after calling its execute(), and raise the revision to rebuild the tables.'
 const FOREIGN =
   'shares its SQLite connection with code that wrote while reset or apply was waiting. A rollback would undo that write. Run their statements on the argument sql, and give the rest of the program another connection.'
 

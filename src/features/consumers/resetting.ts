@@ -19,7 +19,7 @@ export async function resetConsumer(context: StoreContext, request: ResetRequest
   if (oldest > upTo) return
   warn(
     'TETRALOG_EVENTS_MISSED',
-    `The reset of the consumer '${name}' has dropped events that were scheduled, parked or waiting for a retry. If you still need them, reset it to position ${oldest}, which is the oldest of them.`,
+    `The reset of the consumer '${name}' has dropped events that were scheduled, parked or waiting for a retry. If you still need them, reset it to position ${oldest}, which is the oldest of them. That also repeats the finished events after it.`,
   )
 }
 

@@ -4,20 +4,19 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Deleted } from '../../types/index.js'
 
-/** The losses that a store's dry runs have predicted, and that its program therefore knows of. */
+/** The losses that a store's last dry run has predicted, and that its program therefore knows of. */
 const predicted = new WeakMap<StoreContext, Set<string>>()
 
 export function reportLosses(context: StoreContext, deleted: Deleted, dryRun: boolean): void {
   const { id, lostStates = [], lostReadModels = [] } = deleted
   const losses = [...lostStates, ...lostReadModels.map((name) => `\0${name}`)]
   if (losses.length === 0) return
-  const known = predicted.get(context) ?? new Set()
-  predicted.set(context, known)
   if (dryRun) {
-    for (const loss of losses) known.add(loss)
+    predicted.set(context, new Set(losses))
     return
   }
-  if (losses.filter((loss) => !known.delete(loss)).length === 0) return
+  const known = predicted.get(context)
+  if (losses.filter((loss) => !known?.delete(loss)).length === 0) return
   // Entities are only counted, because their names may be personal data.
   const { length } = lostStates
   const owners = lostReadModels.map((name) => `the projection '${name}'`)

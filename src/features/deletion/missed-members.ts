@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../base/describe.js'
 import { warn } from '../../base/warnings.js'
-import { isOneEditApart, lettersOf } from '../../log/append/payload-fields.js'
+import { isNearlySame } from '../../log/append/payload-fields.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
@@ -43,7 +43,7 @@ export async function warnOfMissedMembers(
       // An earlier redaction may have removed the member itself.
       else if (
         !event.redacted &&
-        Object.keys({ ...payload, ...metadata }).some((name) => isSimilar(name, member))
+        Object.keys({ ...payload, ...metadata }).some((name) => isNearlySame(name, member))
       )
         typos.set(member, 'the events spell that field differently: correct the name')
     }
@@ -93,6 +93,3 @@ function isUpcastFrom(event: RecordedEvent, member: string, remaining: object): 
         (typeof part === 'object' && part !== null && Object.values(part).some(has))
   return Boolean(value) && Object.values(remaining).some(has)
 }
-
-const isSimilar = (one: string, other: string): boolean =>
-  lettersOf(one) === lettersOf(other) || isOneEditApart(lettersOf(one), lettersOf(other))

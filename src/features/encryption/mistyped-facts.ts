@@ -9,16 +9,15 @@ import { CODE } from './declaration-warnings.js'
 /** Limits the memory for a program that generates the names of its facts. */
 const MAX_FACTS = 4096
 
-export function watchForMistypedFacts({
-  session,
-  queue: { declarations, schemas },
-}: StoreContext): void {
+export function watchForMistypedFacts({ session, queue }: StoreContext): void {
+  const { declarations, schemas } = queue
   if (declarations.own.size === 0 || schemas !== undefined) return
   const check = async (fact: string, declared: string): Promise<void> => {
     // The caller is in the middle of packing an append.
     await undefined
+    await queue.settledBefore(queue.sequence)
     const events = new LogQuery(session, [{ fact: [declared] }], { decrypt: false })
-    if (await events.first().catch(() => undefined)) return
+    if (await events.first()) return
     warn(
       CODE,
       `'${fact}' events are stored as plaintext, because encryption.personal declares '${declared}' instead. If that is a typo, correct it.`,
@@ -29,6 +28,6 @@ export function watchForMistypedFacts({
     if (seen.has(fact) || seen.size >= MAX_FACTS) return
     seen.add(fact)
     for (const declared of declarations.own.keys())
-      if (isNearlySame(fact, declared)) void check(fact, declared)
+      if (isNearlySame(fact, declared)) check(fact, declared).catch(() => {})
   }
 }

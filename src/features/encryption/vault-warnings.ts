@@ -43,21 +43,23 @@ export function warnIfAddress(gate: VaultGate, subject: string): void {
   )
 }
 
-/** A replacement for a lost vault is exempt, because the subjects that it lacks have to be erased. */
 export function warnOfUnknownSubjects(
   gate: VaultGate,
   subjects: readonly string[],
   unknown: ReadonlySet<string>,
 ): void {
-  if (unknown.size === 0 || gate.isReplacement) return
+  if (unknown.size === 0) return
   const names = subjects.flatMap((subject, nth) =>
     unknown.has(subject) ? [`subjects[${nth}]`] : [],
   )
   const more = names.length > LISTED ? ` and ${names.length - LISTED} more` : ''
   const which = subjects.length === 1 ? 'its subject' : names.slice(0, LISTED).join(', ') + more
+  const why = gate.isReplacement
+    ? 'never had a key, or lost it with the former vault'
+    : 'never had a key'
   warn(
     'TETRALOG_SUBJECT',
-    `erase() has erased no data for ${which}, which never had a key. If the person has encrypted events, pass exactly what event.subject shows.`,
+    `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows.`,
   )
 }
 

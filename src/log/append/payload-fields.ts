@@ -5,7 +5,7 @@ import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { editDistance } from '../../base/validate/suggestion.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
 import { hasLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
@@ -54,11 +54,11 @@ export function searchableValuesOf(field: PayloadField, event: NamedEvent): Scal
   return values as Scalar[]
 }
 
-export const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
+const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
 const withoutDigits = (name: string): string => name.replace(/\d/g, '')
 
 /** Whether two names differ by one typo. Short or numbered names often differ that little on purpose, and are excluded. */
-export const isOneEditApart = (one: string, other: string): boolean =>
+const isOneEditApart = (one: string, other: string): boolean =>
   Math.max(one.length, other.length) >= 4 &&
   Math.abs(one.length - other.length) <= 1 &&
   withoutDigits(one) !== withoutDigits(other) &&
@@ -69,9 +69,6 @@ export function isNearlySame(one: string, other: string): boolean {
   const [first, second] = [lettersOf(one), lettersOf(other)]
   return first === second || isOneEditApart(first, second)
 }
-
-const warned = new Set<string>()
-const MAX_WARNED = 100
 
 /**
  * Checks a listed name that the payload lacks. Throws if it is a path into an encrypted field, or a misspelling of such
@@ -99,7 +96,5 @@ export function refuseMistypedName(
   if (meant === undefined) return
   const problem = `has '${name}', but the payload has '${meant}', which an erasure would destroy: correct the name, or set '${name}' to null if it is another field`
   if (same !== undefined || isStrict) throw invalidArgument(argument, problem)
-  if (warned.has(name) || warned.size >= MAX_WARNED) return
-  warned.add(name)
-  warn('TETRALOG_FIELD_NAME', `${argument} ${problem}.`)
+  if (isFirstWarning('field name', name)) warn('TETRALOG_FIELD_NAME', `${argument} ${problem}.`)
 }

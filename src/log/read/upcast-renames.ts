@@ -48,9 +48,13 @@ async function check(
   const stored = oldest.json()
   if (!isRecord(stored) || Object.hasOwn(stored, field)) return
   // A field that merely gets a default has no former name, and a filter on it may well be right.
-  const value: unknown = Object(oldest.payload)[field]
-  const former = Object.keys(stored).filter((name) =>
-    isDeepStrictEqual(Reflect.get(stored, name), value),
+  const upcast: Record<string, unknown> = Object(oldest.payload)
+  const value = upcast[field]
+  // A common default may equal another field by chance, so that field must also be gone.
+  const isDistinctive = Boolean(value) && value !== true && value !== 1
+  const former = Object.keys(stored).filter(
+    (name) =>
+      isDeepStrictEqual(Reflect.get(stored, name), value) && (isDistinctive || !(name in upcast)),
   )
   const isNamed = (name: string) => filters.some(({ payload = {} }) => Object.hasOwn(payload, name))
   if (former.length === 0 || former.some(isNamed)) return

@@ -175,9 +175,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   #warnOfMissed(position: number): void {
+    if (!this.#session.warnsOfMissed) return
     const missed = this.#follower.missed.upTo(position)
     if (this.#isLive) this.#mayMiss ??= missed
-    if (missed <= (this.#mayMiss ?? missed) || !this.#session.warnsOfMissed) return
+    if (missed <= (this.#mayMiss ?? missed)) return
     this.#session.warnsOfMissed = false
     warn(
       'TETRALOG_EVENTS_MISSED',
