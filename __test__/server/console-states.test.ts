@@ -121,6 +121,25 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'can read it with store.consumers.parked()')
   })
 
+  test('the blind index does not crowd out the most frequent tags', async () => {
+    const { store } = await declaringStore()
+    await store.append(Array.from({ length: 1001 }, (_, n) => registered('c', `${n}@example.org`)))
+    await store.append({ entity: 'e', fact: 'placed', tags: ['#gift', 'vip'] })
+    const page = await overviewOf(store)
+    const tags = page.locator('.card', { hasText: 'All tags' }).locator('.ranking a')
+    await expect.poll(() => tags.allTextContents(), POLLING).toEqual(['#gift', 'vip'])
+  })
+
+  test('the overview reports a consumer that cannot run or save', async () => {
+    const { store, page, open } = await visit()
+    await store.append({ entity: 'e', fact: 'placed' })
+    const healthy = { name: 'bills', parked: 0, paused: false }
+    const json = [healthy, { ...healthy, name: 'mail', problem: 'The disk is full.' }]
+    await page.route('**/consumers', (route) => route.fulfill({ json }))
+    await open('')
+    await sees(page, '1 consumer cannot handle some events: mail')
+  })
+
   test('all facts look alike, and empty results say why they are empty', async () => {
     const { store, page, open } = await visit()
     const metadata = { correlationId: 'c' }

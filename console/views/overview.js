@@ -1,6 +1,6 @@
 // @ts-check
 // What is in the store, and how it grows.
-import { to } from '../address.js'
+import { changed, to } from '../address.js'
 import { getEvents, getJson, getNames, NAME_OF } from '../api.js'
 import { h, showing } from '../dom.js'
 import { eventRow, eventTable } from '../event-list.js'
@@ -20,6 +20,9 @@ const NEWEST = 6
 const RANKED = 6
 /** The server lists names alphabetically, so the ranking covers only this many of the first ones. */
 const NAMES_READ = 1000
+/** The tags of the blind index, and a name that sorts directly after all of them. */
+const INDEX_TAG = /^\$search(able)?:/
+const AFTER_INDEX_TAGS = '$searchable;'
 const PROBES = 32
 const PROBED_BYTES = 4_000_000
 const NAMES_EVERY_MS = 10_000
@@ -112,7 +115,7 @@ async function filled(stats, signal) {
       getJson('consumers', signal)
         .catch(() => [])
         .then((/** @type {ConsumerInfo[]} */ all) => {
-          const stuck = all.filter(({ parked, paused }) => parked > 0 || paused)
+          const stuck = all.filter(({ parked, paused, problem }) => parked > 0 || paused || problem)
           showTroubles({ damage: damage.length, stuck: stuck.map(({ name }) => name) })
         }),
       // Keep the rows while the user navigates them by keyboard.
@@ -128,8 +131,13 @@ async function filled(stats, signal) {
   /** @param {string} state */
   async function readRanks(state) {
     const query = new URLSearchParams({ limit: String(NAMES_READ) })
-    const kinds = /** @type {const} */ (['facts', 'scopes', 'tags'])
-    showRanks(await Promise.all(kinds.map((kind) => getNames(kind, query, signal))))
+    showRanks(
+      await Promise.all([
+        getNames('facts', query, signal),
+        getNames('scopes', query, signal),
+        ownTags(query, signal),
+      ]),
+    )
     ;[ranksOf, ranksAt] = [state, Date.now()]
   }
 
@@ -141,6 +149,19 @@ async function filled(stats, signal) {
     eventTable(rows),
   )
   return h('div', { class: 'stack' }, troubles, figures(stats, signal), newest, ranks)
+}
+
+/**
+ * Reads the first tags without those of the blind index, which has one for each value and would crowd out all others.
+ * @param {URLSearchParams} query
+ * @param {AbortSignal} signal
+ */
+async function ownTags(query, signal) {
+  const first = await getNames('tags', query, signal)
+  const start = first.findIndex(({ name }) => INDEX_TAG.test(name))
+  if (start < 0) return first
+  const rest = await getNames('tags', changed(query, { after: AFTER_INDEX_TAGS }), signal)
+  return [...first.slice(0, start), ...rest].slice(0, NAMES_READ)
 }
 
 /** @param {{ damage: number, stuck: string[] }} troubles */
@@ -261,7 +282,9 @@ function ranking(title, kind, names) {
     h('li', {}, nameLink(NAME_OF[kind], name), h('span', {}, number(events)), meter(events / most)),
   )
   const isCut = names.length === NAMES_READ
-  const all = isCut || names.length === 1 ? `All ${kind}` : `All ${number(names.length)} ${kind}`
+  // The full list of tags also has those of the blind index.
+  const hasCount = !isCut && names.length > 1 && kind !== 'tags'
+  const all = hasCount ? `All ${number(names.length)} ${kind}` : `All ${kind}`
   return card(
     title,
     h('a', { href: to(kind) }, all),
