@@ -1,6 +1,6 @@
 // What exports and backups say about the things that they lack, and who can read them.
 
-import { chmodSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { tetralog } from '../helpers/command.js'
@@ -53,6 +53,7 @@ test("the export of a subject names the other facts of the subject's entity, unl
 test.skipIf(process.platform === 'win32').each([
   [0o600, false],
   [0o640, true],
+  [0o660, false],
   [0o666, false],
 ])(
   'exports and archives are as private as a store with the mode %i (shared: %s)',
@@ -65,8 +66,20 @@ test.skipIf(process.platform === 'win32').each([
     await store.append(eventsOf('a', 1))
     await store.export(file)
     await store.delete('a', { archive })
-    const wanted = mode === 0o666 ? modeOf(usual) : mode
+    const wanted = mode & modeOf(usual)
     expect([modeOf(file), modeOf(archive)]).toEqual([wanted, wanted])
+  },
+)
+
+test.runIf(process.getuid?.() === 0)(
+  "root's export of another user's store is root's alone",
+  async () => {
+    const [path, file] = [temporaryFolder(), newFile()]
+    const store = await openStore(path)
+    chmodSync(join(path, 'MANIFEST'), 0o640)
+    chownSync(join(path, 'MANIFEST'), 1234, 1234)
+    await store.export(file)
+    expect([statSync(file).uid, modeOf(file)]).toEqual([0, 0o600])
   },
 )
 

@@ -3,6 +3,7 @@
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import process from 'node:process'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
@@ -17,7 +18,7 @@ const OTHER_FORMAT =
 interface Access {
   /** Whether only its owner can. */
   readonly isPrivate: boolean
-  /** The store's directory. Unless everybody can read the store's files, the new one gets their permissions. */
+  /** The store's directory. Unless everybody can read the store's files, the new one is as private as they are. */
   readonly directory?: string | undefined
 }
 
@@ -75,12 +76,11 @@ async function writeFile(
   // error.
   if (existing !== undefined && !existing.isFile()) return writeAll(await open(target, 'w'), chunks)
   const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
-  const model = existing ?? (isPrivate ? undefined : await restrictedManifest(directory))
-  // The new file must never be more widely readable than its model, even while it is being written.
-  const file = await open(temporary, 'wx', model || isPrivate ? 0o600 : undefined)
+  // The new file must never be more widely readable than the old one, even while it is being written.
+  const file = await open(temporary, 'wx', existing || isPrivate ? 0o600 : await modeFor(directory))
   try {
     await writeAll(file, chunks, async () => {
-      if (model !== undefined) await copyPermissions(file, model)
+      if (existing !== undefined) await copyPermissions(file, existing)
       await file.sync()
     })
     signal.throwIfAborted()
@@ -92,14 +92,16 @@ async function writeFile(
   await syncDirectory(dirname(target))
 }
 
-/** Returns the status of a store's manifest, unless everybody can read it. */
-async function restrictedManifest(directory: string | undefined): Promise<Stats | undefined> {
+/** Returns the mode for a new export, unless everybody can read the store. The umask still applies to it. */
+async function modeFor(directory: string | undefined): Promise<number | undefined> {
   if (directory === undefined) return undefined
   const manifest = await stat(join(directory, 'MANIFEST')).catch(() => undefined)
-  return manifest && (manifest.mode & 0o004) === 0 ? manifest : undefined
+  if (manifest === undefined || (manifest.mode & 0o004) !== 0) return undefined
+  const group = manifest.mode & 0o060
+  return group !== 0 && manifest.gid === process.getegid?.() ? 0o600 | group : 0o600
 }
 
-/** Copies the owner, group and mode of another file to the new one, as far as this process is permitted to. */
+/** Copies the owner, group and mode of the replaced file to the new one, as far as this process is permitted to. */
 async function copyPermissions(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
   // Only root may change a file's owner. Others may choose among their own groups.
   await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
