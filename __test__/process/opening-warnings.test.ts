@@ -31,14 +31,16 @@ test.each([false, true])(
     await fillSegments(newer)
     await newer.close()
     cpSync(backup, path, { recursive: true })
-    const twin = temporaryFolder()
-    cpSync(path, twin, { recursive: true })
-    await warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
-      expect(await tetralog(['compact', twin])).toMatchObject({
-        code: 1,
-        stderr: expect.stringContaining('run this again'),
-      }),
-    )
+    for (const command of [['compact'], ['scavenge', '--yes']]) {
+      const twin = temporaryFolder()
+      cpSync(path, twin, { recursive: true })
+      await warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
+        expect(await tetralog([...command, twin])).toMatchObject({
+          code: 1,
+          stderr: expect.stringContaining('run this again'),
+        }),
+      )
+    }
     const open = () =>
       warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
         (await openStore(path, { shared })).close(),

@@ -1,6 +1,7 @@
 import { foldersSetAside } from '../../open/set-aside.js'
 import { command, OUTPUT } from '../command.js'
-import { STORE, withReader, withWriter } from '../stores.js'
+import { withCompactingWriter } from '../compacting.js'
+import { STORE, withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const compact = command({
@@ -28,16 +29,8 @@ loses its earlier restore points too, unless the service defers that.`,
     const dryRun = values['dry-run'] === true
     const { rekey } = values
     if (dryRun) terminal.stopWhenOutputCloses()
-    const open: typeof withReader = dryRun
-      ? withReader
-      : (opening, work) => withWriter(opening, false, work)
-    const known = foldersSetAside(args[0] as string)
+    const open = dryRun ? withReader : withCompactingWriter
     await open(call, async (store) => {
-      const folder = foldersSetAside(args[0] as string).find((one) => !known.includes(one))
-      if (folder !== undefined)
-        throw new Error(
-          `opening the store has moved log files to ${folder}, which a compaction may delete: move that folder out of the store if you need it, and run this again`,
-        )
       const compacted = await store.compact({
         dryRun,
         rekey,

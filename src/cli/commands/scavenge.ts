@@ -1,6 +1,7 @@
 import type { Store } from '../../store.js'
 import { command, OUTPUT } from '../command.js'
-import { STORE, withReader, withWriter } from '../stores.js'
+import { withCompactingWriter } from '../compacting.js'
+import { STORE, withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const scavenge = command({
@@ -37,7 +38,7 @@ it compacts the store, after which no earlier deletion can be undone. A server c
       const { bytes } = await store.compact({ signal, onProgress: terminal.progress })
       await terminal.result(`${what} and ${size(bytes)} were removed`, { ...found, bytes })
     }
-    await (dryRun ? withReader(call, work) : withWriter(call, false, work))
+    await (dryRun ? withReader(call, work) : withCompactingWriter(call, work))
     return undefined
   },
 })
