@@ -132,6 +132,7 @@ describe('the members of a redaction', () => {
   const payload = {
     name: 'Ada',
     game: 'go',
+    active: true,
     email: 'a@b',
     address: { street: 'Lane' },
     items: [{ to: 'Bo' }],
@@ -152,7 +153,23 @@ describe('the members of a redaction', () => {
     ])
       expect(await redact(path)).toEqual(once('is a path'))
     expect(await redact('eMail')).toEqual(once('spell'))
-    expect(await redact('name', 'adress', 'address.street')).toEqual(once("'adress'"))
+    expect(await redact('name', 'adress', 'address.street')).toEqual(once('members[1]'))
+  })
+
+  test('warn of a name that only nested fields have', async () => {
+    await register()
+    await store.append({ entity: 'person', fact: 'ordered', payload: { item: { name: 'tea' } } })
+    expect(await redact('name', 'street')).toEqual([expect.stringMatching(/\[1\].* only inside/)])
+    expect(await redact('name')).toEqual([])
+  })
+
+  test('are not quoted, and cause a limited number of warnings', async () => {
+    const names = Array.from({ length: 30 }, (_, nth) => `Ada ${nth}`)
+    const guests = Object.fromEntries(names.map((name) => [name, 1]))
+    await store.append({ entity: 'person', fact: 'invited', payload: { guests } })
+    expect(await redact(...names.map((name) => `guests.${name}`))).toEqual(
+      Array(20).fill(expect.not.stringContaining('Ada')),
+    )
   })
 
   test('may be absent, or redacted already', async () => {
@@ -165,10 +182,11 @@ describe('the members of a redaction', () => {
     const upcast = (event: RecordedEvent) => ({
       contact: event.json<typeof payload>().email,
       phone: 'unknown',
+      subscribed: true,
     })
     store = await openStore(temporaryFolder(), { upcast })
     await register()
-    expect(await redact('contact', 'phone')).toEqual(once("'contact'"))
+    expect(await redact('contact', 'phone', 'subscribed')).toEqual(once('members[0]'))
   })
 })
 

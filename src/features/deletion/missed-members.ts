@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../base/describe.js'
 import { warn } from '../../base/warnings.js'
-import { isOneEditApart, lettersOf } from '../../log/append/payload-fields.js'
+import { isNearlySame } from '../../log/append/payload-fields.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
@@ -13,6 +13,8 @@ import type { RecordedEvent } from '../../types/index.js'
 
 /** How many events are examined. They are the oldest, which are the likeliest to have former names. */
 const SAMPLE = 100
+/** A program may build a different member for each person. */
+const MAX_WARNINGS = 20
 
 const warned = new WeakMap<Session, Set<string>>()
 
@@ -25,7 +27,10 @@ export async function warnOfMissedMembers(
   const problems = new Map<string, string>()
   const typos = new Map<string, string>()
   const stored = new Set<string>()
+  const nested = new Map<string, string>()
+  let hasRedacted = false
   for await (const event of new LogQuery(session, filters, { ...window, limit: SAMPLE })) {
+    if (event.redacted) hasRedacted = true
     const parts = [fieldsOf(() => event.json()), fieldsOf(() => event.metadata)]
     for (const [name] of parts.flat()) stored.add(name)
     const [payload = {}, metadata = {}] = parts.map((fields) =>
@@ -43,20 +48,25 @@ export async function warnOfMissedMembers(
       // An earlier redaction may have removed the member itself.
       else if (
         !event.redacted &&
-        Object.keys({ ...payload, ...metadata }).some((name) => isSimilar(name, member))
+        Object.keys({ ...payload, ...metadata }).some((name) => isNearlySame(name, member))
       )
         typos.set(member, 'the events spell that field differently: correct the name')
+      else if (hasField([payload, metadata], member))
+        nested.set(member, 'the events have it only inside another field: name the top-level field')
     }
   }
   const known = warned.get(session) ?? new Set()
   warned.set(session, known)
-  for (const member of members) {
-    const problem = problems.get(member) ?? (stored.has(member) ? undefined : typos.get(member))
-    if (problem === undefined || known.has(member)) continue
+  if (hasRedacted) nested.clear()
+  for (const [nth, member] of members.entries()) {
+    const guess = stored.has(member) ? undefined : (typos.get(member) ?? nested.get(member))
+    const problem = problems.get(member) ?? guess
+    if (problem === undefined || known.has(member) || known.size === MAX_WARNINGS) continue
     known.add(member)
+    // The member is not quoted, because a payload may be keyed by people's names.
     warn(
       'TETRALOG_FIELD_NAME',
-      `Redacting '${member}' leaves the data in place, because ${problem}.`,
+      `Redacting members[${nth}] leaves the data in place, because ${problem}.`,
     )
   }
 }
@@ -70,6 +80,10 @@ function fieldsOf(read: () => unknown): [string, unknown][] {
     return []
   }
 }
+
+const hasField = (value: unknown, name: string): boolean =>
+  (isRecord(value) && Object.hasOwn(value, name)) ||
+  (typeof value === 'object' && Object.values(value ?? {}).some((part) => hasField(part, name)))
 
 function hasPath(root: object, path: string): boolean {
   const step = (value: unknown, name: string): unknown[] => {
@@ -91,8 +105,6 @@ function isUpcastFrom(event: RecordedEvent, member: string, remaining: object): 
       ? ` ${part} `.includes(` ${value} `) || ` ${value} `.includes(` ${part} `)
       : isDeepStrictEqual(part, value) ||
         (typeof part === 'object' && part !== null && Object.values(part).some(has))
-  return Boolean(value) && Object.values(remaining).some(has)
+  // Two flags are often equal by chance.
+  return Boolean(value) && value !== true && Object.values(remaining).some(has)
 }
-
-const isSimilar = (one: string, other: string): boolean =>
-  lettersOf(one) === lettersOf(other) || isOneEditApart(lettersOf(one), lettersOf(other))

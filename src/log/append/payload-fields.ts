@@ -54,11 +54,11 @@ export function searchableValuesOf(field: PayloadField, event: NamedEvent): Scal
   return values as Scalar[]
 }
 
-export const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
+const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
 const withoutDigits = (name: string): string => name.replace(/\d/g, '')
 
 /** Whether two names differ by one typo. Short or numbered names often differ that little on purpose, and are excluded. */
-export const isOneEditApart = (one: string, other: string): boolean =>
+const isOneEditApart = (one: string, other: string): boolean =>
   Math.max(one.length, other.length) >= 4 &&
   Math.abs(one.length - other.length) <= 1 &&
   withoutDigits(one) !== withoutDigits(other) &&
