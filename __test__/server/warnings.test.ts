@@ -41,6 +41,19 @@ test("a PUT warns only if it drops a consumer's filter by omission", async () =>
   expect(counts).toEqual([0, 0, 0, 0, 0, 1, 0, 1])
 })
 
+test('a condition on an item of a list warns once, whatever the token', async () => {
+  const { call } = await served({ jwt: { secret: fileWith(SECRET) } })
+  const warnings = await warningsOf('TETRALOG_FILTER', async () => {
+    for (const entity of ['a', 'b']) {
+      const headers = bearer(signed({ tetralog: { right: 'append', entity } }))
+      const events = [{ entity, fact: 'f', payload: { emails: ['x'] } }]
+      const body = { events, unless: { match: { fact: 'f', payload: { emails: 'x' } } } }
+      expect((await call('/events', { method: 'POST', headers, body })).status).toBe(201)
+    }
+  })
+  expect(warnings).toEqual([expect.stringContaining('payload.emails is a list')])
+})
+
 const POST = {
   method: 'POST',
   headers: { 'content-type': 'application/json' },

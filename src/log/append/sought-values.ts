@@ -3,9 +3,10 @@
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { parseJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
-import { memberPath } from '../codec/json.js'
+import { isRawJson, memberPath } from '../codec/json.js'
 import type { CheckedFilter } from '../read/filter.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import { admitsFact } from '../read/patterns.js'
@@ -25,6 +26,8 @@ type Captured = Readonly<Record<string, unknown>> | Values
 
 const NO_FILTERS: readonly CheckedFilter[] = []
 const IS_LIST = 'is a list, whose items a condition cannot find: put them in tags, and match those'
+/** A store has many submissions, and a server more for its limited tokens, but they share their declarations. */
+const warnedOfList = new WeakSet<object>()
 
 const isFlat = (payload: unknown): payload is Record<string, unknown> =>
   isRecord(payload) &&
@@ -37,7 +40,6 @@ export class SoughtValues {
   #filters: readonly CheckedFilter[] = NO_FILTERS
   /** By the field's path. They are made on demand, because a schema usually changes nothing. */
   readonly #tests = new Map<string, FieldTest[]>()
-  #hasWarned = false
 
   constructor(declarations?: KnownDeclarations) {
     this.#declarations = declarations
@@ -107,11 +109,15 @@ export class SoughtValues {
 
   /** For a store without schemas. It only warns, because other events of the fact may have a single value there. */
   warnOfLists(fact: string, payload: unknown): void {
-    if (this.isEmpty || this.#hasWarned) return
+    const owner = this.#declarations ?? this
+    if (this.isEmpty || warnedOfList.has(owner)) return
+    let value = payload
     for (const filter of this.#filters) {
-      const path = isOnlyFor(filter, fact) && pathToList(filter.payload, payload)
+      if (filter.payload === undefined || !isOnlyFor(filter, fact)) continue
+      if (isRawJson(value)) value = parsedForLists(value.rawJSON)
+      const path = pathToList(filter.payload, value)
       if (!path) continue
-      this.#hasWarned = true
+      warnedOfList.add(owner)
       warn('TETRALOG_FILTER', `In '${fact}' events, ${memberPath('payload', path)} ${IS_LIST}.`)
       return
     }
@@ -160,6 +166,12 @@ export class SoughtValues {
 /** A filter that names other facts too may be meant for those. */
 const isOnlyFor = (filter: CheckedFilter, fact: string): boolean =>
   filter.fact?.length === 1 && filter.fact[0] === fact
+
+/** Parsing a longer payload would hold up a server's other clients. */
+const MAX_PARSED_LENGTH = 4096
+
+const parsedForLists = (json: string): unknown =>
+  json.length <= MAX_PARSED_LENGTH && json.includes('[') ? parseJson(json) : undefined
 
 /** Returns the path of a list that has a wanted value among its items. */
 function pathToList(wanted: unknown, value: unknown): string[] | undefined {
