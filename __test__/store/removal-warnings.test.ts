@@ -26,6 +26,8 @@ describe('a state that omits expired events', () => {
     ['a load of an entity', () => store.load({ ...count }, entity), 'List the facts'],
     ['a command', () => store.execute(named, entity, () => {}), "the fold 'count'"],
     ['a load of a query', () => store.load(count, [measured]), 'its query'],
+    ['a load by tag', () => store.load(count, [{ tags: { any: ['measured'] } }]), 'its query'],
+    ['a load by content', () => store.load(count, [{ payload: { by: 'Ada' } }]), 'its query'],
     ['a projection without a name', () => store.project(count).upTo(), 'Give the fold a name'],
   ])('warns once in %s', async (_, run, text) => {
     await expire()

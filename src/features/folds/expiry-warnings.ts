@@ -4,8 +4,10 @@
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import { countMissed } from '../../log/read/missed.js'
+import { countMissed, countPurged } from '../../log/read/missed.js'
 import { admits, admitsFact } from '../../log/read/patterns.js'
+import type { Session } from '../../log/read/session.js'
+import type { Window } from '../../log/read/window.js'
 import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { newestExpired } from '../snapshots/expired.js'
@@ -66,7 +68,7 @@ export async function warnOfOmitted<S, E extends EventType>(
   try {
     const omits =
       entity === undefined
-        ? (await countMissed(session, filters.filter(isCheckable), { after, asOf })) > 0
+        ? await matchesExpired(session, filters, { after, asOf })
         : (await newestExpired(session, entity, after, asOf)) >= 0
     // The state may include events that have expired only just now.
     if (!omits || checks.hasWarned || session.native.expiries !== expiries) return
@@ -83,6 +85,19 @@ export async function warnOfOmitted<S, E extends EventType>(
   warn(
     'TETRALOG_FOLD_PARTIAL',
     `A state of ${titleOf(fold.name)} may be wrong, because it omits events that have expired. ${advice}, or pass partial: true if the remaining events are enough.`,
+  )
+}
+
+async function matchesExpired(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  range: Pick<Window, 'after' | 'asOf'>,
+): Promise<boolean> {
+  const missed = await countMissed(session, filters, range)
+  if (missed === 0) return false
+  return (
+    missed > (await countPurged(session, filters, range)) ||
+    (await countMissed(session, filters.filter(isCheckable), range)) > 0
   )
 }
 

@@ -17,7 +17,7 @@ import { admitAppend, sendReceipt } from './appending.js'
 import { FILTERED_BODY, readObject, readPosted } from './bodies.js'
 import { matchOf } from './filters.js'
 import { guardedAppender, guardHeaders } from './guards.js'
-import { hiddenIn } from './hidden-history.js'
+import { hiddenIn, warnIfOmitting } from './hidden-history.js'
 import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
 import type { Call } from './route.js'
 
@@ -44,6 +44,8 @@ export async function sendFoldEvents(call: Call): Promise<void> {
   }
   const headers = key && guardHeaders(context)
   await refuseHidden()
+  if (!partial && context.session.native.hasExpired)
+    await warnIfOmitting(call.whole, context, input, bounds)
 
   const range = await input.rangeAfter(after, bounds)
   let offset = after
