@@ -42,6 +42,27 @@ test.each(['userRegistred', 'UserRegistered', 'user.registered', 'user_registere
   },
 )
 
+test('a fact that resembles a declared one is quiet if the store closes at once', async () => {
+  const personal = { linked: { subject: 'entity' } } as const
+  const store = await Store.memory({ encryption: { keys, vault: await memoryVault(), personal } })
+  const append = (fact: string) => store.append({ entity: 'a', fact, payload: {} })
+  await append('linked')
+  const end = () => Promise.all([append('liked'), store.close()])
+  expect(await warningsOf('TETRALOG_DECLARATION', end)).toEqual([])
+})
+
+test("a client's vault in memory warns in production", async () => {
+  await using store = await Store.open(temporaryFolder())
+  const server = await store.serve({ port: 0 })
+  const options = { token: server.token, encryption: { keys, vault: await memoryVault() } }
+  const connect = () =>
+    warningsOf('TETRALOG_VAULT', async () => (await Store.connect(server.url, options)).close())
+  expect(await connect()).toEqual([])
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv('NODE_ENV', 'production')
+  expect(await connect()).toEqual([expect.stringContaining('on a server, but its vault')])
+})
+
 test('a vault in memory warns if its store is outside the temporary folder', async () => {
   const [path, temporary] = [temporaryFolder(), temporaryFolder()]
   const open = (vault: Store) =>

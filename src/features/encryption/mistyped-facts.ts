@@ -18,7 +18,7 @@ export function watchForMistypedFacts({
     // The caller is in the middle of packing an append.
     await undefined
     const events = new LogQuery(session, [{ fact: [declared] }], { decrypt: false })
-    if (await events.first().catch(() => undefined)) return
+    if (await events.first()) return
     warn(
       CODE,
       `'${fact}' events are stored as plaintext, because encryption.personal declares '${declared}' instead. If that is a typo, correct it.`,
@@ -28,7 +28,8 @@ export function watchForMistypedFacts({
   declarations.onPlaintext = (fact) => {
     if (seen.has(fact) || seen.size >= MAX_FACTS) return
     seen.add(fact)
+    // A check that fails, as when the store closes, proves nothing.
     for (const declared of declarations.own.keys())
-      if (isNearlySame(fact, declared)) void check(fact, declared)
+      if (isNearlySame(fact, declared)) check(fact, declared).catch(() => {})
   }
 }

@@ -2,6 +2,7 @@
 
 import { realpathSync } from 'node:fs'
 import { sep } from 'node:path'
+import process from 'node:process'
 import { ERASURE_TAG } from '../../base/index-tags.js'
 import { getBuiltinModule } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
@@ -13,23 +14,25 @@ const LISTED = 10
 const ADDRESS = /[^\s@]@[\w.-]+\.[a-z]{2,}\b/i
 const warnedOfAddress = new WeakSet<VaultGate>()
 
-/** Tests often keep their vault in memory, so stores below the temporary folder are exempt. */
-export function warnIfInMemory({ path, info }: StoreContext, vault: StoreContext): void {
+export function warnIfInMemory(store: StoreContext, vault: StoreContext): void {
   if (vault.path !== undefined || vault.session.isRemote) return
-  if (path === undefined || info.readOnly || isTemporary(path)) return
+  if (store.info.readOnly || isTemporary(store)) return
   warn(
     'TETRALOG_VAULT',
-    'The store is on disk, but its vault is in memory, so nothing that it encrypts can be read after this process ends. Open the vault with Store.open().',
+    `The store is on ${store.session.isRemote ? 'a server' : 'disk'}, but its vault is in memory, so nothing that it encrypts can be read after this process ends. Open the vault with Store.open().`,
   )
 }
 
-function isTemporary(path: string): boolean {
+/** Tests often keep their vault in memory. A client cannot see where its server's files are, so it goes by `NODE_ENV`. */
+function isTemporary({ path, session }: StoreContext): boolean {
   try {
+    if (session.isRemote) return process.env.NODE_ENV !== 'production'
+    if (path === undefined) return true
     return realpathSync
       .native(path)
       .startsWith(realpathSync.native(getBuiltinModule('node:os').tmpdir()) + sep)
   } catch {
-    // There is no such folder, or the runtime denies access to it.
+    // There is no such folder, or the runtime denies access to it or to the environment.
     return false
   }
 }
