@@ -27,6 +27,7 @@ export function watchForMistypedFacts({ session, queue }: StoreContext): void {
   declarations.onPlaintext = (fact) => {
     if (seen.has(fact) || seen.size >= MAX_FACTS) return
     seen.add(fact)
+    // A check that fails, as when the store closes, proves nothing.
     for (const declared of declarations.own.keys())
       if (isNearlySame(fact, declared)) check(fact, declared).catch(() => {})
   }
