@@ -336,6 +336,7 @@ test('parked events are listed, tried again and skipped', async () => {
   await eventually(async () => expect((await call(`${path}/parked`)).json).toHaveLength(2))
   await consumer.close()
   expect((await call('/consumers')).json).toMatchObject([{ parked: 2, error: 'no mail' }])
+  expect(await metric('consumer_problem{consumer="mails/\\"x\\"\\\\u202e"}')).toBe(0)
   expect(await metric('consumer_parked{consumer="mails/\\"x\\"\\\\u202e"}')).toBe(2)
   const headers = bearer(token)
   expect((await call(`${path}/skip`, { headers, body: {} })).status).toBe(400)

@@ -237,7 +237,7 @@ describe('acceptVault()', () => {
   })
 
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
-    allowWarnings('TETRALOG_VAULT')
+    allowWarnings('TETRALOG_VAULT', 'TETRALOG_SUBJECT')
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
     const declaring = (one: Store) =>
       openStore(path, { encryption: { keys, vault: one, personal } } as never)

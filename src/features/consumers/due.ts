@@ -22,6 +22,7 @@ const CENTURY_MS = 100 * YEAR_MS
 /** The end of the year 9999. */
 const MAX_TIME_MS = 253_402_300_799_999
 const MAX_OVERDUE_YEARS = 20
+const ON_RETRY = ' A retry delivers it at once.'
 const PATHS = {
   field: 'occurredAt',
   examples: "'payload.endsAt' or 'metadata.deliverAt'",
@@ -80,13 +81,13 @@ export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | strin
   if (typeof time === 'number') {
     if (at[0] === 'occurredAt' || isPlausible(time + due.afterMs, event)) return time + due.afterMs
     const guess = typeof value === 'number' ? 'seconds instead of milliseconds' : 'a placeholder'
-    return `The event has no due time, because ${at.join('.')} is ${describe(value)}, which is more than ${MAX_OVERDUE_YEARS} years before the event, and looks like ${guess}.`
+    return `The event has no due time, because ${at.join('.')} is ${describe(value)}, which is more than ${MAX_OVERDUE_YEARS} years before the event, and looks like ${guess}.${ON_RETRY}`
   }
   const isEncrypted = at[0] === 'payload' && value === undefined && event.subject !== undefined
   const problem = isEncrypted
     ? 'is missing or encrypted. due.at reads the stored payload, so list the field in except, in the declaration of its fact or in encrypt'
     : time
-  return `The event has no due time, because ${at.join('.')} ${problem}.`
+  return `The event has no due time, because ${at.join('.')} ${problem}.${value === undefined ? '' : ON_RETRY}`
 }
 
 /**

@@ -12,12 +12,17 @@ const MAX_FACTS = 4096
 export function watchForMistypedFacts({ session, queue }: StoreContext): void {
   const { declarations, schemas } = queue
   if (declarations.own.size === 0 || schemas !== undefined) return
-  const check = async (fact: string, declared: string): Promise<void> => {
+  const isInUse = async (declared: string): Promise<boolean> => {
     // The caller is in the middle of packing an append.
     await undefined
-    await queue.settledBefore(queue.sequence)
     const events = new LogQuery(session, [{ fact: [declared] }], { decrypt: false })
-    if (await events.first()) return
+    if (await events.first()) return true
+    // That append may have the first such event.
+    await queue.settledBefore(queue.sequence)
+    return events.first().then(Boolean, () => false)
+  }
+  const check = async (fact: string, declared: string): Promise<void> => {
+    if (fact.toLowerCase() !== declared.toLowerCase() && (await isInUse(declared))) return
     warn(
       CODE,
       `'${fact}' events are stored as plaintext, because encryption.personal declares '${declared}' instead. If that is a typo, correct it.`,

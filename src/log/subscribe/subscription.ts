@@ -182,7 +182,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#session.warnsOfMissed = false
     warn(
       'TETRALOG_EVENTS_MISSED',
-      `A subscription has skipped events up to position ${position}, because they expired before it reached them, or were lost to damage. Keep events for longer, or check subscription.missed in its loop. This warning appears once.`,
+      `A subscription has skipped events up to position ${position} that may match it, because they expired before it reached them, or were lost to damage. Keep events for longer, or check subscription.missed in its loop. This warning appears once.`,
     )
   }
 

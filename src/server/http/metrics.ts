@@ -122,6 +122,11 @@ export class Metrics {
         ofConsumers((one) => one.running),
       ),
       gauge(
+        'consumer_problem',
+        '1 if a consumer reports a problem.',
+        ofConsumers((one) => one.problem !== undefined),
+      ),
+      gauge(
         'consumer_paused',
         '1 if nothing succeeds in a consumer.',
         ofConsumers((one) => one.paused),
