@@ -67,9 +67,8 @@ export class Task {
   problem: Problem | undefined
   readonly #settings: TaskSettings
   readonly #time: Time
-  readonly #stopping = new AbortController()
-  /** Aborted when the task is stopped. */
-  readonly signal: AbortSignal = this.#stopping.signal
+  #stop: { readonly reason: unknown } | undefined
+  #stopping: AbortController | undefined
   #alarm: { readonly timer: Timer; readonly dueAt: number } | undefined
   #endSleep: ((isEarly: boolean) => void) | undefined
   #isWoken = false
@@ -82,7 +81,14 @@ export class Task {
   }
 
   get isStopped(): boolean {
-    return this.signal.aborted
+    return this.#stop !== undefined
+  }
+
+  /** Aborted when the task is stopped. It is created on demand, because that would slow down the opening of every store. */
+  get signal(): AbortSignal {
+    this.#stopping ??= new AbortController()
+    if (this.#stop) this.#stopping.abort(this.#stop.reason)
+    return this.#stopping.signal
   }
 
   /** Says what the task is waiting for, and since when, unless it is making progress. */
@@ -174,7 +180,8 @@ export class Task {
   }
 
   stop(reason?: unknown): void {
-    this.#stopping.abort(reason)
+    this.#stop ??= { reason }
+    this.#stopping?.abort(reason)
     this.#ring()
   }
 
