@@ -44,19 +44,30 @@ impl<const N: usize> Report<N> {
         let values = &self.values[competitor][measure];
         values[values.len() / 2]
     }
+
+    /// Whether a competitor's rounds overlap with those of the first.
+    fn is_tied(&self, competitor: usize, measure: usize) -> bool {
+        let (first, other) = (&self.values[0][measure], &self.values[competitor][measure]);
+        first.first() <= other.last() && other.first() <= first.last()
+    }
 }
 
 impl<const N: usize> Display for Report<N> {
     fn fmt(&self, out: &mut Formatter<'_>) -> Result {
         let (first, others) = self.names.split_first().unwrap();
-        writeln!(out, "How many times as fast {first} is as each of the others, by medians:\n")?;
+        writeln!(
+            out,
+            "How many times as fast {first} is as each of the others, by medians. Two are tied if their rounds overlap.\n"
+        )?;
         writeln!(out, "| | {} |\n|---|{}", others.join(" | "), "---:|".repeat(N - 1))?;
         for (measure, (name, less_is_better)) in MEASURES.iter().enumerate() {
             write!(out, "| {name} |")?;
             for other in 1..N {
                 let ratio = self.median(0, measure) / self.median(other, measure);
                 let ratio = if *less_is_better { 1.0 / ratio } else { ratio };
-                write!(out, " {} |", rounded(ratio))?;
+                let cell =
+                    if self.is_tied(other, measure) { "tied".into() } else { rounded(ratio) };
+                write!(out, " {cell} |")?;
             }
             writeln!(out)?;
         }
