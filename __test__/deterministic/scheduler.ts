@@ -212,7 +212,11 @@ function finish(violation?: Violation): void {
   const [resolve, result] = [end, { violation, hash, steps }]
   end = undefined
   setImmediate(() => {
-    for (const process of sim.processes) process.kill()
+    try {
+      for (const process of sim.processes) process.kill()
+    } catch (error) {
+      result.violation ??= { kind: 'the run cannot be ended', detail: String(error), at: sim.now }
+    }
     // The engines' last callbacks arrive before the next run begins.
     setImmediate(() => setImmediate(() => resolve?.(result)))
   })

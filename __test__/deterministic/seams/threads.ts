@@ -26,7 +26,9 @@ function read(id: string, file: 'syscall' | 'stat'): string {
   }
 }
 
-const isInFutex = (id: string): boolean => read(id, 'syscall').startsWith(FUTEX)
+/** The thread that unmaps closed files polls for as long as a read waits for the bucket, so its sleep counts too. */
+const isWaiting = (id: string): boolean =>
+  read(id, 'syscall').startsWith(FUTEX) || read(id, 'stat').includes('(tetralog-free)')
 /** A thread that has been woken still shows its system call until its processor takes it, but its state has changed. */
 const isAsleep = (id: string): boolean => read(id, 'stat').includes(') S ')
 
@@ -41,7 +43,7 @@ function isSettled(): boolean {
     if (!ids.includes(id) && descriptors.delete(id))
       for (const file of Object.values(files)) closeSync(file)
   return (
-    ids.every(isInFutex) &&
+    ids.every(isWaiting) &&
     ids.every(isAsleep) &&
     process.resourceUsage().voluntaryContextSwitches === switches &&
     // A listing can miss threads if one ends during it.
