@@ -1,4 +1,4 @@
-// A compaction while the process that runs a consumer cannot be reached.
+// Compactions and other changes while the process that runs a consumer cannot be reached.
 import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -117,4 +117,38 @@ test.each([
     )
   },
   90_000,
+)
+
+test.each(['retry', 'skip'] as const)(
+  'a consumer that finds a restarted server follows a %s() that was called meanwhile',
+  async (how) => {
+    const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
+    onTestFinished(() => relay.close())
+    let store = await serve(await openStore(folder), relay)
+    await using client = await Store.connect(relay.url, { token: TOKENS.admin })
+    let attempts = 0
+    const welcome = ({ entity }: { entity: string }): void => {
+      if (entity === 'user:ada' && ++attempts === 1) throw new Error('cannot welcome')
+    }
+    const consumer = await client.consume('welcome', {}, welcome, {
+      attempts: 1,
+      onParked() {},
+    })
+    await parkAda(store)
+
+    relay.target = undefined
+    relay.reset()
+    await eventually(async () =>
+      expect((await store.consumers.get('welcome'))?.running).toBe(false),
+    )
+    await store.consumers[how]('welcome', 'user:ada')
+    await store.close()
+    store = await serve(await openStore(folder), relay)
+
+    await store.append({ entity: 'user:ada', fact: 'moved' })
+    await eventually(() => expect(attempts).toBe(how === 'retry' ? 3 : 2))
+    await consumer.close()
+    expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, unfinished: 0 })
+  },
+  60_000,
 )

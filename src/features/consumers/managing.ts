@@ -229,11 +229,16 @@ function changeStopped(
   change: (state: ConsumerState) => Promise<unknown>,
 ): Promise<void> {
   return context.owners.whileStopped(name, async (tokens) => {
-    const record = await knownRecord(context.state, name)
+    const { holder, ...record } = await knownRecord(context.state, name)
     const state = ConsumerState.ofStopped(context, name, record, (saved) =>
       context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
     )
     await state.restore()
+    if (holder !== undefined) {
+      // Otherwise the next writer would let this disconnected owner continue from its outdated memory.
+      context.owners.keepGracePeriod(name, holder)
+      await state.save('always')
+    }
     await change(state)
   })
 }

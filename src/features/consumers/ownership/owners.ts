@@ -237,9 +237,14 @@ export class ConsumerOwners {
   overrule(name: string, change: Change<void>): Promise<void> {
     return this.#changing.run(name, async () => {
       const { holder } = (await readRecord(this.#state, name)) ?? {}
-      if (holder !== undefined && !this.#taken.has(name)) this.#overruled.set(name, holder)
+      if (holder !== undefined) this.keepGracePeriod(name, holder)
       return this.#change(name, change, true)
     })
+  }
+
+  /** Call this before a change removes an owner from a consumer's record, so that no standby takes over early. */
+  keepGracePeriod(name: string, holder: Owner): void {
+    if (!this.#taken.has(name)) this.#overruled.set(name, holder)
   }
 
   async #change<T>(name: string, change: Change<T>, preempts: boolean): Promise<T> {
