@@ -1,6 +1,6 @@
 // Followers learn how many events they missed, because retention rules had hidden them before.
 import { expect, test } from 'vitest'
-import type { Store, Subscription } from '../../index.js'
+import { manualTime, Store, type Subscription } from '../../index.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
@@ -133,3 +133,20 @@ test.each([
     })
   },
 )
+
+test('a timer counts as missed although a compaction has kept no record of its event', async () => {
+  allowWarnings('TETRALOG_TIMERS_MAY_EXPIRE', 'TETRALOG_EVENTS_MISSED')
+  const time = manualTime()
+  await using store = await Store.memory({ time })
+  const delays = [0, 0, 60_000, 0, 0, 0]
+  await store.append(
+    delays.map((ms) => ({ ...order(0), payload: { at: time.now.getTime() + ms } })),
+  )
+  const consumer = await store.consume('c', {}, () => {}, { due: { at: 'payload.at' } })
+  await consumer.upTo()
+  await store.retention.set(keepOne)
+  await store.compact()
+  await time.advance(61_000)
+  await consumer.upTo()
+  expect(await missedBy(store, 'c')).toBe(1)
+})

@@ -8,13 +8,12 @@ import { Mutex } from '../../base/loop/mutex.js'
 import { stringifyJson } from '../../base/platform.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
-import { countMissed } from '../../log/read/missed.js'
 import type { FencingToken, NewValue } from '../../log/writer.js'
 import { type FilterTerms, withoutTerms } from '../snapshots/filter-terms.js'
 import type { ConsumerContext } from './context.js'
 import { erasePeriods } from './ownership/handover.js'
 import { withoutDeleted } from './state/erasure.js'
-import { eventsOfKey, type KeyRecord } from './state/key.js'
+import { countExpiredOfKey, type KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
 import {
   type ConsumerRecord,
@@ -134,8 +133,7 @@ function expiredOf(
 ): Promise<number> {
   const end = consumer.order === 'none' ? Number(key) : positionOf(consumer.after)
   const asOf = Math.min((left?.position ?? Infinity) - 1, end)
-  const { filters } = eventsOfKey(session, consumer, key, {})
-  return countMissed(session, filters, { after: record.position - 1, asOf })
+  return countExpiredOfKey(session, consumer, key, { after: record.position - 1, asOf })
 }
 
 /**

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Store;
 use crate::compact::has_old_key_index;
 use crate::error::Result;
+use crate::filter::Filter;
 use crate::follow::Followers;
 use crate::fs::wait_policy;
 use crate::index::DeclaredIndexes;
@@ -61,7 +62,13 @@ impl Store {
     /// its filters and its current position.
     pub fn missed(&self, spec: &ReadSpec) -> Result<u64> {
         let (Subject::All | Subject::Query(_)) = spec.subject else { return Ok(0) };
-        let filters = spec.filters();
-        self.raw.with_view(|view| Ok(missed(view, filters, &spec.positions())?.len()))
+        let (filters, positions) = (spec.filters(), spec.positions());
+        // A consumer asks this of an event that it waits for. No index finds one that was purged without a record.
+        if positions.end.saturating_sub(positions.start) == 1 && filters == [Filter::default()] {
+            return self
+                .raw
+                .with_view(|view| Ok(view.tombstones().is_expired(positions.start).into()));
+        }
+        self.raw.with_view(|view| Ok(missed(view, filters, &positions)?.len()))
     }
 }

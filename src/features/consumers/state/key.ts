@@ -6,6 +6,7 @@
 
 import { GROUP_PREFIX } from '../../../base/system-events.js'
 import type { CheckedFilter } from '../../../log/read/filter.js'
+import { countMissed } from '../../../log/read/missed.js'
 import { admits } from '../../../log/read/patterns.js'
 import { LogQuery } from '../../../log/read/query.js'
 import type { Session } from '../../../log/read/session.js'
@@ -171,3 +172,12 @@ export function eventsOfKey(
   const end = order === 'none' && { asOf: Number(key) }
   return new LogQuery(session, due ? [{}] : filtersOf(filters, order, key), { ...window, ...end })
 }
+
+/** Counts the expired events of a key. Without an order, its one event is known to match, which a purge would hide. */
+export const countExpiredOfKey = (
+  session: Session,
+  { filters, order }: Selection,
+  key: string,
+  range: Pick<Window, 'after' | 'asOf'>,
+): Promise<number> =>
+  countMissed(session, order === 'none' ? [{}] : filtersOf(filters, order, key), range)

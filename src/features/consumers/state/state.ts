@@ -17,7 +17,7 @@ import { readHead } from '../../../log/read/single-events.js'
 import { DueQueue, type SavedQueue } from '../../../log/state/due-queue.js'
 import type { RecordedEvent } from '../../../types/index.js'
 import { ERASED, withoutDeleted } from './erasure.js'
-import { deliverable, eventsOfKey, type Key, type KeyRecord } from './key.js'
+import { countExpiredOfKey, deliverable, eventsOfKey, type Key, type KeyRecord } from './key.js'
 import { type ConsumerRecord, encodeKey, pageName, readRecord } from './records.js'
 import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
@@ -171,8 +171,8 @@ export class ConsumerState {
   ): Promise<ExpiredEvents | undefined> {
     const { session } = this.context
     if (!session.native.hasExpired || upTo <= after) return undefined
-    const { filters } = eventsOfKey(session, this.record, key.name, {})
-    return { count: await countMissed(session, filters, { after, asOf: upTo }), after, upTo }
+    const count = await countExpiredOfKey(session, this.record, key.name, { after, asOf: upTo })
+    return { count, after, upTo }
   }
 
   /** Moves a key past its expired events, unless it has moved since they were counted. */
