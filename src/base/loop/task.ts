@@ -84,7 +84,7 @@ export class Task {
     return this.#stop !== undefined
   }
 
-  /** Aborted when the task is stopped. It is created on demand, because that would slow down the opening of every store. */
+  /** Aborted when the task is stopped. It is created on demand, because a signal for each task slows down opening. */
   get signal(): AbortSignal {
     this.#stopping ??= new AbortController()
     if (this.#stop) this.#stopping.abort(this.#stop.reason)
