@@ -192,3 +192,29 @@ test('the nil UUID is refused as an id', async () => {
   const id = '00000000-0000-0000-0000-000000000000'
   await expect(imported({ ...EVENT, id })).rejects.toThrow('nil UUID')
 })
+
+const EXPORTED = { ...EVENT, id: UUID, sequence: `${'0'.repeat(16)}:${'a'.repeat(16)}` }
+
+test('further attributes are merged into exported metadata of up to 100,000 members', async () => {
+  const withMembers = (length: number) => ({
+    ...EXPORTED,
+    metadata: `{${Array.from({ length }, (_, nth) => `"m${nth}":${nth}`)}}`,
+  })
+  const merged = await imported({ ...withMembers(100_000), broker: 'east' })
+  expect(merged.metadata).toMatchObject({ m0: 0, m99999: 99_999, broker: 'east' })
+  expect((await imported(withMembers(100_001))).metadata).toHaveProperty('m100000')
+  await expect(imported({ ...withMembers(100_001), broker: 'east' })).rejects.toMatchObject({
+    code: 'ERR_IMPORT',
+    message: expect.stringContaining('more than 100000 members'),
+  })
+})
+
+test('the longest possible tags are imported, and a far longer attribute is refused unparsed', async () => {
+  const tags = Array.from({ length: 64 }, (_, nth) => `${nth}`.padEnd(256, '\x01'))
+  const event = await imported({ ...EXPORTED, tags: JSON.stringify(tags) })
+  expect(new Set(event.tags)).toEqual(new Set(tags))
+  await expect(imported({ ...EXPORTED, tags: '['.repeat(2 ** 20 + 1) })).rejects.toMatchObject({
+    code: 'ERR_IMPORT',
+    message: expect.stringContaining('more or longer tags'),
+  })
+})

@@ -150,3 +150,26 @@ test('a timer counts as missed although a compaction has kept no record of its e
   await consumer.upTo()
   expect(await missedBy(store, 'c')).toBe(1)
 })
+
+test('a parked event of an unordered consumer counts as missed without such a record too', async () => {
+  allowWarnings('TETRALOG_EVENTS_MISSED')
+  const store = await memoryStore()
+  await store.append(Array.from({ length: 6 }, () => order(0)))
+  const handled = new Set<number>()
+  const consumer = await store.consume(
+    'c',
+    { fact: 'placed' },
+    ({ position }) => {
+      if (position === 2) throw new Error('not now')
+      handled.add(position)
+    },
+    { order: 'none', attempts: 1, onParked() {} },
+  )
+  await consumer.upTo()
+  await store.retention.set(keepOne)
+  await store.compact()
+  await store.consumers.retry('c')
+  await consumer.upTo()
+  expect(handled).toEqual(new Set([0, 1, 3, 4, 5]))
+  expect(await store.consumers.get('c')).toMatchObject({ missed: 1, parked: 0 })
+})
