@@ -14,7 +14,7 @@ export function formatShort(number: number): string {
 }
 
 export function formatValue(number: number, unit: Unit): string {
-  return unit === 'ms' ? number.toFixed(2) : whole.format(number)
+  return unit === 'ms' && number < 100 ? number.toFixed(2) : whole.format(number)
 }
 
 /** Formats a number for labels, 10^5 as 100 k. */

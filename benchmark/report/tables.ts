@@ -55,7 +55,9 @@ export function suiteTable(suite: Measured, repeated?: string): string {
 
 /** Formats a result with its unit, in bold if it beats `rival`. */
 export function cellOf(result: Figure, rival?: Figure): string {
-  return boldIfBetter(`${formatValue(result.median, result.unit)} ${result.unit}`, result, rival)
+  const { median, unit } = result
+  const name = unit === 'requests' && median === 1 ? 'request' : unit
+  return boldIfBetter(`${formatValue(median, unit)} ${name}`, result, rival)
 }
 
 /** Returns the rival's name, its result and the verdict, or empty cells if there is no rival. */
