@@ -110,9 +110,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
       this.#endings.set(holding, ending)
       try {
         isStandby = false
-        const ended = aborted(
-          AbortSignal.any([ending.signal, lease.lost, ...(signal ? [signal] : [])]),
-        )
+        const ended = aborted(ending.signal, lease.lost, signal)
         await Promise.race([begin([lease.fencingToken]), aborted(ending.signal)])
         await ended
       } finally {

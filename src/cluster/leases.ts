@@ -202,13 +202,9 @@ export class Leases {
     const done = new AbortController()
     const listener = (changed: string): void => void (changed === name && done.abort())
     this.#listeners.add(listener)
-    await within(
-      POLL_MS,
-      aborted(signal ? AbortSignal.any([signal, done.signal]) : done.signal),
-      undefined,
-    )
+    await within(POLL_MS, aborted(signal, done.signal), undefined)
     this.#listeners.delete(listener)
-    // Node.js retains the combined signal while it has a listener.
+    // This removes the callback from the caller's signal.
     done.abort()
   }
 

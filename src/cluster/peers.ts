@@ -2,6 +2,7 @@
 // the journal.
 
 import type { TetralogError } from '../base/errors.js'
+import { withEither } from '../base/loop/abort.js'
 import { now, timeoutSignal } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
@@ -43,9 +44,10 @@ export class Peers {
   }
 
   async #dial(url: string): Promise<RpcClient> {
-    const signal = AbortSignal.any([this.#closing.signal, timeoutSignal(DIAL_MS)])
     const dialer = new NetworkDialer({ ...this.#settings, urls: [new URL(url)] })
-    const established = await dialer.tryEach(signal)
+    const established = await withEither(this.#closing.signal, timeoutSignal(DIAL_MS), (signal) =>
+      dialer.tryEach(signal),
+    )
     const silence = () => dialer.silence()
     return new RpcClient(
       singleConnection({ timeoutMs: dialer.timeoutMs, isNetwork: true, silence }),

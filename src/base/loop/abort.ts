@@ -60,15 +60,22 @@ export function unlessAborted<T>(
   })
 }
 
-/** Resolves when the signal is aborted. */
-export function aborted(signal: AbortSignal | undefined): Promise<void> {
+/** Resolves when one of the signals is aborted, and then leaves nothing on the others. */
+export function aborted(...signals: (AbortSignal | undefined)[]): Promise<void> {
   return new Promise((resolve) => {
-    if (signal?.aborted) resolve()
-    else onAbort(signal, resolve)
+    const end = (): void => {
+      for (const signal of signals) offAbort(signal, end)
+      resolve()
+    }
+    if (signals.some((signal) => signal?.aborted)) resolve()
+    else for (const signal of signals) onAbort(signal, end)
   })
 }
 
-/** Runs work with a signal that follows two others. Unlike `AbortSignal.any()`, this leaves nothing on a lasting one. */
+/**
+ * Runs work with a signal that follows two others. Unlike `AbortSignal.any()`, this leaves nothing on a lasting one,
+ * and does not let Node.js collect a timeout before it fires.
+ */
 export async function withEither<T>(
   one: AbortSignal,
   other: AbortSignal | undefined,

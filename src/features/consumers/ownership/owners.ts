@@ -155,7 +155,7 @@ export class ConsumerOwners {
         }
         if (this.#nodes) return await this.#nodes.run(name, holder.holding, call, begin)
         await begin([])
-        await aborted(call.signal ? AbortSignal.any([call.signal, signal]) : signal)
+        await aborted(call.signal, signal)
         if (isWanted()) await call.ask?.({ to: 'standBy' })
       }
     } finally {
