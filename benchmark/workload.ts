@@ -27,6 +27,11 @@ export function randomNumbers(seed: number): (below: number) => number {
   }
 }
 
+/** The clock of a source's event, which is counted from 0. */
+export function clockOf(nth: number): Date {
+  return new Date(Number((firstClockNs + BigInt(nth) * clockStepNs) / 1_000_000n))
+}
+
 export function entityName(number: number): string {
   return `entity:${number}`
 }

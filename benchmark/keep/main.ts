@@ -1,6 +1,7 @@
 // The program behind `npm run bench keep`. It measures deletions, compaction and backups.
 import { join } from 'node:path'
 import { Store } from 'tetralog'
+import { freedSpace } from '../measurements/freed-space.js'
 import {
   backup,
   besideCompaction,
@@ -26,5 +27,6 @@ await runProgram({
     for (const one of besideCompaction({ ...settings, events: events / 4 })) await measure(one)
     await measure(backup(settings))
     await measure(compaction(settings))
+    for (const one of freedSpace(small)) await measure(one)
   },
 })

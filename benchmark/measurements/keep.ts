@@ -14,12 +14,12 @@ import { EventSource, entityName, randomEntities, type WorkloadEvent } from '../
 import { touchTwo } from './scan.js'
 import { touch } from './sink.js'
 
-const payloadBytes = 1024
+export const payloadBytes = 1024
 const deletions = 10_000
 const streams = 5000
 
 /** Matches half of all entities, by the beginnings of their numbers. */
-const half = {
+export const half = {
   entity: [1, 2, 3, 4, 50, 51, 52, 53, 54].map((digits) => `${entityName(digits)}*`),
 }
 
@@ -47,11 +47,6 @@ function copy(from: string, to: string): void {
   execFileSync('sync', ['-f', to])
 }
 
-function bytesIn(folder: string): number {
-  const [kibibytes] = execFileSync('du', ['-sk', folder], { encoding: 'utf8' }).split('\t')
-  return Number(kibibytes) * 1024
-}
-
 /** The time that compaction takes after half of the entities were deleted, beside a copy of the files. */
 export function compaction(settings: Settings): Measurement {
   const contender = (name: string, kind: Contender['kind'], isCopy: boolean): Contender => ({
@@ -59,14 +54,9 @@ export function compaction(settings: Settings): Measurement {
     kind,
     round: () =>
       inFilledStore(settings, async (store, path, folder) => {
-        const before = bytesIn(join(path, 'segments'))
         if (isCopy) return await milliseconds(() => copy(path, join(folder, 'copy')))
         await store.delete(half)
-        const value = await milliseconds(() => store.compact())
-        // An open store has space for the events to come.
-        await store.close()
-        const after = bytesIn(join(path, 'segments'))
-        return { value, parts: { 'per cent given back': 100 * (1 - after / before) } }
+        return await milliseconds(() => store.compact())
       }),
   })
   return {
