@@ -4,7 +4,7 @@ import type { StoredResult } from '../compare/results.js'
 import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
 import { byMeasurement, cellOf, describeRun, type Row, table } from './tables.js'
-import { verdict } from './verdict.js'
+import { bestRival, verdict } from './verdict.js'
 
 /** Builds the table of the measurements whose names begin with one of `subjects`. */
 export function commandsTable(suite: Measured, subjects: readonly string[]): string {
@@ -36,10 +36,10 @@ function rowsOf(title: string, ours: StoredResult, others: readonly StoredResult
 }
 
 function bestOfEachProduct(results: readonly StoredResult[]): StoredResult[] {
-  const byProduct = new Map<string, StoredResult>()
-  for (const result of results) {
-    const product = productOf(result.contender)
-    if (result.median > (byProduct.get(product)?.median ?? -1)) byProduct.set(product, result)
-  }
-  return [...byProduct.values()]
+  const products = new Set(results.map(({ contender }) => productOf(contender)))
+  return [...products].flatMap((product) => {
+    const setups = results.filter(({ contender }) => productOf(contender) === product)
+    // A control, such as the hand-written handler, is not a rival and has only one setup.
+    return bestRival(setups) ?? setups
+  })
 }

@@ -1,10 +1,9 @@
 // The figures of the README: three rows beside the store that a reader would use instead, and the rivals' best cases.
-import { measurementName, productOf, subjects } from '../commands/names.js'
+import { measurementName, productOf, subjects, variants } from '../commands/names.js'
 import type { StoredResult } from '../compare/results.js'
-import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
 import { cellOf, table } from './tables.js'
-import { TIE, verdict } from './verdict.js'
+import { bestRival, TIE, verdict } from './verdict.js'
 
 type Pair = readonly [ours: StoredResult, rival: StoredResult]
 
@@ -12,10 +11,7 @@ type Pair = readonly [ours: StoredResult, rival: StoredResult]
 function pairOf({ results }: Measured, name: string, product: RegExp): Pair {
   const all = results.filter(({ measurement }) => measurement === name)
   const ours = all.find(({ kind }) => kind === 'tetralog')
-  const rival = best(
-    all.filter(({ contender }) => product.test(productOf(contender))),
-    'peer',
-  )
+  const rival = bestRival(all.filter(({ contender }) => product.test(productOf(contender))))
   if (ours && rival) return [ours, rival]
   throw new Error(
     `The README needs "${name}" beside ${product}: install that store, and measure again.`,
@@ -43,6 +39,11 @@ export function headline(commands: Measured, comparison: Measured): string {
       new RegExp(`^${product} \\S+$`),
     )
   const hot = pairOf(commands, measurementName(subjects.hot, 'connected', 64), /^PostgreSQL/)
+  const cached = pairOf(
+    commands,
+    measurementName(subjects.orders, 'connected', 64),
+    new RegExp(`^Redis .* ${variants.cache}`),
+  )
   const appends = pairOf(comparison, 'append, 64 callers, durable', /^better-sqlite3/)
   const rows = [
     row(
@@ -60,6 +61,7 @@ export function headline(commands: Measured, comparison: Measured): string {
     ),
     '',
     `It does not win everywhere. With a single caller, its server is ${than('PostgreSQL', orders('connected', 1, 'PostgreSQL'))} at commands.`,
-    `With 64, it is ${than('Redis', orders('connected', 64, 'Redis'))}, and embedded it is ${than('SQLite', orders('embedded', 64, 'better-sqlite3'))}.`,
+    `With 64 callers, it is ${than('Redis', orders('connected', 64, 'Redis'))}, and ${than('Redis', cached)} with a cache of states, which Tetralog has built in.`,
+    `Embedded, it is ${than('SQLite', orders('embedded', 64, 'better-sqlite3'))} at commands.`,
   ].join('\n')
 }

@@ -6,7 +6,7 @@ import type { Header } from '../machine.js'
 import { best } from '../measurement.js'
 import { mostMs, name as nameOfHold } from '../measurements/hold.js'
 import type { Measured } from '../program.js'
-import { boldIfBetter, type Figure, verdict } from './verdict.js'
+import { bestRival, boldIfBetter, type Figure, verdict } from './verdict.js'
 
 export type Row = readonly string[]
 
@@ -14,7 +14,7 @@ export type Row = readonly string[]
 export function comparisonTable(comparison: Comparison): string {
   const rows = byMeasurement(comparison).flatMap(([measurement, results]): Row[] => {
     const raw = best(results, 'raw')
-    const peer = best(results, 'peer')
+    const peer = bestRival(results)
     if (raw === undefined && peer === undefined) return []
     return rowsOfTetralog(measurement, results, peer, (ours) => [
       raw === undefined ? '' : formatValue(raw.median, raw.unit),
@@ -43,7 +43,7 @@ export function aloneTable(comparison: Comparison): string {
  */
 export function suiteTable(suite: Measured, repeated?: string): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
-    const other = best(results, 'peer') ?? best(results, 'control') ?? best(results, 'raw')
+    const other = bestRival(results) ?? best(results, 'control') ?? best(results, 'raw')
     return rowsOfTetralog(measurement, results, other, (ours) => {
       const cells = comparisonCells(ours, other)
       return other?.contender === repeated ? cells.with(1, '') : cells

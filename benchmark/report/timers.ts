@@ -1,18 +1,17 @@
 // The table of the suite `timers`, with a column for each way to run Tetralog.
 import type { StoredResult } from '../compare/results.js'
 import { formatWhole } from '../format.js'
-import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
 import { ways } from '../timers/names.js'
 import { byMeasurement, describeRun, type Row, table } from './tables.js'
-import { boldIfBetter, verdict } from './verdict.js'
+import { bestRival, boldIfBetter, verdict } from './verdict.js'
 
 /** Rates are compared with the other store's best setup. Lateness has a row for each of its poll intervals. */
 export function timersTable(suite: Measured): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const of = (way: string) => results.find(({ contender }) => contender === way)
     const ours = [measurement, ...ways.map((way) => figure(of(way)))]
-    const [connected, peer] = [of('connected'), best(results, 'peer')]
+    const [connected, peer] = [of('connected'), bestRival(results)]
     if (connected?.unit === 'events/s' && peer !== undefined) {
       const rates = ways.map((way) =>
         way === 'connected' ? boldIfBetter(figure(connected), connected, peer) : figure(of(way)),

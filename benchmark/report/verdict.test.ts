@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { spreadOf, type Unit } from '../measurement.js'
-import { boldIfBetter, verdict } from './verdict.js'
+import { bestRival, boldIfBetter, verdict } from './verdict.js'
 
 test.each<[Unit, number, number, string, string]>([
   ['events/s', 820, 100, '8.2 times faster', '**ours**'],
@@ -27,4 +27,18 @@ test.each([
 ])('rounds of %j against 90 to 110 are %s', (rounds, words) => {
   const ours = { median: 130, unit: 'reads/s', spread: spreadOf(rounds) } as const
   expect(verdict(ours, { ...ours, median: 100, spread: [90, 110] })).toBe(words)
+})
+
+test.each([
+  ['reads/s', [200, 150, 250], [100, 90, 110], [95, 60, 160], 'tied'],
+  ['reads/s', [200, 150, 250], [100, 90, 110], [95, 60, 140], '2.0 times faster'],
+  ['reads/s', [50, 40, 70], [100, 90, 110], [95, 60, 160], '2.0 times slower'],
+  ['ms', [50, 40, 70], [100, 90, 110], [105, 60, 160], 'tied'],
+  ['ms', [200, 150, 250], [100, 90, 110], [105, 60, 160], '2.0 times slower'],
+] as const)('in %s, %j against the setups %j and %j is %s', (unit, ours, first, second, words) => {
+  const result = ([median, ...spread]: readonly [number, number, number]) =>
+    ({ measurement: '', contender: '', size: '', kind: 'peer', unit, median, spread }) as const
+  const rival = bestRival([result(second), result(first)])
+  expect(rival?.median).toBe(100)
+  expect(rival && verdict(result(ours), rival)).toBe(words)
 })

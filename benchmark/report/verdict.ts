@@ -1,5 +1,6 @@
 // Compares two results in words. A bare ratio is hard to read, because a high rate is good and a high time is bad.
-import type { Spread, Unit } from '../measurement.js'
+import type { StoredResult } from '../compare/results.js'
+import { best, type Spread, type Unit } from '../measurement.js'
 
 export interface Figure {
   readonly median: number
@@ -39,6 +40,19 @@ const isTie = (one: Figure, other: Figure): boolean =>
 function beats(one: Figure, other: Figure): boolean {
   if (isTie(one, other)) return false
   return one.unit.endsWith('/s') ? one.median > other.median : one.median < other.median
+}
+
+/**
+ * Returns the other store or setup with the best median. Its spread reaches as far as the best rounds of them all, because a lead
+ * over one is no win if another one ties.
+ */
+export function bestRival(results: readonly StoredResult[]): StoredResult | undefined {
+  const rival = best(results, 'peer')
+  if (rival?.spread === undefined) return rival
+  const ends = results.flatMap(({ kind, spread = [] }) => (kind === 'peer' ? spread : []))
+  const [lowest, highest] = rival.spread
+  const isRate = rival.unit.endsWith('/s')
+  return { ...rival, spread: isRate ? [lowest, Math.max(...ends)] : [Math.min(...ends), highest] }
 }
 
 /** Describes Tetralog's result relative to another, such as `8.2 times faster` or `1.9 times smaller`. */
