@@ -10,6 +10,20 @@ export function inProject(path: string): string {
 export const resultsFolder = inProject('benchmark/results')
 export const storesFolder = inProject('.tetralog')
 
+/** The options that make a run smaller or other than the one that the manual describes. */
+const TRIAL_OPTIONS = ['smoke', 'events', 'entities', 'sizes', 'rounds', 'only'] as const
+type RunOptions = {
+  readonly [Name in (typeof TRIAL_OPTIONS)[number]]?: string | boolean | undefined
+} & { readonly results?: string | undefined }
+
+export const resultsUsage = 'default: benchmark/results, or .tetralog/results for a trial run'
+
+/** Chooses the folder for a run's results, so that a trial run does not replace the published ones. */
+export function resultsFolderOf(options: RunOptions): string {
+  const isTrial = TRIAL_OPTIONS.some((name) => options[name])
+  return options.results ?? (isTrial ? join(storesFolder, 'results') : resultsFolder)
+}
+
 export function wholeNumber(name: string, text: string): number {
   const number = Number(text)
   if (Number.isSafeInteger(number) && number > 0) return number

@@ -3,7 +3,14 @@ import { parseArgs } from 'node:util'
 import { printResults, type StoredResult, writeResults } from './compare/results.js'
 import { describeRun, type Header } from './machine.js'
 import { type Measurement, type Result, type Settings, take } from './measurement.js'
-import { inNewFolder, resultsFolder, run, storesFolder, wholeNumber } from './options.js'
+import {
+  inNewFolder,
+  resultsFolderOf,
+  resultsUsage,
+  run,
+  storesFolder,
+  wholeNumber,
+} from './options.js'
 
 /** The file of results that a program writes. */
 export interface Measured extends Header {
@@ -32,8 +39,8 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
 
   --events N        ${meaning} (default: ${usual.events})
   --rounds N        rounds of each measurement (default: ${usual.rounds})
-  --only TEXT       only measurements whose names contain it; no results are written
-  --results FOLDER  where the results are written (default: benchmark/results)
+  --only TEXT       only measurements whose names contain it
+  --results FOLDER  where the results are written (${resultsUsage})
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --smoke           tiny sizes, only to see that everything runs`
   return run(async () => {
@@ -57,7 +64,7 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
     const [few, once] = values.smoke ? [usual.smoke, 1] : [usual.events, usual.rounds]
     const events = wholeNumber('--events', values.events ?? `${few}`)
     const rounds = wholeNumber('--rounds', values.rounds ?? `${once}`)
-    const results = values.results ?? resultsFolder
+    const results = resultsFolderOf(values)
     await inNewFolder(values.folder ?? storesFolder, name, async (folder) => {
       const header = describeRun(folder)
       const all: Result[] = []
@@ -69,7 +76,10 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
         all.push(...taken)
       }
       await work({ events, rounds, folder }, measure, isSelected)
-      if (values.only === undefined) writeResults(results, name, { ...header, results: all })
+      if (values.only !== undefined && all.length === 0)
+        throw new Error(`No measurement with "${values.only}" in its name was taken.`)
+      writeResults(results, name, { ...header, results: all })
+      console.log(`\nWritten to ${results}`)
     })
   })
 }

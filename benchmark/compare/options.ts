@@ -1,6 +1,6 @@
 // The options of `npm run bench` and `npm run bench compare`.
 import { parseArgs } from 'node:util'
-import { resultsFolder, storesFolder, wholeNumber } from '../options.js'
+import { resultsFolderOf, resultsUsage, storesFolder, wholeNumber } from '../options.js'
 
 export const usage = `Usage: npm run bench [-- options]          Tetralog beside a raw file
        npm run bench compare [-- options]  and beside other stores, installed on first use
@@ -10,7 +10,7 @@ export const usage = `Usage: npm run bench [-- options]          Tetralog beside
   --rounds N        how often each measurement is taken (default: 3)
   --only TEXT       only measurements whose names contain it
   --name NAME       of the file of results (default: latest; compare beside other stores)
-  --results FOLDER  where that file is written (default: benchmark/results)
+  --results FOLDER  where that file is written (${resultsUsage})
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --smoke           tiny sizes, one round and no other stores, only to see that everything runs`
 
@@ -52,7 +52,7 @@ export function readOptions(words: readonly string[]): Options {
     deviceBytes: size.deviceBytes,
     only: values.only ?? '',
     name: values.name ?? (hasPeers ? 'compare' : 'latest'),
-    results: values.results ?? resultsFolder,
+    results: resultsFolderOf(values),
     folder: values.folder ?? storesFolder,
     hasPeers,
     help: values.help,

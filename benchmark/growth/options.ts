@@ -1,6 +1,6 @@
 // The options of `npm run bench growth`.
 import { parseArgs } from 'node:util'
-import { resultsFolder, storesFolder, wholeNumber } from '../options.js'
+import { resultsFolderOf, resultsUsage, storesFolder, wholeNumber } from '../options.js'
 
 export const usage = `Usage: npm run bench growth [-- options]
 
@@ -9,7 +9,7 @@ export const usage = `Usage: npm run bench growth [-- options]
   --minutes N       how long the run over time appends, in each manner (default: 10)
   --most-gib N      it appends no faster than a store of that size allows (default: 40)
   --only PART       only the part "sizes", the part "entities" or the part "time"
-  --results FOLDER  where the results are written (default: benchmark/results)
+  --results FOLDER  where the results are written (${resultsUsage})
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --keep            leaves the stores of the sizes there; they are deleted otherwise
   --smoke           tiny sizes, only to see that everything runs`
@@ -60,7 +60,8 @@ export function readOptions(words: readonly string[]): Options {
     mostBytes: wholeNumber('--most-gib', values['most-gib'] ?? '40') * 2 ** 30,
     deviceBytes: defaults.deviceBytes,
     parts: partsNamed(values.only),
-    results: values.results ?? resultsFolder,
+    // Each part has a file of its own, so running only one is no trial.
+    results: resultsFolderOf({ ...values, only: undefined }),
     folder: values.folder ?? storesFolder,
     keep: values.keep,
     help: values.help,

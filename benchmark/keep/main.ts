@@ -13,7 +13,7 @@ import { runProgram } from '../program.js'
 
 await runProgram({
   name: 'keep',
-  events: 'events of compaction and backup; reads have fewer',
+  events: 'events of compaction and backup; the other measurements have a quarter or a tenth',
   usual: { events: 2_000_000, rounds: 3, smoke: 20_000 },
   work: async (settings, measure) => {
     const { events, folder } = settings

@@ -25,12 +25,22 @@ import {
 } from './tables.js'
 import { timersTable } from './timers.js'
 
-function read<T>(name: string): T | undefined {
+const usage = `Usage: npm run bench report [-- options]
+
+  --check  writes nothing, and fails if a table or a plot does not match the results`
+
+function read<T>(name: string): T {
   const path = join(resultsFolder, `${name}.json`)
-  return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : undefined
+  try {
+    return JSON.parse(readFileSync(path, 'utf8'))
+  } catch (cause) {
+    throw new Error(`${path} is missing or damaged: restore it with git, or measure again.`, {
+      cause,
+    })
+  }
 }
 
-/** Builds the contents of the files, by path. A section without data says "Not measured yet." */
+/** Builds the contents of the files, by path. */
 function makeReport(): Map<string, string> {
   const commands = read<Measured>('commands')
   const timers = read<Measured>('timers')
@@ -39,20 +49,17 @@ function makeReport(): Map<string, string> {
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
   const overTime = read<OverTime>('over-time')
-  const suite = (name: string, repeated?: string): string | undefined => {
-    const measured = read<Measured>(name)
-    return measured && suiteTable(measured, repeated)
-  }
+  const suite = (name: string, repeated?: string) => suiteTable(read<Measured>(name), repeated)
   const { orders, hot, cold, turns, coupons } = subjects
   const overview = {
-    commands: commands && commandsTable(commands, [orders, hot, cold, turns, coupons]),
-    comparison: comparison && comparisonTable(comparison),
+    commands: commandsTable(commands, [orders, hot, cold, turns, coupons]),
+    comparison: comparisonTable(comparison),
     link: suite('link', 'embedded'),
     cluster: suite('cluster', 'no journal'),
     workers: suite('workers'),
-    timers: timers && timersTable(timers),
-    sql: sql && commandsTable(sql, [REBUILD]),
-    'own-writes': sql && ownWritesTable(sql),
+    timers: timersTable(timers),
+    sql: commandsTable(sql, [REBUILD]),
+    'own-writes': ownWritesTable(sql) ?? 'Not measured.',
     kurrent: suite('kurrent'),
     emmett: suite('emmett'),
     keep: suite('keep'),
@@ -62,19 +69,19 @@ function makeReport(): Map<string, string> {
     trust: suite('trust', 'plain'),
   }
   const details = {
-    alone: comparison && aloneTable(comparison),
-    holds: comparison && holdsTable(comparison),
-    growth: growth && growthTable(growth),
-    plots: growth && images(growthPlots(growth)),
-    entities: entities && entitiesTable(entities),
-    'over-time': overTime && overTimeTable(overTime),
-    'by-hand': commands && commandsTable(commands, [subjects.byHand]),
-    'lone-calls': commands && commandsTable(commands, [subjects.loneCalls]),
+    alone: aloneTable(comparison),
+    holds: holdsTable(comparison),
+    growth: growthTable(growth),
+    plots: images(growthPlots(growth)),
+    entities: entitiesTable(entities),
+    'over-time': overTimeTable(overTime),
+    'by-hand': commandsTable(commands, [subjects.byHand]),
+    'lone-calls': commandsTable(commands, [subjects.loneCalls]),
   }
-  const drawings = growth ? [...growthPlots(growth)] : []
+  const drawings = [...growthPlots(growth)]
   const files = drawings.map(([name, svg]) => [join(resultsFolder, name), svg] as const)
   const pages = [
-    fillPage('README.md', { speed: commands && comparison && headline(commands, comparison) }),
+    fillPage('README.md', { speed: headline(commands, comparison) }),
     fillPage('docs/performance.md', overview),
     fillPage('benchmark/README.md', details),
   ]
@@ -82,11 +89,11 @@ function makeReport(): Map<string, string> {
 }
 
 /** Returns a page's path, and its text with the generated sections replaced. */
-function fillPage(name: string, sections: Readonly<Record<string, string | undefined>>) {
+function fillPage(name: string, sections: Readonly<Record<string, string>>) {
   const path = inProject(name)
   let text = readFileSync(path, 'utf8')
   let lastRun = ''
-  for (const [section, content = 'Not measured yet.'] of Object.entries(sections)) {
+  for (const [section, content] of Object.entries(sections)) {
     // The line "Measured on…" is omitted if it would repeat that of the previous table.
     const [run = '', ...rest] = content.split('\n\n')
     text = fillSection(text, section, lastRun.startsWith(run) ? rest.join('\n\n') : content)
@@ -101,7 +108,9 @@ function images(drawings: Drawings): string {
 }
 
 await run(async () => {
-  const { values } = parseArgs({ options: { check: { type: 'boolean', default: false } } })
+  const flag = { type: 'boolean' } as const
+  const { values } = parseArgs({ options: { check: flag, help: flag } })
+  if (values.help) return console.log(usage)
   for (const [path, content] of makeReport()) {
     const isCurrent = existsSync(path) && readFileSync(path, 'utf8') === content
     if (isCurrent) continue

@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest'
+import { readOptions as ofCompare } from './compare/options.js'
+import { readOptions as ofGrowth } from './growth/options.js'
+import { resultsFolder } from './options.js'
+
+const suites = { compare: ofCompare, growth: ofGrowth }
+
+test.each([
+  ['compare', ['--peers']],
+  ['growth', []],
+  ['growth', ['--only', 'sizes']],
+] as const)('%s %j replaces the published results', (suite, words) => {
+  expect(suites[suite](words).results).toBe(resultsFolder)
+})
+
+test.each([
+  ['compare', ['--smoke']],
+  ['compare', ['--peers', '--only', 'scan']],
+  ['compare', ['--peers', '--events', '2000']],
+  ['compare', ['--peers', '--rounds', '1']],
+  ['growth', ['--smoke', '--only', 'entities']],
+  ['growth', ['--sizes', '1000']],
+  ['growth', ['--entities', '1000']],
+] as const)('%s %j writes its results elsewhere, or where it is told to', (suite, words) => {
+  expect(suites[suite](words).results).toMatch(/\.tetralog[\\/]results$/)
+  expect(suites[suite]([...words, '--results', 'mine']).results).toBe('mine')
+})
