@@ -358,15 +358,19 @@ test.each([
   await cluster.prune(began + days * DAY_MS)
   await store.append(EVENT)
   const appended = journal.last
-  // Backups and reports go by the applied index that is saved.
+  // Backups and reports go by the applied index that is saved. An append can resolve just before that index advances.
+  await cluster.node.catchUp(appended)
   await cluster.replica.save()
   await backupOf(store)
   await cluster.report()
   await cluster.prune(began + DAY_MS)
   await cluster.prune(began + 6 * DAY_MS)
   expect(journal.items[0]?.n).toBe(1)
-  await cluster.prune(began + 9 * DAY_MS)
-  expect(journal.items[0]?.n).toBeGreaterThanOrEqual(appended)
+  // A backup does not wait until the journal has recorded it.
+  await eventually(async () => {
+    await cluster.prune(began + 9 * DAY_MS)
+    expect(journal.items[0]?.n).toBeGreaterThanOrEqual(appended)
+  })
 })
 
 test('a backup waits for earlier appends that the journal has not answered, unless it is aborted', async () => {
