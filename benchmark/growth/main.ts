@@ -65,6 +65,6 @@ await run(async () => {
     if (options.parts.includes('sizes')) await measureSizes(options, header, folder)
     if (options.parts.includes('entities')) await measureManyEntities(options, header, folder)
     if (options.parts.includes('time')) await measureTime(options, header, folder)
-    console.log(`\nWritten to ${options.results}; "npm run bench report" draws it.`)
+    console.log(`\nWritten to ${options.results}`)
   })
 })
