@@ -21,6 +21,8 @@ test.each([
   ['growth', ['--smoke', '--only', 'entities']],
   ['growth', ['--sizes', '1000']],
   ['growth', ['--entities', '1000']],
+  ['growth', ['--only', 'time', '--minutes', '1']],
+  ['growth', ['--only', 'time', '--most-gib', '5']],
 ] as const)('%s %j writes its results elsewhere, or where it is told to', (suite, words) => {
   expect(suites[suite](words).results).toMatch(/\.tetralog[\\/]results$/)
   expect(suites[suite]([...words, '--results', 'mine']).results).toBe('mine')

@@ -11,7 +11,16 @@ export const resultsFolder = inProject('benchmark/results')
 export const storesFolder = inProject('.tetralog')
 
 /** The options that make a run smaller or other than the one that the manual describes. */
-const TRIAL_OPTIONS = ['smoke', 'events', 'entities', 'sizes', 'rounds', 'only'] as const
+const TRIAL_OPTIONS = [
+  'smoke',
+  'events',
+  'entities',
+  'sizes',
+  'rounds',
+  'minutes',
+  'most-gib',
+  'only',
+] as const
 type RunOptions = {
   readonly [Name in (typeof TRIAL_OPTIONS)[number]]?: string | boolean | undefined
 } & { readonly results?: string | undefined }
