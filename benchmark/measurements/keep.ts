@@ -135,25 +135,20 @@ function beside(settings: Settings, work: Work, compacts: boolean): Promise<numb
   })
 }
 
-/** Makes a store with events that are deleted one by one, or stay. */
-export async function fillWithDeletions(
-  { events }: Settings,
-  path: string,
-  deletes: boolean,
-): Promise<void> {
-  await fillStore(path, source().batches(events, batchSize))
-  await using store = await Store.open(path)
+/** Appends further entities, and deletes them one by one or lets them stay. */
+async function addExtra(store: Store, deletes: boolean): Promise<void> {
   const extra = Array.from({ length: deletions }, (_, nth) => `extra:${nth}`)
   const payload = new Uint8Array(payloadBytes)
   await store.append(extra.map((entity) => ({ entity, fact: 'happened', payload })))
   if (deletes) for (const entity of extra) await store.delete(entity)
 }
 
-/** Reads of a store with many deletions, beside one without. */
-export function besideDeletions(
-  { events }: Settings,
-  [none, many]: readonly [Store, Store],
-): readonly Measurement[] {
+/**
+ * Reads of a store with many deletions, beside one without. Each round fills a new store, so that chance differences
+ * between two stores show in the spread, and not as a lead.
+ */
+export function besideDeletions(settings: Settings): readonly Measurement[] {
+  const { events } = settings
   const names = randomEntities(streams, events)
   const measure = (
     name: string,
@@ -161,20 +156,24 @@ export function besideDeletions(
     unit: Measurement['unit'],
     read: (store: Store) => Promise<void>,
   ): Measurement => {
-    const contender = (name: string, kind: Contender['kind'], store: Store): Contender => ({
+    const contender = (name: string, kind: Contender['kind'], deletes: boolean): Contender => ({
       name,
       kind,
-      round: () => rate(count, () => read(store)),
+      round: () =>
+        inFilledStore(settings, async (store) => {
+          await addExtra(store, deletes)
+          await read(store) // to warm up
+          return await rate(count, () => read(store))
+        }),
     })
     return {
       name: `${name} beside deletions`,
       unit,
       size: `${events} events of ${payloadBytes} bytes`,
       contenders: [
-        contender('none', 'control', none),
-        contender(`${deletions} deletions`, 'tetralog', many),
+        contender('none', 'control', false),
+        contender(`${deletions} deletions`, 'tetralog', true),
       ],
-      isWarmedUp: true,
     }
   }
   return [

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { type NewEvent, Store } from 'tetralog'
 import { appendAhead, inFreshFolder } from '../contenders/subjects.js'
-import { type Contender, median, rate, type Settings, type Taken } from '../measurement.js'
+import { type Contender, median, rate, type Settings } from '../measurement.js'
 import type { Measure } from '../program.js'
 import { batchesOf, smallPayload } from './events.js'
 
@@ -20,23 +20,22 @@ const p99 = (numbers: number[]): number =>
 export async function measureBucket(settings: Settings, measure: Measure): Promise<void> {
   const events = [...batchesOf(Math.ceil(settings.events / 10), smallPayload)].flat()
   const size = `${events.length} events`
-  const withStore = (hasBucket: boolean, work: (store: Store) => Promise<Taken>) =>
+  const withStore = (hasBucket: boolean, work: (store: Store) => Promise<number>) =>
     inFreshFolder(settings, async (folder) => {
       const bucket = hasBucket ? bucketIn(folder) : undefined
       await using store = await Store.open(join(folder, 'store'), { bucket })
       return await work(store)
     })
-  const both = (work: (store: Store) => Promise<Taken>): [Contender, Contender] => [
+  const both = (work: (store: Store) => Promise<number>): [Contender, Contender] => [
     { name: 'with a bucket', kind: 'tetralog', round: () => withStore(true, work) },
     { name: 'without', kind: 'control', round: () => withStore(false, work) },
   ]
-  await measure({
-    ...{ name: 'bucket: time of an append at 20,000 events/s', unit: 'µs', size },
-    contenders: both(async (store) => {
-      const times = (await appendPaced(store, events)).map((one) => one.ms * 1000)
-      return { value: median(times), parts: { p99: p99(times) } }
-    }),
-  })
+  for (const [name, summarize] of Object.entries({ median, p99 })) {
+    await measure({
+      ...{ name: `bucket: time of an append at 20,000 events/s, ${name}`, unit: 'µs', size },
+      contenders: both(async (store) => 1000 * summarize((await appendPaced(store, events)).took)),
+    })
+  }
   await measure({
     ...{ name: 'bucket: lag at 20,000 events/s, p99', unit: 'ms', size },
     rounds: Math.min(settings.rounds, 3),
@@ -57,17 +56,26 @@ export async function measureBucket(settings: Settings, measure: Measure): Promi
   await measureRestore(settings, measure)
 }
 
-/** Appends each event singly when it is due. Returns how long each append took, and when it resolved. */
+/**
+ * Appends each event singly when it is due. Returns how long each append took, and when it resolved, in ms. It keeps no
+ * object for an append, because collecting those would stop the thread for far longer than the store does.
+ */
 async function appendPaced(store: Store, events: readonly NewEvent[]) {
+  const [took, resolvedAt] = [new Float64Array(events.length), new Float64Array(events.length)]
+  const pending = new Set<Promise<void>>()
   const start = performance.now()
-  const appends: Promise<{ ms: number; at: number }>[] = []
   for (const [nth, event] of events.entries()) {
     while (performance.now() < start + (nth * 1000) / eventsPerSecond) await sleep(1)
     const begun = performance.now()
-    const timed = () => ({ ms: performance.now() - begun, at: performance.now() })
-    appends.push(store.append(event).then(timed))
+    const append: Promise<void> = store.append(event).then(() => {
+      resolvedAt[nth] = performance.now()
+      took[nth] = performance.now() - begun
+      pending.delete(append)
+    })
+    pending.add(append)
   }
-  return await Promise.all(appends)
+  await Promise.all(pending)
+  return { took: [...took], resolvedAt: [...resolvedAt] }
 }
 
 /** The lag of an event is the time from the end of its append until `stats()` shows it in the bucket. */
@@ -80,8 +88,8 @@ async function lagOf(store: Store, events: readonly NewEvent[]): Promise<number>
       while (uploadedAt.length <= position) uploadedAt.push(now)
     }
   }
-  const [appends] = await Promise.all([appendPaced(store, events), watch()])
-  return p99(appends.map(({ at }, position) => (uploadedAt[position] ?? Number.NaN) - at))
+  const [{ resolvedAt }] = await Promise.all([appendPaced(store, events), watch()])
+  return p99(resolvedAt.map((at, position) => (uploadedAt[position] ?? Number.NaN) - at))
 }
 
 async function measureRestore(settings: Settings, measure: Measure): Promise<void> {
