@@ -6,16 +6,14 @@ import { runProgram } from '../program.js'
 await runProgram({
   name: 'keep',
   events: 'events of compaction and backup; the other measurements have a quarter or a tenth',
-  usual: { events: 2_000_000, rounds: 7, smoke: 20_000 },
+  usual: { events: 2_000_000, rounds: 5, smoke: 20_000 },
   work: async (settings, measure) => {
-    const { events, rounds } = settings
+    const { events } = settings
     const small = { ...settings, events: events / 10 }
     for (const one of besideDeletions(small)) await measure(one)
     for (const one of besideCompaction({ ...settings, events: events / 4 })) await measure(one)
-    // Each of these rounds writes several GiB.
-    for (const one of [backup(settings), compaction(settings)]) {
-      await measure({ ...one, rounds: Math.min(rounds, 3) })
-    }
+    await measure(backup(settings))
+    await measure(compaction(settings))
     for (const one of freedSpace(small)) await measure(one)
   },
 })

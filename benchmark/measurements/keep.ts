@@ -1,6 +1,7 @@
 // Deletions, compaction and backups, beside copies of the same files and beside a store where nothing of that happens.
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Store } from 'tetralog'
 import { batchSize, fillStore, inFreshFolder } from '../contenders/subjects.js'
 import {
@@ -125,12 +126,13 @@ function beside(settings: Settings, work: Work, compacts: boolean): Promise<numb
     const end = (): void => {
       running = false
     }
-    if (compacts) store.compact().then(end, end)
-    else setTimeout(end, 2000)
+    const ended = compacts ? store.compact() : sleep(2000)
+    ended.then(end, end)
     let count = 0
     const took = await milliseconds(async () => {
       for (let nth = 0; running; nth += 1) count += await work(store, nth)
     })
+    await ended // so that a failed compaction fails the round
     return (count / took) * 1000
   })
 }
@@ -152,9 +154,8 @@ export function besideDeletions(settings: Settings): readonly Measurement[] {
   const names = randomEntities(streams, events)
   const measure = (
     name: string,
-    count: number,
     unit: Measurement['unit'],
-    read: (store: Store) => Promise<void>,
+    read: (store: Store) => Promise<number>,
   ): Measurement => {
     const contender = (name: string, kind: Contender['kind'], deletes: boolean): Contender => ({
       name,
@@ -162,8 +163,9 @@ export function besideDeletions(settings: Settings): readonly Measurement[] {
       round: () =>
         inFilledStore(settings, async (store) => {
           await addExtra(store, deletes)
-          await read(store) // to warm up
-          return await rate(count, () => read(store))
+          // The first pass warms up, and counts the items, because a scan finds fewer after deletions.
+          const count = await read(store)
+          return await rate(count, async () => touch(await read(store)))
         }),
     })
     return {
@@ -177,20 +179,24 @@ export function besideDeletions(settings: Settings): readonly Measurement[] {
     }
   }
   return [
-    measure('streams', streams, 'reads/s', async (store) => {
+    measure('streams', 'reads/s', async (store) => {
       for (const name of names) touch((await store.stream(name).toArray()).length)
+      return streams
     }),
-    measure('latest', streams * 20, 'reads/s', async (store) => {
+    measure('latest', 'reads/s', async (store) => {
       for (let nth = 0; nth < streams * 20; nth += 1) {
         touch((await store.latest(names[nth % streams] ?? ''))?.version ?? 0)
       }
+      return streams * 20
     }),
-    measure('scan', events, 'events/s', async (store) => {
-      let sum = 0
+    measure('scan', 'events/s', async (store) => {
+      let [sum, count] = [0, 0]
       for await (const batch of store.all<WorkloadEvent>().batches()) {
         for (const event of batch) sum += touchTwo(event)
+        count += batch.length
       }
       touch(sum)
+      return count
     }),
   ]
 }

@@ -57,8 +57,8 @@ export async function measureBucket(settings: Settings, measure: Measure): Promi
 }
 
 /**
- * Appends each event singly when it is due. Returns how long each append took, and when it resolved, in ms. It keeps no
- * object for an append, because collecting those would stop the thread for far longer than the store does.
+ * Appends each event singly when it is due. Returns how long each append took, and when it resolved, in ms. It keeps only
+ * these numbers, because collecting an object for each finished append would stop the thread for longer than the store does.
  */
 async function appendPaced(store: Store, events: readonly NewEvent[]) {
   const [took, resolvedAt] = [new Float64Array(events.length), new Float64Array(events.length)]
