@@ -115,16 +115,19 @@ describe('execute() among nodes', () => {
       const stores: Store[] = []
       for (const _ of [1, 2, 3])
         stores.push((await (how === 'linked' ? servedNode : nodeOf)(journal)).store)
+      // Nobody stops until every caller has had three turns, so a node that waits until the others are done waits for ever.
+      const turns = Array.from({ length: 64 }, () => 0)
       const caller = async (nth: number): Promise<void> => {
-        for (const _ of [1, 2, 3])
-          await stores[nth % 3]?.execute(count, 'e', () => ({ fact: 'f', payload: nth % 3 }))
+        for (let own = 1; Math.min(...turns) < 3; own += 1) {
+          await stores[nth % 3]?.execute(count, 'e', () => ({ fact: 'f', payload: nth }))
+          turns[nth] = own
+        }
       }
-      await Promise.all(Array.from({ length: 64 }, (_, nth) => caller(nth)))
+      await Promise.all(turns.map((_, nth) => caller(nth)))
       await expectEqual(...stores)
-      const nodes = (await (stores[0] as Store).stream('e').toArray()).map(({ payload }) => payload)
-      expect(nodes).toHaveLength(192)
-      // No node has to wait until the others are done.
-      expect(new Set(nodes.slice(0, 60)).size).toBe(3)
+      const events = await (stores[0] as Store).stream('e').toArray()
+      const stored = turns.map((_, nth) => events.filter(({ payload }) => payload === nth).length)
+      expect(stored).toEqual(turns)
     },
   )
 
