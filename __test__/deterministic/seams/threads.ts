@@ -8,6 +8,7 @@ const FUTEX = process.arch === 'arm64' ? '98 ' : '202 '
 const TIMEOUT_MS = 60_000
 
 const ofNode = new Set(readdirSync(TASKS))
+const helpersOfNode = [...ofNode].filter((id) => id !== `${process.pid}`)
 const descriptors = new Map<string, { syscall?: number; stat?: number }>()
 const text = Buffer.alloc(48)
 const pause = new Int32Array(new SharedArrayBuffer(4))
@@ -31,6 +32,8 @@ const isWaiting = (id: string): boolean =>
   read(id, 'syscall').startsWith(FUTEX) || read(id, 'stat').includes('(tetralog-free)')
 /** A thread that has been woken still shows its system call until its processor takes it, but its state has changed. */
 const isAsleep = (id: string): boolean => read(id, 'stat').includes(') S ')
+/** A thread of V8 that compiles can hold a lock of the allocator, and a thread of the engine that waits for it looks idle. */
+const isBusy = (id: string): boolean => /\) [RD] /.test(read(id, 'stat'))
 
 /**
  * One look is not enough: a thread can wake one that has been looked at, and block before its own turn comes. It then
@@ -40,10 +43,11 @@ function isSettled(): boolean {
   const switches = process.resourceUsage().voluntaryContextSwitches
   const ids = threads()
   for (const [id, files] of descriptors)
-    if (!ids.includes(id) && descriptors.delete(id))
+    if (!ids.includes(id) && !ofNode.has(id) && descriptors.delete(id))
       for (const file of Object.values(files)) closeSync(file)
   return (
     ids.every(isWaiting) &&
+    !helpersOfNode.some(isBusy) &&
     ids.every(isAsleep) &&
     process.resourceUsage().voluntaryContextSwitches === switches &&
     // A listing can miss threads if one ends during it.
