@@ -217,6 +217,39 @@ testOfWriter(
   },
 )
 
+testOfWriter('a rule spares the erasures in a vault that has no key left', async () => {
+  const time = manualTime()
+  await using vault = await Store.memory({ time })
+  await vault.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
+  const personal = { registered: { subject: 'entity' } } as const
+  await using people = await Store.memory({ encryption: { keys: generateKey(), vault, personal } })
+  const register = () => people.append({ entity, fact: 'registered', payload: { by: 'Ada' } })
+  await register()
+  await people.rewrap()
+  await people.erase(entity)
+  const warnings = await warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000))
+  expect((await vault.latest(entity))?.fact).toBe('erased')
+  expect(warnings).toEqual(once('vault'))
+  await expect(register()).rejects.toMatchObject({ code: 'ERR_KEY', reason: 'erased' })
+})
+
+testOfWriter("a rule expires events with the fact 'erased' in other stores", async () => {
+  const erased = { entity: 'board:1', fact: 'erased' }
+  for (const events of [[{ ...erased, fact: 'drawn' }, erased], [{ ...erased, payload: {} }]]) {
+    const time = manualTime()
+    await using boards = await Store.memory({ time })
+    await boards.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
+    await boards.append(events)
+    await time.advance(600_000)
+    expect(await boards.query().count()).toBe(0)
+    // Now its only event is one that a vault could have.
+    await boards.compact()
+    await boards.append(erased)
+    await time.advance(600_000)
+    expect(await boards.query().count()).toBe(0)
+  }
+})
+
 describe('a reference to a state that a compaction has replaced', () => {
   type Seen = { total: number; positions: Set<number> }
   const seen: Fold<Seen> = {

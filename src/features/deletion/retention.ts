@@ -277,7 +277,7 @@ export class RetentionRules {
     this.#hasWarnedOfVault = true
     warn(
       'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${name}' matches the keys of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.`,
+      `The retention rule '${name}' matches the keys or erasures of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.`,
     )
   }
 
