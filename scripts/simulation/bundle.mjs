@@ -1,5 +1,6 @@
 // @ts-check
 // Bundles the deterministic simulation with the product's sources, in which a few modules are replaced by seams.
+import { renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'rolldown'
 import { root, targetFolder } from '../run.mjs'
@@ -25,13 +26,15 @@ const SEAMS = [
  */
 export async function bundleSimulation(mutant) {
   const file = join(targetFolder, 'simulation', `${mutant?.name ?? 'product'}.mjs`)
+  // Another run may be loading the file, and would find it empty while it is overwritten.
+  const temporary = `${file}.${process.pid}`
   await build({
     input: `${SIMULATION}main.ts`,
     platform: 'node',
     external: ['ws'],
     transform: { target: 'node20' },
     logLevel: 'warn',
-    output: { file, keepNames: true, codeSplitting: false },
+    output: { file: temporary, keepNames: true, codeSplitting: false },
     plugins: [
       {
         name: 'seams',
@@ -49,5 +52,6 @@ export async function bundleSimulation(mutant) {
       },
     ],
   })
+  renameSync(temporary, file)
   return file
 }
