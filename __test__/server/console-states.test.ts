@@ -91,7 +91,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     const { page, open } = await visit({ store: await openStore(path, { readOnly: true }) })
     await open('')
     await showsBackups(page, ['unknown', 'unknown'])
-    await sees(page, `Run “tetralog info” on the vault, whose id is ${vault.id}.`)
+    await sees(page, `Run “tetralog info” on the vault while it is open. Its id is ${vault.id}.`)
     const failing = { lagMs: 0, problem: { reason: 'unreachable', message: 'No response.' } }
     await page.route('**/vault', (route) =>
       route.fulfill({ json: { vault: { id: vault.id, backup: 'bucket', bucket: failing } } }),

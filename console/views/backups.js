@@ -108,7 +108,7 @@ function ofStore({ bucket, cluster, readOnly }) {
     return [
       'unknown',
       'plain',
-      'A read-only server cannot see uploads. Run “tetralog info” on the store.',
+      'A read-only server cannot see uploads. Run “tetralog info” on the store while its writer runs.',
     ]
   return cluster ? REPLICATED : ['no bucket', 'plain', 'Backups to directories are not shown here.']
 }
@@ -125,7 +125,7 @@ function ofVault({ id, backup, bucket }, store) {
   }
   if (backup === 'journal') return REPLICATED
   if (backup === 'unknown') {
-    const advice = `This server cannot see the vault’s uploads. Run “tetralog info” on the vault, whose id is ${id}.`
+    const advice = `This server cannot see the vault’s uploads. Run “tetralog info” on the vault while it is open. Its id is ${id}.`
     return ['unknown', 'plain', `${advice} ${NEEDED}`]
   }
   return store.bucket || store.cluster
