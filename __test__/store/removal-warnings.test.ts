@@ -1,5 +1,5 @@
 // What a program is told when deletions and retention rules take more, or less, than it may expect.
-import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Fold, generateKey, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { nextWarning, warningsOf } from '../helpers/warnings.js'
@@ -217,37 +217,47 @@ testOfWriter(
   },
 )
 
-testOfWriter('a rule spares the erasures in a vault that has no key left', async () => {
+async function vaultWithRule() {
   const time = manualTime()
-  await using vault = await Store.memory({ time })
+  const vault = await Store.memory({ time })
   await vault.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
   const personal = { registered: { subject: 'entity' } } as const
-  await using people = await Store.memory({ encryption: { keys: generateKey(), vault, personal } })
-  const register = () => people.append({ entity, fact: 'registered', payload: { by: 'Ada' } })
-  await register()
-  await people.rewrap()
-  await people.erase(entity)
-  const warnings = await warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000))
-  expect((await vault.latest(entity))?.fact).toBe('erased')
-  expect(warnings).toEqual(once('vault'))
-  await expect(register()).rejects.toMatchObject({ code: 'ERR_KEY', reason: 'erased' })
+  const encryption = { keys: generateKey(), vault, personal }
+  const people = await Store.memory({ encryption })
+  onTestFinished(() => people.close().then(() => vault.close()))
+  return {
+    vault,
+    people,
+    register: (entity: string) => people.append({ entity, fact: 'registered', payload: {} }),
+    runRule: () => warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000)),
+  }
+}
+
+testOfWriter('a rule spares the erasures in a vault that has no key left', async () => {
+  const { vault, people, register, runRule } = await vaultWithRule()
+  await register('a')
+  await people.erase('a')
+  await vault.append({ entity: 'probe', fact: 'pinged' })
+  expect(await runRule()).toEqual(once('vault'))
+  expect((await vault.query().toArray()).map(({ fact }) => fact)).toEqual(['erased'])
+})
+
+testOfWriter('a rule spares the keys of a vault whose newest key is redacted', async () => {
+  const { vault, register, runRule } = await vaultWithRule()
+  await register('a')
+  await register('b')
+  await vault.redact('b')
+  expect(await runRule()).toEqual(once('vault'))
+  expect((await vault.latest('a'))?.fact).toBe('key')
 })
 
 testOfWriter("a rule expires events with the fact 'erased' in other stores", async () => {
-  const erased = { entity: 'board:1', fact: 'erased' }
-  for (const events of [[{ ...erased, fact: 'drawn' }, erased], [{ ...erased, payload: {} }]]) {
-    const time = manualTime()
-    await using boards = await Store.memory({ time })
-    await boards.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
-    await boards.append(events)
-    await time.advance(600_000)
-    expect(await boards.query().count()).toBe(0)
-    // Now its only event is one that a vault could have.
-    await boards.compact()
-    await boards.append(erased)
-    await time.advance(600_000)
-    expect(await boards.query().count()).toBe(0)
-  }
+  const time = manualTime()
+  await using audit = await Store.memory({ time })
+  await audit.retention.set({ name: 'all', match: {}, maxAgeMs: 60_000 })
+  await audit.append({ entity, fact: 'erased' })
+  await time.advance(600_000)
+  expect(await audit.query().count()).toBe(0)
 })
 
 describe('a reference to a state that a compaction has replaced', () => {

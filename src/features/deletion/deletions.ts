@@ -4,7 +4,6 @@ import { readUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { type DecodedBatch, listHeader } from '../../log/read/batch.js'
 import { PlainReading } from '../../log/read/reading.js'
-import type { Session } from '../../log/read/session.js'
 import { deletionsSpec } from '../../log/read/spec.js'
 import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
 import type { Deletion, Reading } from '../../types/index.js'
@@ -12,26 +11,18 @@ import { addAuthors } from './authors.js'
 
 const KINDS = Object.keys(DELETION_KIND) as (keyof typeof DELETION_KIND)[]
 
-const ALL_DELETIONS = {
-  limit: undefined,
-  signal: undefined,
-  spec: deletionsSpec,
-  decode: decodeDeletions,
-}
-const describe = () => ({ of: 'deletions' }) as const
-
 export function deletionReading(context: StoreContext): Reading<Deletion> {
   const { session } = context
   session.refuseIfClosed()
-  const prepare = (deletions: readonly Deletion[]) => addAuthors(context, deletions)
-  return new PlainReading({ ...ALL_DELETIONS, session, prepare }, describe)
-}
-
-/** Whether a retention rule has ever expired an event of this store. */
-export async function hasExpiredEvents(session: Session): Promise<boolean> {
-  for await (const { kind } of new PlainReading({ ...ALL_DELETIONS, session }, describe))
-    if (kind === 'retention') return true
-  return false
+  const request = {
+    session,
+    limit: undefined,
+    signal: undefined,
+    spec: deletionsSpec,
+    decode: decodeDeletions,
+    prepare: (deletions: readonly Deletion[]) => addAuthors(context, deletions),
+  }
+  return new PlainReading(request, () => ({ of: 'deletions' }))
 }
 
 const ALL_TAGS = 2 ** 32 - 1

@@ -4,46 +4,35 @@
 import { KEY_BYTES } from '../../base/secrets.js'
 import { NONCE_BYTES, TAG_BYTES } from '../../log/codec/cipher.js'
 import { MASTER_KEYS } from '../../log/codec/envelope.js'
-import { ERASED, KEY } from '../../log/codec/vault-facts.js'
-import { EVERYTHING } from '../../log/read/filter.js'
+import { ERASED, KEY, VAULT_TAG } from '../../log/codec/vault-facts.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import type { NativeExpiry } from '../../native/binding.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { hasExpiredEvents } from './deletions.js'
 
 const VAULT_EVENTS = [{ fact: [KEY, ERASED] }, { entity: [{ exact: MASTER_KEYS }] }]
-const SAMPLE_EVENTS = 1000
+const TAGGED_ERASURES = [{ fact: [ERASED], tags: { any: [VAULT_TAG] } }]
+/** The newest keys may have been redacted, or appended by another program. */
+const SAMPLED_KEYS = 100
 
 /** Spares a vault's events among those that are due to expire, and returns whether there were any. */
 export async function spareVault(session: Session, expiry: NativeExpiry): Promise<boolean> {
   const spec = () => querySpec(VAULT_EVENTS, {}, undefined)
-  if (!(await expiry.newest(spec())) || !(await looksLikeVault(session))) return false
+  if (!(await expiry.newest(spec())) || !(await hasVaultEvents(session))) return false
   await expiry.spare(spec())
   return true
 }
 
-/**
- * Nothing marks a vault, and other stores may use its facts too, so it is recognised by a wrapped key. Once all its
- * subjects are erased it has no key, and is recognised by having no events but a vault's.
- */
-async function looksLikeVault(session: Session): Promise<boolean> {
-  const newest = { backwards: true, limit: SAMPLE_EVENTS, decrypt: false }
-  const key = await new LogQuery(session, [{ fact: [KEY] }], newest).first()
-  if (key !== undefined) return isWrappedKey(key)
-  for await (const event of new LogQuery(session, EVERYTHING, newest)) {
-    // A key may have been added since the first read.
-    if (!(isErasure(event) || isWrappedKey(event) || event.entity === MASTER_KEYS)) return false
-  }
-  // Any store can look like this once its other events have expired.
-  return !(await hasExpiredEvents(session))
+/** Other stores may use a vault's facts too, so this looks for a tagged erasure or a wrapped key. */
+async function hasVaultEvents(session: Session): Promise<boolean> {
+  const newest = { backwards: true, limit: SAMPLED_KEYS, decrypt: false }
+  // An erasure is appended before its key is deleted, so reading in this order cannot miss both.
+  for await (const event of new LogQuery(session, [{ fact: [KEY] }], newest))
+    if (isWrappedKey(event)) return true
+  return (await new LogQuery(session, TAGGED_ERASURES, {}).count()) > 0
 }
 
 const isWrappedKey = (event: RecordedEvent): boolean =>
-  event.fact === KEY &&
   event.contentType === 'application/octet-stream' &&
   event.bytes().length === NONCE_BYTES + KEY_BYTES + TAG_BYTES
-
-const isErasure = (event: RecordedEvent): boolean =>
-  event.fact === ERASED && event.bytes().length === 0

@@ -8,7 +8,7 @@ import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { syncStore } from '../../log/close.js'
 import { opened, sealed } from '../../log/codec/cipher.js'
 import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/codec/envelope.js'
-import { ERASED, KEY } from '../../log/codec/vault-facts.js'
+import { ERASED, KEY, VAULT_TAG } from '../../log/codec/vault-facts.js'
 import type { StoreContext } from '../../log/context.js'
 import { opensWith } from '../../log/read/event.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
@@ -35,7 +35,7 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
-/** Whether most events of a store are those of a vault. Nothing else marks one, and other stores may use these facts too. */
+/** Whether most events of a store are those of a vault. Other stores may use these facts too, so it can err towards true. */
 export async function isVault({ session }: StoreContext): Promise<boolean> {
   const own = await new LogQuery(session, [{ fact: [KEY, ERASED, REWRAPPED] }], {}).count()
   return own > 0 && 2 * own >= (await new LogQuery(session, [{}], {}).count())
@@ -209,7 +209,8 @@ export class Vault {
     for (const part of inParts(subjects)) {
       const newest = await this.newest(part)
       const unmarked = part.filter((_, nth) => newest[nth]?.fact !== ERASED)
-      const receipt = await this.#append(unmarked.map((entity) => ({ entity, fact: ERASED })))
+      const marks = unmarked.map((entity) => ({ entity, fact: ERASED, tags: [VAULT_TAG] }))
+      const receipt = await this.#append(marks)
       const positions = newest.map((event) => event?.position ?? -1)
       position = Math.max(position, ...positions, unmarked.length > 0 ? receipt.lastPosition : -1)
       for (const [nth, subject] of part.entries()) onMarked(subject, newest[nth] !== undefined)
