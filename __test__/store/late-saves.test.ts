@@ -224,3 +224,45 @@ test('the consumers of a frozen process are asked at the same time', async () =>
   expect([ask, overrule].map(({ mock }) => mock.calls.length)).toEqual([3, 3])
   expect(ask.mock.invocationCallOrder[2]).toBeLessThan(overrule.mock.invocationCallOrder[0] ?? 0)
 })
+
+/** Returns a consumer that a compaction has put on standby. Its handler waits for `released`, and then appends. */
+async function overruledConsumer() {
+  const store = await openStore(temporaryFolder())
+  const [started, released] = [gate(), gate()]
+  const steps: string[] = []
+  const consumer = await store.consume('mails', ORDERS, async (_, { append, signal }) => {
+    signal.addEventListener('abort', () => steps.push('aborted'))
+    started.resolve()
+    await released.promise
+    await append({ entity: 'mail:1', fact: 'sent' })
+    steps.push('handled')
+  })
+  await store.append(PLACED)
+  await started.promise
+  // An owner that does not reply is overruled.
+  vi.spyOn(embeddedContextOf(store).owners, 'ask').mockResolvedValue(undefined)
+  await redactAndCompact(store)
+  await eventually(() => expect(consumer.active).toBe(false))
+  return { store, consumer, released, steps }
+}
+
+test.each(['consumer', 'store'] as const)(
+  'closing the %s waits for a handler of a run that a compaction has overruled',
+  async (closed) => {
+    const { released, steps, ...closable } = await overruledConsumer()
+    const closing = closable[closed].close().then(() => steps.push('closed'))
+    await Promise.race([closing, sleep(200)])
+    released.resolve()
+    await closing
+    expect(steps).toEqual(['handled', 'closed'])
+  },
+)
+
+test('the timeout of close() also applies to such a handler', async () => {
+  const { consumer, released, steps } = await overruledConsumer()
+  const closing = consumer.close({ timeoutMs: 0 })
+  await Promise.race([closing, sleep(200)])
+  released.resolve()
+  await closing
+  expect(steps[0]).toBe('aborted')
+})

@@ -91,6 +91,12 @@ export const races = [
     edits: [[OWNERSHIP, 'if (this.isClosing) return run?.end()', 'if (this.isClosing) return']],
   },
   {
+    name: 'closing-forgets-a-leaving-run',
+    workload: 'dead-letters',
+    mode: 'embedded',
+    edits: [[OWNERSHIP, 'this.#leaving !== undefined', 'false']],
+  },
+  {
     name: 'recount-evicts-keys',
     workload: 'dead-letters',
     mode: 'embedded',

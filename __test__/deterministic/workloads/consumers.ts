@@ -112,7 +112,11 @@ export class ConsumerRun {
   async #consume(store: Store, machine: Machine, own: ModelConsumer): Promise<void> {
     const { world, mix } = this
     const { name, fact, options, open } = own
-    const handler = (event: RecordedEvent, delivery: Delivery) => this.#handle(own, event, delivery)
+    const running = new Map<Delivery, number>()
+    const handler = (event: RecordedEvent, delivery: Delivery) => {
+      running.set(delivery, event.position)
+      return this.#handle(own, event, delivery).finally(() => running.delete(delivery))
+    }
     const pause = () => sleep(world.isBusy ? spread(mix.closedMs[0], mix.closedMs[1]) : 200)
     for (const process = sim.current; !process.isClosing; await pause()) {
       const consume = () => store.consume(name, { fact }, handler, options)
@@ -131,6 +135,8 @@ export class ConsumerRun {
       if (!world.isBusy) return
       open.delete(machine)
       await world.attempt(`close ${name}`, () => consumer.close())
+      for (const [{ signal }, position] of running)
+        if (!signal.aborted) fail('a handler outlasts close()', position)
     }
   }
 

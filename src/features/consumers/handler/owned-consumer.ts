@@ -21,6 +21,7 @@ import { LogConsumer } from '../run/consumer.js'
 import { prepare } from '../run/start.js'
 import { currentDelivery } from './delivery.js'
 import { HandlerRunner } from './handler-runner.js'
+import type { RunningHandlers } from './running-handlers.js'
 
 /** How often `upTo()` asks again while no process is running the consumer. */
 const PAUSE_MS = 20
@@ -38,6 +39,8 @@ export class OwnedConsumer implements Consumer {
   #keepsAlive = true
   /** The position at which the last run ended. */
   #position = -1
+  /** The handlers of the last run that was given up. They may still be running, and `close()` limits their time too. */
+  #leftHandlers: RunningHandlers | undefined
   #standby: Standby | undefined
   /** Set once `consume()` has resolved. It takes the consumer out of the store's shutdown. */
   #unregister: (() => void) | undefined
@@ -74,6 +77,7 @@ export class OwnedConsumer implements Consumer {
       },
       onChange: (left) => {
         this.#position = left?.position ?? this.#position
+        this.#leftHandlers = left?.delivery.handlers ?? this.#leftHandlers
         this.#applyKeepsAlive()
       },
     })
@@ -170,6 +174,7 @@ export class OwnedConsumer implements Consumer {
     const limitMs = closingTimeout(options)
     const running = this.#running
     const ended = this.end(limitMs)
+    void this.#leftHandlers?.drain(limitMs, consumerClosed(this.name))
     // Closing waits for the running handlers. If one of them is the caller, waiting for the end would deadlock.
     if (running && currentDelivery()?.isFor(this.#job)) await running.saved().catch(() => {})
     else await ended

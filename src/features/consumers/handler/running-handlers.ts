@@ -13,6 +13,7 @@ const LONG_WAIT_MS = 10_000
 export class RunningHandlers {
   readonly #consumer: string
   readonly #running = new Set<EventDelivery>()
+  #idle: Promise<void> | undefined
   #onIdle: (() => void) | undefined
   readonly #hungMs: number
   /** The handler that was the oldest when the watchdog was set, until it ends. */
@@ -75,20 +76,21 @@ export class RunningHandlers {
 
   /**
    * Waits for the running handlers, and aborts the signals of those that take longer than `limitMs`. The limit uses
-   * real time, because a test may never advance its manual clock.
+   * real time, because a test may never advance its manual clock. Of several calls, the earliest deadline applies.
    */
   async drain(limitMs: number, reason: unknown): Promise<void> {
     const caller = currentDelivery()
     // If a handler made this call, it is added to `#running` only once it has returned its promise.
     await undefined
     if (this.#running.size > 0) {
-      const idle = new Promise<void>((resolve) => {
+      this.#idle ??= new Promise<void>((resolve) => {
         this.#onIdle = resolve
       })
-      await within(Math.min(limitMs, FOREVER_MS), idle, undefined)
+      await within(Math.min(limitMs, FOREVER_MS), this.#idle, undefined)
     }
     const left = [...this.#running]
     this.#running.clear()
+    this.#onIdle?.()
     clearTimeout(this.#watchdog)
     for (const delivery of left) {
       delivery.abort(reason)

@@ -80,6 +80,8 @@ export class Ownership<R extends Run> {
   readonly ended: Promise<void>
   /** The run, from the state `running` until it is given up. Closing keeps it. */
   run: R | undefined
+  /** Resolves when the run that was told to stand by has ended. Until then its handlers may run, so closing waits. */
+  #leaving: Promise<void> | undefined
   readonly #role: Role<R>
   #state: State = 'asking'
   /** Stopping this task ends the call `HOLD_CONSUMER`, which releases the name. */
@@ -211,12 +213,12 @@ export class Ownership<R extends Run> {
     if (this.isClosing) return run?.end()
     if (this.#state !== 'standby') this.#enter('standby')
     this.#task.succeeded()
-    const ended = run?.end()
+    this.#leaving = run?.end()
     try {
       await this.#role.standBy?.()
       if (!this.isClosing) this.#announce()
     } finally {
-      await ended
+      await this.#leaving
     }
   }
 
@@ -240,6 +242,7 @@ export class Ownership<R extends Run> {
       () => undefined,
       (error: unknown) => (isInterruption(error) ? undefined : { error }),
     )
+    if (this.#leaving !== undefined) await this.#leaving
     const wasOwner = this.run !== undefined && !this.#lost.signal.aborted
     this.#task.stop()
     // The writer handles calls in order, so its reply to any later call proves that the name is free.
