@@ -1,7 +1,7 @@
 // Saves, counts and compactions read a consumer's waiting keys in several steps. What changes meanwhile must not be lost.
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
-import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import { PermanentError, type RecordedEvent, RetryLater, type Store } from '../../index.js'
 import { SAVE_CONSUMER } from '../../src/features/consumers/calls.js'
 import {
   type ConsumerRecord,
@@ -102,6 +102,43 @@ test("an event that arrives while a save removes its deleted entity's record sur
   await restarted.upTo(position)
   expect(handled).toEqual([position])
 })
+
+test.each([
+  ['parked', new PermanentError('bounces')],
+  ['postponed', new RetryLater(3_600_000)],
+])(
+  "with the order 'log', an event that is deleted and then %s blocks no other",
+  async (_, error) => {
+    const store = await memoryStore()
+    await store.append(booked('a'))
+    const handled: string[] = []
+    const deleted = gate()
+    let isRetried = false
+    const handle = async ({ entity }: RecordedEvent): Promise<void> => {
+      if (entity !== 'a') return void handled.push(entity)
+      if (!isRetried) throw new PermanentError('bounces')
+      await store.delete('a')
+      deleted.resolve()
+      throw error
+    }
+    const options = { ...QUIET, order: 'log' } as const
+    const first = await store.consume('mails', { fact: 'booked' }, handle, options)
+    await first.upTo()
+    await first.close()
+    await store.consumers.retry('mails')
+    isRetried = true
+
+    // This run starts with a waiting key, so it does not read the log.
+    await store.consume('mails', { fact: 'booked' }, handle, options)
+    await deleted.promise
+    const { state } = contextOf(store, 'test')
+    const savedKeys = async () => (await state.list('waiting', 'mails').next()).value?.length ?? 0
+    await expect.poll(savedKeys).toBe(0)
+    await store.append(booked('b'))
+    await expect.poll(() => handled).toEqual(['b'])
+    expect(await store.consumers.get('mails')).toMatchObject({ parked: 0 })
+  },
+)
 
 test('an event that is parked while retry() counts thousands of others leaves the count right', async () => {
   const store = await memoryStore()

@@ -102,6 +102,20 @@ test('an event that is deleted and then parked does not block its entity', async
   expect(shown(await consumers.receive('c', { waitMs: 20_000 }))).toBe('1#1')
 })
 
+test("an event that is deleted and then parked does not block a consumer with the order 'log'", async () => {
+  const { store, consumers, receive, settle } = await pulled('a', { order: 'log' })
+  await receive()
+  await settle({ retry: [0] })
+  // While an event waits for its retry, the consumer pauses its reading after the next batch.
+  await store.append(jobs('a'))
+  expect(await receive()).toBe('0#2')
+  await store.delete('a')
+  await settle({ park: [0] })
+  expect(await consumers.parked('c').toArray()).toEqual([])
+  const { position } = await store.append(jobs('b'))
+  expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe(`${position}#1`)
+})
+
 testOfWriter('a lease expires unless it is renewed, and a late success counts', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const time = manualTime()

@@ -109,6 +109,12 @@ export const races = [
     edits: [[STATE, "key.state === 'gone'", 'false']],
   },
   {
+    name: 'deleted-dead-letter-blocks-the-log',
+    workload: 'dead-letters',
+    mode: 'connected',
+    edits: [[STATE, 'key.hiddenUpTo = backlogEnd', 'key.hiddenUpTo = undefined']],
+  },
+  {
     name: 'projection-misses-undeleted-events',
     workload: 'commands',
     mode: 'embedded',

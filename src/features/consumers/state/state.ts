@@ -306,6 +306,7 @@ export class ConsumerState {
 
   /** Updates a key in memory to match what is saved of it. */
   #apply({ key, record, left, backlogEnd, expired }: KeyCheck): void {
+    if (left === undefined) key.hiddenUpTo = backlogEnd
     if (key.events.length === 0) this.#pass(key, expired)
     else if (expired?.after === key.nextPosition - 1)
       this.#missedIfStopped.set(key.name, expired.count)
