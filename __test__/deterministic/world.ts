@@ -3,7 +3,7 @@ import type { Personal, Store } from '../../index.js'
 import { type Deployment, deploymentOf, type Machine, type Mode, machinesOf } from './machines.js'
 import { chance, pick, spread } from './random.js'
 import { fail, hurry, inside, note, Process, remark, schedule, sim, sleep } from './scheduler.js'
-import { cutConnections } from './seams/network.js'
+import { cutConnections, network } from './seams/network.js'
 
 const FAULTS = {
   embedded: ['kill', 'restart', 'freeze', 'full'],
@@ -139,6 +139,15 @@ export class World {
       const machine = this.machines.find(({ process }) => process === sender)
       if (machine && this.isBusy && entry.includes(text) && chance(0.5))
         this.#disturb('freeze', machine, () => {})
+    }
+  }
+
+  /** Often isolates a client just as it sends a text, so that this message arrives late. */
+  isolateBefore(text: string): void {
+    network.beforeSend = (sender, bytes) => {
+      const client = this.machines.find(({ process, isClient }) => isClient && process === sender)
+      if (client && this.isBusy && bytes.includes(text) && chance(0.5))
+        this.#disturb('isolate', client, () => {})
     }
   }
 

@@ -38,7 +38,7 @@ export const races = [
   },
   {
     name: 'late-save-brings-back-purged-data',
-    workload: 'dead-letters',
+    workload: 'resets',
     mode: 'connected',
     edits: [[COMPACTION, '!isRunning && (await owners.mayHaveOwner(name))', 'false']],
   },

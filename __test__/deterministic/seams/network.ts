@@ -10,9 +10,16 @@ interface Listener {
   accept(transport: Transport, ended: AbortSignal): void
 }
 
+type Watcher = (sender: Process, bytes: Buffer) => void
+
 /** The servers, by host name. */
 export const listeners = new Map<string, Listener>()
-hooks.beforeRun.push(() => listeners.clear())
+/** A workload can watch the messages, to aim a fault at one of them. */
+export const network: { beforeSend?: Watcher | undefined } = {}
+hooks.beforeRun.push(() => {
+  listeners.clear()
+  network.beforeSend = undefined
+})
 
 /** Returns how long a message takes. TCP delays the messages of an isolated process, and loses none. */
 export const delayOf = (...processes: Process[]): number =>
@@ -51,6 +58,7 @@ class End {
     // The bytes are left out of the trace. Batches contain a counter of the real process, and the size of a serialised
     // state depends on how V8 happens to store its arrays.
     note(`send to ${peer.process.name}`)
+    network.beforeSend?.(this.process, bytes)
     if (this.#isOpen)
       peer.#arrive('receive', 0, () => peer.#isOpen && !peer.#isCut && peer.#onBytes?.(bytes))
     schedule(this.process, 0.01, 'sent', done, this.#outgoing)

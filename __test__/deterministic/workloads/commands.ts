@@ -71,7 +71,7 @@ class CommandRun {
     if (mix.writes) world.repeat(operateMs, () => this.#remove(store))
     if (mix.compacts) world.repeat(3 * operateMs, () => this.#purging.compact(store, machine))
     if (mix.expires) world.repeat(2 * operateMs, () => this.#setRule(store))
-    if (mix.projects) world.repeat(200, () => world.attempt('project', () => this.#project(store)))
+    if (mix.projects) world.repeat(200, () => this.#projectAndPause(store))
     if (mix.subscribes) void this.#subscribe(store)
   }
 
@@ -189,6 +189,12 @@ class CommandRun {
   async #setRule(store: Store): Promise<void> {
     if (this.#hasProjected || !this.#mix.projects)
       await this.world.attempt('rule', () => store.retention.set(RULE))
+  }
+
+  /** While a projection is stopped, only its record keeps a rule from expiring the events that it lacks. */
+  async #projectAndPause(store: Store): Promise<void> {
+    await this.world.attempt('project', () => this.#project(store))
+    if (chance(0.5)) await sleep(spread(500, 4000))
   }
 
   async #project(store: Store): Promise<void> {

@@ -58,6 +58,7 @@ export async function resets(mode: Mode): Promise<void> {
   }
 
   world.freezeAfter('"question":')
+  world.isolateBefore('poison')
   await world.run(program, 4000)
   await world.check('catch up', async (store) => {
     await store.sync()
