@@ -15,6 +15,7 @@ import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const QUIET = { retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
 
@@ -103,42 +104,80 @@ test("an event that arrives while a save removes its deleted entity's record sur
   expect(handled).toEqual([position])
 })
 
-test.each([
-  ['parked', new PermanentError('bounces')],
-  ['postponed', new RetryLater(3_600_000)],
-])(
-  "with the order 'log', an event that is deleted and then %s blocks no other",
-  async (_, error) => {
+describe.each([
+  ['log', 'parked', new PermanentError('bounces')],
+  ['log', 'postponed', new RetryLater(3_600_000)],
+  ['entity', 'parked', new PermanentError('bounces')],
+  ['entity', 'postponed', new RetryLater(3_600_000)],
+] as const)("with the order '%s', an event that is hidden and then %s", (order, _, error) => {
+  /** Retries event 0, whose handler calls `hide` and throws. Resolves once that has been saved. */
+  async function failAfter(hide: (store: Store) => Promise<unknown>) {
     const store = await memoryStore()
     await store.append(booked('a'))
-    const handled: string[] = []
-    const deleted = gate()
+    const [handled, hidden] = [[] as number[], gate()]
     let isRetried = false
-    const handle = async ({ entity }: RecordedEvent): Promise<void> => {
-      if (entity !== 'a') return void handled.push(entity)
+    const handle = async ({ position }: RecordedEvent): Promise<void> => {
+      if (position > 0) return void handled.push(position)
       if (!isRetried) throw new PermanentError('bounces')
-      await store.delete('a')
-      deleted.resolve()
+      await hide(store)
+      hidden.resolve()
       throw error
     }
-    const options = { ...QUIET, order: 'log' } as const
-    const first = await store.consume('mails', { fact: 'booked' }, handle, options)
+    const consume = () => store.consume('mails', { fact: 'booked' }, handle, { ...QUIET, order })
+    const first = await consume()
     await first.upTo()
     await first.close()
     await store.consumers.retry('mails')
     isRetried = true
 
-    // This run starts with a waiting key, so it does not read the log.
-    await store.consume('mails', { fact: 'booked' }, handle, options)
-    await deleted.promise
-    const { state } = contextOf(store, 'test')
-    const savedKeys = async () => (await state.list('waiting', 'mails').next()).value?.length ?? 0
-    await expect.poll(savedKeys).toBe(0)
-    await store.append(booked('b'))
-    await expect.poll(() => handled).toEqual(['b'])
-    expect(await store.consumers.get('mails')).toMatchObject({ parked: 0 })
-  },
-)
+    // This run starts with a waiting key, so with the order 'log' it does not read the log.
+    const consumer = await consume()
+    await hidden.promise
+    await setImmediate()
+    expect(await store.consumers.parked('mails').toArray()).toEqual([])
+    return { store, consumer, handled }
+  }
+
+  test('is not counted or awaited, and blocks no other', async () => {
+    const { store, consumer, handled } = await failAfter((store) => store.delete('a'))
+    const nothing = { parked: 0, unfinished: 0, error: undefined }
+    expect(await store.consumers.get('mails')).toMatchObject(nothing)
+    await consumer.upTo()
+    const { position } = await store.append(booked('a'))
+    await consumer.upTo(position)
+    expect(handled).toEqual([position])
+  })
+
+  test('is missed once if it has expired, like the events behind it', async () => {
+    allowWarnings('TETRALOG_EVENTS_MISSED')
+    const { store, consumer, handled } = await failAfter(async (store) => {
+      await store.append([booked('a'), booked('a'), booked('a')])
+      await sleep(10)
+      await store.retention.set({ name: 'all', match: { fact: 'booked' }, maxAgeMs: 1 })
+      await store.retention.delete('all')
+    })
+    const { position } = await store.append(booked('a'))
+    await consumer.upTo(position)
+    expect(handled).toEqual([position])
+    expect(await store.consumers.get('mails')).toMatchObject({ missed: 4 })
+  })
+})
+
+test('a dead letter that is deleted before its save can be skipped once, until a compaction', async () => {
+  const store = await memoryStore()
+  await store.append([booked('a'), booked('b')])
+  const handle = async ({ entity }: RecordedEvent): Promise<void> => {
+    await store.delete(entity)
+    throw new PermanentError('bounces')
+  }
+  const consumer = await store.consume('mails', { fact: 'booked' }, handle, QUIET)
+  await consumer.upTo(1)
+  const refusal = { code: 'ERR_INVALID_ARGUMENT' }
+  await store.consumers.skip('mails', 'a')
+  await expect(store.consumers.skip('mails', 'a')).rejects.toMatchObject(refusal)
+  await store.compact()
+  await expect(store.consumers.skip('mails', 'b')).rejects.toMatchObject(refusal)
+})
 
 test('an event that is parked while retry() counts thousands of others leaves the count right', async () => {
   const store = await memoryStore()

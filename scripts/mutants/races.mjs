@@ -109,10 +109,10 @@ export const races = [
     edits: [[STATE, "key.state === 'gone'", 'false']],
   },
   {
-    name: 'deleted-dead-letter-blocks-the-log',
+    name: 'unsaved-dead-letter-outlives-its-event',
     workload: 'dead-letters',
-    mode: 'connected',
-    edits: [[STATE, 'key.hiddenUpTo = backlogEnd', 'key.hiddenUpTo = undefined']],
+    mode: 'embedded',
+    edits: [[STATE, "else if (key.state === 'idle')", "else if (left && key.state === 'idle')"]],
   },
   {
     name: 'projection-misses-undeleted-events',

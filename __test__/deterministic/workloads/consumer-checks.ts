@@ -155,6 +155,7 @@ export async function checkConsumers(run: ConsumerRun): Promise<void> {
   const all = consumers.map((consumer) => new Checks(run, consumer, visible))
   for (const checks of all) await checks.handledOrParked()
   for (const checks of run.mix.rule ? all : []) await checks.missed()
+  for (const checks of all) await checks.counts()
   await world.check('compact', (store, machine) => purging.compact(store, machine))
   for (const checks of all) await checks.counts()
   model.isHealed = true

@@ -209,8 +209,8 @@ async function selectParked(
   context: ConsumerContext,
   { name, key }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
-  // A running consumer can have parked keys without a record, if their events were deleted. Its current time covers
-  // those.
+  // An owner of an earlier release keeps parked keys without a record, if their events were deleted. Its current time
+  // covers those.
   let parkedUpTo = (await context.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
   let [count, position]: [number, number | undefined] = [0, undefined]
   for await (const page of parkedKeys(context, name, await knownRecord(context.state, name), key)) {

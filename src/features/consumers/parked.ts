@@ -6,7 +6,6 @@ import { readEvents } from '../../log/read/by-position.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Parked } from '../../types/index.js'
 import { type CheckedDue, dueFieldOf, dueTimeOf } from './due.js'
-import { withoutDeleted } from './state/erasure.js'
 import { eventsOfKey, type KeyRecord } from './state/key.js'
 import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './state/records.js'
 import type { ConsumerState } from './state/state.js'
@@ -99,6 +98,8 @@ export async function retryParked(
       if (state.isSaveUrgent) await state.save()
     }
   }
+  for (const name of key === undefined ? waiting.droppedWhileParked : [key])
+    if (waiting.droppedWhileParked.delete(name)) count++
   await state.save()
   return count
 }
@@ -137,6 +138,7 @@ export async function skipParked(
     state.schedule.skip(parked)
     isSkipped = true
   })
+  isSkipped ||= state.waiting.droppedWhileParked.delete(key)
   // Save even if nothing was skipped, because an earlier attempt of this call may have left an unsaved change.
   await state.save()
   return isSkipped
@@ -144,21 +146,13 @@ export async function skipParked(
 
 /**
  * Saves a key again after its events were deleted or redacted, so that its record no longer reveals them. If all its
- * events are gone, the key stops waiting, even if it was parked.
+ * events are gone, it stops waiting, even if it was parked. Without a key, this saves only what is unsaved.
  */
 export async function passDeleted(state: ConsumerState, given: string | undefined): Promise<void> {
   const { waiting, context } = state
   // A process that shares the directory learns of a deletion only when it reads.
   if (given === undefined) await readHead(context.session)
-  const pass = async (name: string): Promise<void> => {
-    const key = waiting.get(name)
-    const record = key?.record
-    const left = record && (await withoutDeleted(context, state.record, name, record))
-    if (key?.state === 'idle' && key.record === record && left === undefined) waiting.resume(key)
-  }
-  // Without a key, this applies to the keys that have no record, which the writer therefore cannot list.
-  const names = given === undefined ? waiting.unsaved : [given]
-  await waiting.withKeys(names, undefined, ({ name }) => waiting.changed.add(name))
-  await Promise.all(names.map(pass))
+  else await waiting.withKeys([given], undefined, ({ name }) => waiting.changed.add(name))
   await state.save()
+  waiting.droppedWhileParked.clear()
 }

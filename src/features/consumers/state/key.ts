@@ -105,7 +105,7 @@ export class Key {
   /** The deletion epoch at which `events` were read. For those from the log reader, it is set when the key runs. */
   readEpoch: number | undefined
 
-  /** Set if this is a waiting key, whose events the checkpoint may pass. The three fields below apply only then. */
+  /** Set if this is a waiting key, whose events the checkpoint may pass. The two fields below apply only then. */
   record: KeyRecord | undefined
   /**
    * The end of its backlog. The log reader does not keep the events of a waiting key, so those up to this position must
@@ -114,8 +114,6 @@ export class Key {
   backlogEnd = -1
   /** How much of the backlog has been read: its events up to this position are finished or in `events`. */
   loadedTo = -1
-  /** The end of its backlog when a save last found all its events deleted or expired. */
-  hiddenUpTo: number | undefined
 
   constructor(name: string) {
     this.name = name
@@ -128,11 +126,6 @@ export class Key {
 
   get attempts(): number {
     return this.record?.attempts ?? 0
-  }
-
-  /** Whether a waiting key is known to have no visible event. It then has no saved record until its next event. */
-  get isEmpty(): boolean {
-    return this.hiddenUpTo === this.backlogEnd
   }
 
   get isParked(): boolean {

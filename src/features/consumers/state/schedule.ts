@@ -83,8 +83,7 @@ export class Schedule {
 
   /** Whether more events can be read from the log. */
   get hasRoom(): boolean {
-    // An empty key continues when its next event is read, so reading must not wait for it.
-    if (this.#isOneKey && this.#waiting.size > 0 && !this.#waiting.get('')?.isEmpty) return false
+    if (this.#isOneKey && this.#waiting.size > 0) return false
     this.#trimWindow()
     return this.#window.length < this.limits.window
   }

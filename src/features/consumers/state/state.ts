@@ -306,15 +306,14 @@ export class ConsumerState {
 
   /** Updates a key in memory to match what is saved of it. */
   #apply({ key, record, left, backlogEnd, expired }: KeyCheck): void {
-    if (left === undefined) key.hiddenUpTo = backlogEnd
     if (key.events.length === 0) this.#pass(key, expired)
     else if (expired?.after === key.nextPosition - 1)
       this.#missedIfStopped.set(key.name, expired.count)
     // The key may have failed again or finished during the reads. The next save then writes that change.
     if (left === record || key.record !== record || key.state === 'gone') return
     if (left?.error === ERASED) this.waiting.put(key, left)
-    else if (left !== undefined && key.state === 'idle')
-      this.waiting.resume(key, Math.min(left.position, backlogEnd + 1))
+    else if (key.state === 'idle')
+      this.waiting.passHidden(key, Math.min(left?.position ?? Infinity, backlogEnd + 1))
   }
 
   /** Whether a planned save differs from what is stored, apart from its checkpoint and `hasCaughtUp`. */

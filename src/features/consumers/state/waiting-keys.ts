@@ -48,6 +48,11 @@ export class WaitingKeys {
    * A key without an entry has no saved record.
    */
   readonly stored = new Map<string, KeyRecord | undefined>()
+  /**
+   * The parked keys that a save has dropped, because their events were hidden. A caller may just have learnt of them
+   * from `onParked`, so `retry()` and `skip()` still accept them once.
+   */
+  readonly droppedWhileParked = new Set<string>()
   /** The waiting keys in memory that are not parked. */
   readonly unfinishedInMemory = new Map<string, Key>()
   readonly #parked = new Map<string, Key>()
@@ -155,7 +160,7 @@ export class WaitingKeys {
     const key = this.unfinishedInMemory.size + this.#parked.size > 0 ? this.get(name) : undefined
     if (key === undefined) return false
     key.backlogEnd = Math.max(key.backlogEnd, position)
-    // A key whose events were all deleted has no saved record, and needs one again.
+    // A running key whose events were all deleted has no saved record, and needs one again.
     if (this.stored.get(name) === undefined) this.changed.add(name)
     return true
   }
@@ -163,6 +168,7 @@ export class WaitingKeys {
   /** Adds a key or changes its record, and marks it for the next save. */
   put(key: Key, record: KeyRecord): void {
     this.changed.add(key.name)
+    this.droppedWhileParked.delete(key.name)
     this.#register(key, record)
   }
 
@@ -201,6 +207,12 @@ export class WaitingKeys {
       this.changed.add(key.name)
       this.#drop(key)
     }
+  }
+
+  /** Like `resume()`, for a key whose events before the position are deleted or expired. */
+  passHidden(key: Key, position: number): void {
+    this.resume(key, position)
+    if (key.state === 'gone' && key.isParked) this.droppedWhileParked.add(key.name)
   }
 
   #drop(key: Key): void {
@@ -331,15 +343,6 @@ export class WaitingKeys {
       for (const key of names.map((name) => this.get(name)))
         if (key?.record !== undefined && isWanted(key.record)) use?.(key)
     })
-  }
-
-  /**
-   * The keys in memory that have no saved record, for example because all their events were hidden at the last save.
-   */
-  get unsaved(): string[] {
-    return [...this.unfinishedInMemory.keys(), ...this.#parked.keys()].filter(
-      (name) => !this.stored.get(name),
-    )
   }
 
   get parkedInMemory(): string[] {
