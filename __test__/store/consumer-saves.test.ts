@@ -1,7 +1,7 @@
 // Saves, counts and compactions read a consumer's waiting keys in several steps. What changes meanwhile must not be lost.
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
-import { PermanentError, type RecordedEvent, RetryLater, type Store } from '../../index.js'
+import { manualTime, PermanentError, type RecordedEvent, RetryLater, Store } from '../../index.js'
 import { SAVE_CONSUMER } from '../../src/features/consumers/calls.js'
 import {
   type ConsumerRecord,
@@ -25,19 +25,22 @@ const booked = (entity: string) => ({
   payload: { email: 'ada@example.org' },
 })
 
-/** Pauses the next save or compaction at the point where it checks whether a key's error must be erased. */
-function pauseNextCheck(store: Store): { paused: Promise<void>; resume(): void } {
+/** Holds back the result of the next call of one of the engine's methods. */
+function pauseNext(store: Store, method: 'isChangedSince' | 'missed') {
   const [paused, resumed] = [gate(), gate()]
   const { native } = contextOf(store, 'test').session
-  const isChangedSince = native.isChangedSince.bind(native)
-  vi.spyOn(native, 'isChangedSince').mockImplementationOnce(async (...args) => {
-    const isChanged = await isChangedSince(...args)
+  const original: (...args: never[]) => Promise<unknown> = native[method].bind(native)
+  vi.spyOn(native, method).mockImplementationOnce(async (...args: unknown[]) => {
+    const result = await original(...(args as never[]))
     paused.resolve()
     await resumed.promise
-    return isChanged
+    return result as never
   })
   return { paused: paused.promise, resume: resumed.resolve }
 }
+
+/** Pauses the next save or compaction at the point where it checks whether a key's error must be erased. */
+const pauseNextCheck = (store: Store) => pauseNext(store, 'isChangedSince')
 
 test('an entity whose retry succeeds while a save erases its error gets its later events', async () => {
   const store = await memoryStore()
@@ -177,6 +180,43 @@ test('a dead letter that is deleted before its save can be skipped once, until a
   await expect(store.consumers.skip('mails', 'a')).rejects.toMatchObject(refusal)
   await store.compact()
   await expect(store.consumers.skip('mails', 'b')).rejects.toMatchObject(refusal)
+})
+
+test('expired events are missed once if a save and a retry count them at the same time', async () => {
+  allowWarnings('TETRALOG_EVENTS_MISSED')
+  // The clock stands still, so the handler of `b` never counts as slow, and holds up the retry.
+  await using store = await Store.memory({ time: manualTime() })
+  await store.append([...'aaaab'].map(booked))
+  const [blocking, unblocked] = [gate(), gate()]
+  const handle = async ({ position }: RecordedEvent): Promise<void> => {
+    if (position === 0) throw new PermanentError('bounces')
+    if (position !== 4) return
+    blocking.resolve()
+    await unblocked.promise
+  }
+  const options = { ...QUIET, concurrency: 1 }
+  const consumer = await store.consume('mails', { fact: 'booked' }, handle, options)
+  await blocking.promise
+  await store.consumers.parked('mails').toArray()
+  const keep = (maxCount: number) =>
+    store.retention.set({ name: 'last', match: { entity: 'a' }, maxCount })
+
+  // The save counts one expired event. Before it has its result, the retry counts three.
+  await keep(3)
+  const save = pauseNext(store, 'missed')
+  const retried = store.consumers.retry('mails')
+  await save.paused
+  await keep(1)
+  const retry = pauseNext(store, 'missed')
+  unblocked.resolve()
+  await retry.paused
+  save.resume()
+  await retried
+  retry.resume()
+  await consumer.upTo(4)
+  expect(await store.consumers.get('mails')).toMatchObject({ missed: 3 })
+  await consumer.close()
+  expect(await store.consumers.get('mails')).toMatchObject({ missed: 3 })
 })
 
 test('an event that is parked while retry() counts thousands of others leaves the count right', async () => {

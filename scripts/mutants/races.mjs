@@ -115,6 +115,12 @@ export const races = [
     edits: [[STATE, "else if (key.state === 'idle')", "else if (left && key.state === 'idle')"]],
   },
   {
+    name: 'save-discards-a-count-of-missed-events',
+    workload: 'expiry',
+    mode: 'connected',
+    edits: [[STATE, " && key.state !== 'running') this.#pass", ') this.#pass']],
+  },
+  {
     name: 'projection-misses-undeleted-events',
     workload: 'commands',
     mode: 'embedded',

@@ -124,6 +124,11 @@ export class Key {
     return this.events[0]?.event.position ?? this.record?.position ?? -1
   }
 
+  /** The position up to which a waiting key's events are finished, or are counted as missed. */
+  get passedTo(): number {
+    return this.events.length === 0 ? this.loadedTo : this.nextPosition - 1
+  }
+
   get attempts(): number {
     return this.record?.attempts ?? 0
   }

@@ -63,7 +63,7 @@ export class ConsumerState {
   /** The due times of the waiting keys that were evicted from memory. */
   readonly #retries: DueQueue
   /**
-   * The expired events that each key still has in memory, but that its saved record has passed. This run may yet handle
+   * The expired events that each key's saved record has passed, but the key in memory has not. This run may yet handle
    * them, so they count as missed only in what is saved.
    */
   readonly #missedIfStopped = new Map<string, number>()
@@ -164,12 +164,8 @@ export class ConsumerState {
    * Counts the events of a key that expired while it waited. The key must have no visible unfinished event up to
    * `upTo`.
    */
-  async #expiredOf(
-    key: Key,
-    upTo: number,
-    after = key.loadedTo,
-  ): Promise<ExpiredEvents | undefined> {
-    const { session } = this.context
+  async #expiredOf(key: Key, upTo: number): Promise<ExpiredEvents | undefined> {
+    const [{ session }, after] = [this.context, key.passedTo]
     if (!session.native.hasExpired || upTo <= after) return undefined
     const count = await countExpiredOfKey(session, this.record, key.name, { after, asOf: upTo })
     return { count, after, upTo }
@@ -180,6 +176,7 @@ export class ConsumerState {
     if (!expired?.count || key.loadedTo !== expired.after) return
     this.missed += expired.count
     key.loadedTo = expired.upTo
+    this.waiting.changed.add(key.name)
   }
 
   /** Counts a hidden event as missed if it expired or was lost, but not if it was deleted. */
@@ -298,17 +295,16 @@ export class ConsumerState {
     const { record, backlogEnd } = key
     const left = await withoutDeleted(this.context, this.record, name, record)
     const hasMoved = left?.position !== record.position
-    const after = key.events.length === 0 ? key.loadedTo : key.nextPosition - 1
     const upTo = Math.min((left?.position ?? Infinity) - 1, backlogEnd)
-    const expired = hasMoved ? await this.#expiredOf(key, upTo, after) : undefined
+    const expired = hasMoved ? await this.#expiredOf(key, upTo) : undefined
     return { key, record, left, backlogEnd, expired }
   }
 
   /** Updates a key in memory to match what is saved of it. */
   #apply({ key, record, left, backlogEnd, expired }: KeyCheck): void {
-    if (key.events.length === 0) this.#pass(key, expired)
-    else if (expired?.after === key.nextPosition - 1)
-      this.#missedIfStopped.set(key.name, expired.count)
+    // A running key may be reading its backlog, and then counts its expired events itself.
+    if (key.events.length === 0 && key.state !== 'running') this.#pass(key, expired)
+    else if (expired?.after === key.passedTo) this.#missedIfStopped.set(key.name, expired.count)
     // The key may have failed again or finished during the reads. The next save then writes that change.
     if (left === record || key.record !== record || key.state === 'gone') return
     if (left?.error === ERASED) this.waiting.put(key, left)
