@@ -166,18 +166,21 @@ describe.each([
   })
 })
 
-test('a dead letter that is deleted before its save can be skipped once, until a compaction', async () => {
+test('a dead letter that is deleted before its save can be skipped once, until its next event or a compaction', async () => {
   const store = await memoryStore()
-  await store.append([booked('a'), booked('b')])
-  const handle = async ({ entity }: RecordedEvent): Promise<void> => {
+  await store.append([...'abc'].map(booked))
+  const handle = async ({ entity, position }: RecordedEvent): Promise<void> => {
+    if (position > 2) return
     await store.delete(entity)
     throw new PermanentError('bounces')
   }
   const consumer = await store.consume('mails', { fact: 'booked' }, handle, QUIET)
-  await consumer.upTo(1)
+  await consumer.upTo(2)
   const refusal = { code: 'ERR_INVALID_ARGUMENT' }
   await store.consumers.skip('mails', 'a')
   await expect(store.consumers.skip('mails', 'a')).rejects.toMatchObject(refusal)
+  await consumer.upTo(await store.append(booked('c')))
+  await expect(store.consumers.skip('mails', 'c')).rejects.toMatchObject(refusal)
   await store.compact()
   await expect(store.consumers.skip('mails', 'b')).rejects.toMatchObject(refusal)
 })

@@ -116,6 +116,23 @@ test("an event that is deleted and then parked does not block a consumer with th
   expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe(`${position}#1`)
 })
 
+test.each([
+  ['is to be retried at once', { retry: [0] }],
+  ['is next in its backlog', { done: [0] }],
+])('a deleted event that %s is not counted after the next save', async (_, settlement) => {
+  const { store, consumers, receive, settle } = await pulled('aa')
+  await receive()
+  await settle({ retry: [0] })
+  expect(await receive()).toBe('0#2')
+  await store.delete('a')
+  await settle(settlement)
+  // Listing the dead letters makes the consumer save.
+  await consumers.parked('c').toArray()
+  expect(await consumers.get('c')).toMatchObject({ unfinished: 0, error: undefined })
+  await store.append(jobs('a'))
+  expect(await receive()).toBe('2#1')
+})
+
 testOfWriter('a lease expires unless it is renewed, and a late success counts', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const time = manualTime()

@@ -106,13 +106,13 @@ export const races = [
     name: 'save-brings-back-a-finished-key',
     workload: 'consumers',
     mode: 'embedded',
-    edits: [[STATE, "key.state === 'gone'", 'false']],
+    edits: [[STATE, "key.state !== 'gone'", 'true']],
   },
   {
     name: 'unsaved-dead-letter-outlives-its-event',
     workload: 'dead-letters',
     mode: 'embedded',
-    edits: [[STATE, "else if (key.state === 'idle')", "else if (left && key.state === 'idle')"]],
+    edits: [[STATE, 'const mustMove = isOutdated', 'const mustMove = left && isOutdated']],
   },
   {
     name: 'save-discards-a-count-of-missed-events',

@@ -1,5 +1,5 @@
 // The final checks of a run with consumers. The faults have stopped, and only poisoned events still fail.
-import type { ConsumerInfo, Parked } from '../../../index.js'
+import type { ConsumerInfo, Parked, Store } from '../../../index.js'
 import { fail, sleep, wallTime } from '../scheduler.js'
 import { isHandled, keyOf, type ModelConsumer, type ModelEvent } from './consumer-model.js'
 import type { ConsumerRun } from './consumers.js'
@@ -38,8 +38,9 @@ class Checks {
   async #info(): Promise<ConsumerInfo> {
     const { name, open } = this.#consumer
     const [owner] = [...open].find(([, { consumer }]) => consumer.active) ?? []
-    const info = await this.#run.world.check('get', (store) => store.consumers.get(name), owner)
-    return info as ConsumerInfo
+    // A node may not have applied another node's save yet.
+    const get = (store: Store) => store.sync().then(() => store.consumers.get(name))
+    return (await this.#run.world.check('get', get, owner)) as ConsumerInfo
   }
 
   #unhandled(): ModelEvent[] {

@@ -145,8 +145,8 @@ export async function skipParked(
 }
 
 /**
- * Saves a key again after its events were deleted or redacted, so that its record no longer reveals them. If all its
- * events are gone, it stops waiting, even if it was parked. Without a key, this saves only what is unsaved.
+ * Saves the consumer before a compaction. A given key is saved again, so that its record no longer reveals deleted or
+ * redacted events. If all its events are gone, it stops waiting, even if it was parked.
  */
 export async function passDeleted(state: ConsumerState, given: string | undefined): Promise<void> {
   const { waiting, context } = state

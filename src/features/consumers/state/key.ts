@@ -136,6 +136,12 @@ export class Key {
   get isParked(): boolean {
     return this.record?.parkedAt !== undefined
   }
+
+  /** Drops a waiting key's events from memory, so that they are read from the log again. */
+  unload(): void {
+    this.loadedTo = this.passedTo
+    this.events = []
+  }
 }
 
 /** Returns the name of the key that an event belongs to. */

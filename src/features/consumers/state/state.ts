@@ -302,14 +302,15 @@ export class ConsumerState {
 
   /** Updates a key in memory to match what is saved of it. */
   #apply({ key, record, left, backlogEnd, expired }: KeyCheck): void {
+    // The key may have failed again or finished during the reads. The next save then writes that change.
+    const isOutdated = left !== record && key.record === record && key.state !== 'gone'
+    const mustMove = isOutdated && left?.position !== record.position && key.state !== 'running'
+    if (mustMove) key.unload()
     // A running key may be reading its backlog, and then counts its expired events itself.
     if (key.events.length === 0 && key.state !== 'running') this.#pass(key, expired)
     else if (expired?.after === key.passedTo) this.#missedIfStopped.set(key.name, expired.count)
-    // The key may have failed again or finished during the reads. The next save then writes that change.
-    if (left === record || key.record !== record || key.state === 'gone') return
-    if (left?.error === ERASED) this.waiting.put(key, left)
-    else if (key.state === 'idle')
-      this.waiting.passHidden(key, Math.min(left?.position ?? Infinity, backlogEnd + 1))
+    if (mustMove) this.waiting.passHidden(key, Math.min(left?.position ?? Infinity, backlogEnd + 1))
+    else if (isOutdated && left?.error === ERASED) this.waiting.put(key, left)
   }
 
   /** Whether a planned save differs from what is stored, apart from its checkpoint and `hasCaughtUp`. */

@@ -50,7 +50,7 @@ export class WaitingKeys {
   readonly stored = new Map<string, KeyRecord | undefined>()
   /**
    * The parked keys that a save has dropped, because their events were hidden. A caller may just have learnt of them
-   * from `onParked`, so `retry()` and `skip()` still accept them once.
+   * from `onParked`, so `retry()` and `skip()` still accept them once, until their next event or a compaction.
    */
   readonly droppedWhileParked = new Set<string>()
   /** The waiting keys in memory that are not parked. */
@@ -157,10 +157,11 @@ export class WaitingKeys {
 
   /** If the key is waiting in memory, extends its backlog to a new event and returns true. */
   noteEventIfWaiting(name: string, position: number): boolean {
+    if (this.droppedWhileParked.size > 0) this.droppedWhileParked.delete(name)
     const key = this.unfinishedInMemory.size + this.#parked.size > 0 ? this.get(name) : undefined
     if (key === undefined) return false
     key.backlogEnd = Math.max(key.backlogEnd, position)
-    // A running key whose events were all deleted has no saved record, and needs one again.
+    // The last save may have found all its events deleted, and left it without a record.
     if (this.stored.get(name) === undefined) this.changed.add(name)
     return true
   }
