@@ -1,8 +1,20 @@
-// The bucket's thread dies, as it does when a library leaves a rejection unhandled.
-import { existsSync, rmSync, writeFileSync } from 'node:fs'
+// The bucket's thread is ended, or dies, as it does when a library leaves a rejection unhandled.
+import { execFileSync } from 'node:child_process'
+import {
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
+import { Store } from '../../index.js'
 import { start } from '../helpers/child.js'
 import { fillSegments, hasZstd, offloading, SMALL } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -129,4 +141,48 @@ test("nothing is uploaded while the program's exit listeners run", async () => {
   expect(await (await bucket.restored()).head()).toBe(0)
   await (await bucket.open({}, folder)).upload()
   expect(await (await bucket.restored()).head()).toBe(1)
+})
+
+const openFiles = () =>
+  readdirSync('/proc/self/fd')
+    .map((descriptor) => `/proc/self/fd/${descriptor}`)
+    .flatMap((link) => unlessFailing(() => readlinkSync(link)) ?? [])
+
+function unlessFailing<T>(call: () => T): T | undefined {
+  try {
+    return call()
+  } catch {
+    return undefined
+  }
+}
+
+type Begin = (folder: string, url: string, signal: AbortSignal) => Promise<unknown>
+
+const opening =
+  (shared: boolean): Begin =>
+  async (folder, url, signal) =>
+    (await Store.open(folder, { shared, bucket: { url }, signal })).close()
+
+test.runIf(process.platform === 'linux').each<[string, Begin]>([
+  ['an opening', opening(false)],
+  ['the opening of a shared store', opening(true)],
+  ['a restore', (_, url, signal) => Store.restore({ url }, temporaryFolder(), { signal })],
+])('%s that is aborted while the thread opens a file leaves no file open', async (_, begin) => {
+  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+  await (await bucket.open({}, folder)).close()
+  // Opening a named pipe for reading blocks until it has a writer.
+  const lease = realpathSync(join(bucket.path, ...bucket.keys('leases/')))
+  rmSync(lease)
+  execFileSync('mkfifo', [lease])
+  for (let [ms, wasBlocked] = [400, false]; !wasBlocked; ms *= 2) {
+    const ended = begin(folder, bucket.url, AbortSignal.timeout(ms)).catch(() => {})
+    await sleep(ms + 300)
+    // This fails if the thread has not reached the pipe yet.
+    const writer = unlessFailing(() => openSync(lease, constants.O_WRONLY | constants.O_NONBLOCK))
+    wasBlocked = writer !== undefined
+    const descriptor = writer ?? openSync(lease, 'r+')
+    await ended
+    closeSync(descriptor)
+  }
+  expect(openFiles()).not.toContain(lease)
 })

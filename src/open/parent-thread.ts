@@ -1,7 +1,7 @@
 // A worker thread's connection to the thread that started it.
 import process from 'node:process'
 import { type MessagePort, parentPort } from 'node:worker_threads'
-import { loadingThreads, type ThreadWarning } from './threads.js'
+import { childThreads, type ThreadWarning } from './threads.js'
 
 export const parent = parentPort as MessagePort
 
@@ -24,6 +24,6 @@ export const endRequested: Promise<void> = new Promise((resolve) => {
 /** Sends a final message, and ends the thread. */
 export async function end(last: object): Promise<never> {
   parent.postMessage(last)
-  await Promise.all([...loadingThreads].map((untilLoaded) => untilLoaded()))
+  await Promise.all([...childThreads].map((endChild) => endChild()))
   return process.exit()
 }

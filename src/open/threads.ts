@@ -51,10 +51,10 @@ function programOf(name: keyof typeof PROGRAMS): string {
 }
 
 /**
- * For each bucket's thread that this one has started and that is still loading, a function that waits for it. A thread that
- * exits terminates those that it started, and Node.js then never closes the file of a module that was being loaded.
+ * For each running bucket's thread that this one has started, the function that ends it. A thread calls them before it
+ * exits, because Node.js would terminate them at any point.
  */
-export const loadingThreads = new Set<() => Promise<void>>()
+export const childThreads = new Set<() => Promise<void>>()
 
 export function startThread(
   name: keyof typeof PROGRAMS,

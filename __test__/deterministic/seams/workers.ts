@@ -4,7 +4,7 @@ import type { BucketLocation } from '../../../src/bucket/location.js'
 import { BucketService } from '../../../src/open/bucket/service.js'
 import { Lane, latency, Process, schedule, sim } from '../scheduler.js'
 
-export const loadingThreads = new Set()
+export const childThreads = new Set()
 
 function postingTo(process: Process, port: EventEmitter) {
   const lane = new Lane()

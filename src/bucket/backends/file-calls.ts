@@ -1,8 +1,26 @@
 // Limits concurrent file system calls. They run in Node's thread pool, whose four threads the whole process shares. A
 // hanging network share must not occupy them all, or the store's reads would hang too.
 import { unlessAborted } from '../../base/loop/abort.js'
+import { perProcess } from '../../base/platform.js'
 
 const MAX_RUNNING = 2
+
+/** The running calls of all the buckets in this thread. */
+const thread = perProcess(() => ({ calls: new Set<Promise<unknown>>(), isEnding: false }))
+
+/** Prepares this thread for termination. It resolves when the running calls have returned, and later ones never start. */
+export async function endFileCalls(): Promise<void> {
+  thread.isEnding = true
+  await Promise.allSettled(thread.calls)
+}
+
+function start<T>(call: () => Promise<T>): Promise<T> {
+  // A rejection would be reported to the program as a problem of the bucket.
+  if (thread.isEnding) return new Promise(() => {})
+  const running = call()
+  thread.calls.add(running)
+  return running.finally(() => thread.calls.delete(running))
+}
 
 export class FileCalls {
   #running = 0
@@ -18,7 +36,7 @@ export class FileCalls {
     if (this.#running < MAX_RUNNING) this.#running++
     else await this.#slot(signal)
     try {
-      return await call()
+      return await start(call)
     } finally {
       this.#release()
     }

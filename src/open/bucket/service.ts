@@ -4,6 +4,7 @@ import { Link, type Port } from '../../base/loop/link.js'
 import { now, wait } from '../../base/platform.js'
 import type { Claim } from '../../bucket/admission.js'
 import type { Bucket } from '../../bucket/backends/bucket.js'
+import { endFileCalls } from '../../bucket/backends/file-calls.js'
 import { openBucket } from '../../bucket/backends/open.js'
 import { serveColdReads } from '../../bucket/cold-reads.js'
 import { copyTo } from '../../bucket/copy.js'
@@ -40,8 +41,8 @@ const PROGRESS_MS = 100
 export interface BucketParent {
   /** The thread has loaded its own modules. */
   started(nothing: undefined): void
-  /** It has also loaded the bucket's backend, or failed to. */
-  loaded(nothing: undefined): void
+  /** Answers `finish`: the thread can be terminated. */
+  finished(nothing: undefined): void
   /** The backend has not loaded. Node.js never loads a module twice in one thread, so only a new one can try again. */
   unusable(nothing: undefined): void
   report(status: UploadStatus): void
@@ -76,7 +77,7 @@ export class BucketService {
     this.#link.notify('started', undefined)
     this.#opening = openBucket(location)
     // Each call that needs the bucket reports this error.
-    void this.#opening.catch(() => {}).then(() => this.#link.notify('loaded', undefined))
+    this.#opening.catch(() => {})
   }
 
   /**
@@ -127,6 +128,12 @@ export class BucketService {
     this.#stop.abort(closed())
     if (isClean) await this.#lease?.release().catch(() => {})
     this.#engine?.detach()
+  }
+
+  /** Waits until this thread is neither loading the backend nor opening or closing a file. */
+  async finish(_: undefined): Promise<void> {
+    await Promise.allSettled([this.#opening, endFileCalls()])
+    this.#link.notify('finished', undefined)
   }
 
   abort(_: undefined): void {

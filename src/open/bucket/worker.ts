@@ -5,11 +5,11 @@ import { Link } from '../../base/loop/link.js'
 import { within } from '../../base/loop/time.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import { loadingThreads, startThread, terminateAtExit } from '../threads.js'
+import { childThreads, startThread, terminateAtExit } from '../threads.js'
 import type { BucketParent, BucketService } from './service.js'
 
-/** How long the end of the thread waits for a user's module to load, since it may never finish. */
-const LOADING_MS = 2000
+/** How long the end of the thread waits for a user's module, which may never finish loading, or may block the thread. */
+const MODULE_MS = 2000
 
 export interface BucketWorker {
   readonly link: Link<BucketService>
@@ -20,7 +20,7 @@ export interface BucketWorker {
   end(): Promise<void>
 }
 
-/** A step of the thread's start. It also counts as reached when the thread exits. */
+/** A step in the thread's life. It also counts as reached when the thread exits. */
 function milestoneOf(worker: Worker): { reached: Promise<void>; reach(): void } {
   let reach = (): void => {}
   const reached = new Promise<void>((resolve) => {
@@ -39,7 +39,7 @@ export function startBucketThread(
   const worker = startThread('bucket', location)
   // Cold reads go on, because an 'exit' listener may call `appendSync()`.
   if (isUploader) terminateAtExit(worker)
-  const [started, loaded] = [milestoneOf(worker), milestoneOf(worker)]
+  const [started, finished] = [milestoneOf(worker), milestoneOf(worker)]
   let [hasStarted, hasCrashed] = [false, false]
   const link = new Link<BucketService>(worker, {
     ...parent,
@@ -47,16 +47,9 @@ export function startBucketThread(
       hasStarted = true
       started.reach()
     },
-    loaded: loaded.reach,
+    finished: finished.reach,
     warn: (message: string) => warn('TETRALOG_BUCKET', message),
   })
-  const untilLoaded = async (): Promise<void> => {
-    await started.reached
-    if (location.kind === 'module') await within(LOADING_MS, loaded.reached, undefined)
-    else await loaded.reached
-  }
-  loadingThreads.add(untilLoaded)
-  void loaded.reached.then(() => loadingThreads.delete(untilLoaded))
   let hasEnded = false
   const failure = new Promise<Error>((resolve) => {
     const fail = (cause: string): void => {
@@ -79,19 +72,26 @@ export function startBucketThread(
   })
   worker.unref()
   link.onWaiting = (isWaiting) => (isWaiting ? worker.ref() : worker.unref())
+  // If a thread is terminated while it is opening a file, Node.js never closes that file.
+  async function end(): Promise<void> {
+    hasEnded = true
+    link.fail(closed())
+    link.onWaiting = undefined
+    worker.ref()
+    link.notify('finish', undefined)
+    await started.reached
+    if (location.kind === 'module') await within(MODULE_MS, finished.reached, undefined)
+    else await finished.reached
+    await worker.terminate()
+  }
+  childThreads.add(end)
+  worker.once('exit', () => childThreads.delete(end))
   return {
     link,
     failure,
     get hasCrashed() {
       return hasCrashed
     },
-    async end() {
-      hasEnded = true
-      link.fail(closed())
-      link.onWaiting = undefined
-      worker.ref()
-      await untilLoaded()
-      await worker.terminate()
-    },
+    end,
   }
 }
