@@ -1,8 +1,10 @@
 //! Makes a device fail after it has accepted writes.
 //!
 //! A file system's image is on another file system that is too small for it. The kernel reports the
-//! failure once, in a sync, and marks the pages as clean.
+//! failure once, in a sync, and marks the pages as clean. If the write that fails is of ext4's own
+//! metadata, it makes the file system read-only instead.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,6 +30,31 @@ const JOURNAL_SYNCS: u64 = 150;
 /// Refused appends in a row after which the store counts as full.
 const REFUSED: usize = 40;
 
+/// How the failure of the device has reached the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Failure {
+    Full,
+    Poisoned,
+    ReadOnly,
+}
+
+impl Failure {
+    /// Whether later calls may fail with an error.
+    fn explains(self, error: &Error) -> bool {
+        match error {
+            Error::Poisoned { .. } => true,
+            Error::Io { errno, .. } => self == Self::ReadOnly && errno == "EROFS",
+            _ => false,
+        }
+    }
+}
+
+/// Asks the file system itself, because the call that meets the failure may get `EIO`.
+fn is_read_only(mount: &Path) -> bool {
+    let created = DiskFs.open(&mount.join("probe"), OpenMode::Create);
+    created.is_err_and(|error| error.kind() == ErrorKind::ReadOnlyFilesystem)
+}
+
 /// Appends until the device fails, checks the store, repairs the device, and opens the store again.
 pub fn fail(trial: &mut Trial, mounts: &Mounts, findings: &mut Findings) -> Result<(), String> {
     let device = mounts.memory("device", DEVICE_MIB.0 + trial.rng.below(DEVICE_MIB.1))?;
@@ -38,12 +65,25 @@ pub fn fail(trial: &mut Trial, mounts: &Mounts, findings: &mut Findings) -> Resu
     let directory = store(mount.path());
     let recorder = Arc::new(Recorder::default());
     let opened = trial.open(&directory, &recorder)?;
-    append_until_it_fails(trial, &opened, &recorder, findings)?;
+    let failure = append_until_it_fails(trial, &opened, &recorder, mount.path())?;
+    match failure {
+        Failure::Full => findings.count("stores that were full before a sync failed", 1),
+        Failure::Poisoned => {
+            findings.count("stores poisoned by a failed sync", 1);
+            stays_poisoned(trial, &opened, &recorder)?;
+        }
+        Failure::ReadOnly => {
+            findings.count("stores that met a read-only file system", 1);
+            // An append that is not synced may still fit into a mapped page. Whatever is promised
+            // as durable has to be there after the next mount.
+            go_on(trial, &opened, &recorder, failure)?;
+        }
+    }
     still_reads(trial, &opened)?;
-    match opened.close() {
-        Err(Error::Poisoned { .. }) => {}
-        Ok(()) => findings.count("stores that were full before a sync failed", 1),
-        Err(error) => return Err(format!("closing: {error}")),
+    if let Err(error) = opened.close()
+        && !failure.explains(&error)
+    {
+        return Err(format!("closing: {error}"));
     }
     drop(opened);
     device.resize(ENOUGH_MIB)?;
@@ -63,8 +103,7 @@ pub fn fail(trial: &mut Trial, mounts: &Mounts, findings: &mut Findings) -> Resu
     device.unmount()
 }
 
-/// Fills the journal, so that it takes no more space later and only data can fail. An ext4 whose
-/// journal fails becomes read-only.
+/// Fills the journal, so that it takes no more space later and it is usually data that fails.
 fn fill_journal(mount: &Path) -> Result<(), String> {
     let context = |error: std::io::Error| format!("filling the journal: {error}");
     let path = mount.join("filling");
@@ -81,8 +120,8 @@ fn append_until_it_fails(
     trial: &mut Trial,
     opened: &Store,
     recorder: &Arc<Recorder>,
-    findings: &mut Findings,
-) -> Result<(), String> {
+    mount: &Path,
+) -> Result<Failure, String> {
     let mut full = 0;
     for _ in 0..STEPS {
         trial.run_steps(opened, recorder, 1);
@@ -92,16 +131,29 @@ fn append_until_it_fails(
         }
         for (_, error) in failures {
             match error {
-                Error::Poisoned { .. } => return stays_poisoned(trial, opened, recorder, findings),
+                Error::Poisoned { .. } => return Ok(Failure::Poisoned),
+                Error::Io { .. } if is_read_only(mount) => return Ok(Failure::ReadOnly),
                 Error::DiskFull { .. } => full += 1,
                 error => return Err(format!("appending to a failing disk: {error}")),
             }
         }
         if full > REFUSED {
-            return Ok(());
+            return Ok(Failure::Full);
         }
     }
     Err("the device did not fail".to_owned())
+}
+
+/// Runs a few more steps, which may fail only because of the failure.
+fn go_on(
+    trial: &mut Trial,
+    opened: &Store,
+    recorder: &Arc<Recorder>,
+    failure: Failure,
+) -> Result<(), String> {
+    trial.run_steps(opened, recorder, 3);
+    let other = recorder.failures.lock().drain(..).find(|(_, error)| !failure.explains(error));
+    other.map_or(Ok(()), |(_, error)| Err(format!("after the disk had failed: {error:?}")))
 }
 
 /// Checks that nothing is acknowledged any more, although the kernel reports no further failure.
@@ -109,20 +161,12 @@ fn stays_poisoned(
     trial: &mut Trial,
     opened: &Store,
     recorder: &Arc<Recorder>,
-    findings: &mut Findings,
 ) -> Result<(), String> {
-    findings.count("stores poisoned by a failed sync", 1);
     let before = trial.promised.clone();
-    trial.run_steps(opened, recorder, 3);
-    let context = |error: Option<Error>| format!("after a failed sync: {error:?}");
-    for (_, error) in recorder.failures.lock().drain(..) {
-        if !matches!(error, Error::Poisoned { .. }) {
-            return Err(context(Some(error)));
-        }
-    }
+    go_on(trial, opened, recorder, Failure::Poisoned)?;
     match opened.sync() {
         Err(Error::Poisoned { .. }) => {}
-        other => return Err(context(other.err())),
+        other => return Err(format!("after a failed sync: {other:?}")),
     }
     let new = trial.promised.acknowledged.len() - before.acknowledged.len();
     if new > 0 || trial.promised.below != before.below {
