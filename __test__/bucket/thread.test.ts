@@ -175,14 +175,17 @@ test.runIf(process.platform === 'linux').each<[string, Begin]>([
   rmSync(lease)
   execFileSync('mkfifo', [lease])
   for (let [ms, wasBlocked] = [400, false]; !wasBlocked; ms *= 2) {
-    const ended = begin(folder, bucket.url, AbortSignal.timeout(ms)).catch(() => {})
+    const signal = AbortSignal.timeout(ms)
+    const ended = begin(folder, bucket.url, signal).catch((error: unknown) => error)
     await sleep(ms + 300)
     // This fails if the thread has not reached the pipe yet.
     const writer = unlessFailing(() => openSync(lease, constants.O_WRONLY | constants.O_NONBLOCK))
     wasBlocked = writer !== undefined
     const descriptor = writer ?? openSync(lease, 'r+')
-    await ended
+    const outcome = await ended
     closeSync(descriptor)
+    // An opening waits only two seconds for its bucket, so a late attempt may succeed.
+    expect([signal.reason, undefined]).toContain(outcome)
   }
   expect(openFiles()).not.toContain(lease)
 })

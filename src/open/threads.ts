@@ -51,8 +51,8 @@ function programOf(name: keyof typeof PROGRAMS): string {
 }
 
 /**
- * For each running bucket's thread that this one has started, the function that ends it. A thread calls them before it
- * exits, because Node.js would terminate them at any point.
+ * For each running bucket's thread that this one has started, the function that ends it. A thread calls these functions
+ * before it exits. Otherwise Node.js would terminate its children, perhaps while they are opening a file.
  */
 export const childThreads = new Set<() => Promise<void>>()
 

@@ -4,7 +4,8 @@ import type { BucketLocation } from '../../../src/bucket/location.js'
 import { BucketService } from '../../../src/open/bucket/service.js'
 import { Lane, latency, Process, schedule, sim } from '../scheduler.js'
 
-export const childThreads = new Set()
+/** A real set would keep killed processes in memory, because their threads never report an exit. */
+export const childThreads = { add() {}, delete() {} }
 
 function postingTo(process: Process, port: EventEmitter) {
   const lane = new Lane()

@@ -5,8 +5,13 @@ import { perProcess } from '../../base/platform.js'
 
 const MAX_RUNNING = 2
 
-/** The running calls of all the buckets in this thread. */
-const thread = perProcess(() => ({ calls: new Set<Promise<unknown>>(), isEnding: false }))
+const thread = perProcess(() => ({
+  /** The running calls of all its buckets. */
+  calls: new Set<Promise<unknown>>(),
+  isEnding: false,
+  /** It keeps its waiters from being collected, because Node.js warns when that closes their files. */
+  never: new Promise<never>(() => {}),
+}))
 
 /** Prepares this thread for termination. It resolves when the running calls have returned, and later ones never start. */
 export async function endFileCalls(): Promise<void> {
@@ -16,7 +21,7 @@ export async function endFileCalls(): Promise<void> {
 
 function start<T>(call: () => Promise<T>): Promise<T> {
   // A rejection would be reported to the program as a problem of the bucket.
-  if (thread.isEnding) return new Promise(() => {})
+  if (thread.isEnding) return thread.never
   const running = call()
   thread.calls.add(running)
   return running.finally(() => thread.calls.delete(running))

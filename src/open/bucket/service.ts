@@ -130,7 +130,7 @@ export class BucketService {
     this.#engine?.detach()
   }
 
-  /** Waits until this thread is neither loading the backend nor opening or closing a file. */
+  /** Waits until the backend has loaded, and the running calls to a folder have returned. */
   async finish(_: undefined): Promise<void> {
     await Promise.allSettled([this.#opening, endFileCalls()])
     this.#link.notify('finished', undefined)
