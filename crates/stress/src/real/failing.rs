@@ -2,7 +2,7 @@
 //!
 //! A file system's image is on another file system that is too small for it. The kernel reports the
 //! failure once, in a sync, and marks the pages as clean. If the write that fails is of ext4's own
-//! metadata, it makes the file system read-only instead.
+//! metadata, ext4 makes itself read-only instead.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,6 +15,7 @@ use super::Findings;
 use super::mounts::Mounts;
 use super::power::store;
 use super::trial::{Recorder, Trial};
+use crate::promise::Promise;
 
 /// Size of the file system on the device.
 const MIB: u64 = 256;
@@ -39,11 +40,13 @@ enum Failure {
 }
 
 impl Failure {
-    /// Whether later calls may fail with an error.
+    /// Whether this failure accounts for an error of a later call.
     fn explains(self, error: &Error) -> bool {
         match error {
             Error::Poisoned { .. } => true,
-            Error::Io { errno, .. } => self == Self::ReadOnly && errno == "EROFS",
+            Error::Io { errno, .. } => {
+                self == Self::ReadOnly && matches!(&**errno, "EROFS" | "EIO")
+            }
             _ => false,
         }
     }
@@ -73,10 +76,14 @@ pub fn fail(trial: &mut Trial, mounts: &Mounts, findings: &mut Findings) -> Resu
             stays_poisoned(trial, &opened, &recorder)?;
         }
         Failure::ReadOnly => {
-            findings.count("stores that met a read-only file system", 1);
-            // An append that is not synced may still fit into a mapped page. Whatever is promised
-            // as durable has to be there after the next mount.
+            findings.count("file systems that became read-only during appends", 1);
+            // An append that is not synced may still fit into a mapped page.
             go_on(trial, &opened, &recorder, failure)?;
+            match opened.sync() {
+                Ok(()) => trial.promised.add(&Promise::Synced),
+                Err(Error::Poisoned { .. }) => stays_poisoned(trial, &opened, &recorder)?,
+                Err(error) => return Err(format!("a failed sync did not poison: {error}")),
+            }
         }
     }
     still_reads(trial, &opened)?;
@@ -144,7 +151,7 @@ fn append_until_it_fails(
     Err("the device did not fail".to_owned())
 }
 
-/// Runs a few more steps, which may fail only because of the failure.
+/// Runs a few more steps, whose errors the failure must account for.
 fn go_on(
     trial: &mut Trial,
     opened: &Store,
