@@ -17,7 +17,7 @@ import { copyDependencies } from './dependencies.mjs'
 import { isMain, root, run, targetFolder } from './run.mjs'
 
 /** The releases whose stores, clients and servers must work with this one's. */
-export const UPGRADED_FROM = ['57575247', 'c4ead1f1', 'df73c5cd']
+export const UPGRADED_FROM = ['57575247', 'c4ead1f1', 'df73c5cd', 'fc519dbe']
 
 /** A release's own crates are left unoptimised, which shortens its build. */
 const CARGO_CONFIG =
