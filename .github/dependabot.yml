@@ -2,7 +2,7 @@ version: 2
 updates:
   # The fuzz targets and the benchmark of engines have lockfiles of their own, which include the engine's dependencies.
   - package-ecosystem: cargo
-    directories: [/, /fuzz, /benchmark/engines]
+    directories: [/, /crates/fuzz, /benchmark/engines]
     schedule: { interval: monthly }
     groups:
       crates:

@@ -128,7 +128,7 @@ interface Golden extends Omit<EventJson, 'recordedAt' | 'payload' | 'metadata'> 
 }
 
 test('the golden events verify, and their links are those of its page', async () => {
-  const file = new URL('../fixtures/format-1/events.json', import.meta.url)
+  const file = new URL('./fixtures/format-1/events.json', import.meta.url)
   const golden = JSON.parse(readFileSync(file, 'utf8')) as Golden[]
   const events = golden.map((event) => ({
     ...event,
@@ -136,7 +136,7 @@ test('the golden events verify, and their links are those of its page', async ()
     bytes: () => Buffer.from(event.payload ?? '61'.repeat(1 << 20), 'hex'),
   }))
   expect(await verifyLinks(events as never)).toMatchObject({ ok: true, events: 5, entities: 3 })
-  const page = readFileSync(new URL('../fixtures/format-1/README.md', import.meta.url), 'utf8')
+  const page = readFileSync(new URL('./fixtures/format-1/README.md', import.meta.url), 'utf8')
   const rows = page.matchAll(/^\| (\d+) \| `[0-9a-f]{64}` \| `([0-9a-f]{64})` \|$/gm)
   const links = [...rows].map(([, position, link]) => [Number(position), link])
   expect(links).toEqual(golden.map((event) => [event.position, event.link]))

@@ -625,7 +625,7 @@ class Store:
 
 
 def plain(position, event, own, previous):
-    """An event as fixtures/ has it."""
+    """An event as __test__/fixtures/ has it."""
     payload = event["payload"]
     id_ = event["id"].hex()
     return {

@@ -15,13 +15,14 @@ const options = parseArgs({
   },
 }).values
 
+const FOLDER = 'crates/fuzz'
 /** Sanitizers and coverage are unstable options of the compiler. */
 const env = { ...process.env, RUSTC_BOOTSTRAP: '1' }
 /** A target fails if it exceeds this total memory, this single allocation, or this many seconds for one input. */
 const limits = ['-rss_limit_mb=2048', '-malloc_limit_mb=512', '-timeout=30']
 
-function cargoFuzz(...args) {
-  const { status, stderr } = spawnSync('cargo', ['fuzz', ...args], {
+function cargoFuzz(command, ...args) {
+  const { status, stderr } = spawnSync('cargo', ['fuzz', command, '--fuzz-dir', FOLDER, ...args], {
     cwd: root,
     env,
     encoding: 'utf8',
@@ -32,7 +33,7 @@ function cargoFuzz(...args) {
 }
 
 function targets() {
-  const manifest = readFileSync(`${root}fuzz/Cargo.toml`, 'utf8')
+  const manifest = readFileSync(`${root}${FOLDER}/Cargo.toml`, 'utf8')
   const paths = [...manifest.matchAll(/path = "fuzz_targets\/(\w+)\.rs"/g)]
   return paths.map(([, name]) => name).filter((name) => name === (options.only ?? name))
 }
@@ -49,7 +50,9 @@ function coverage(output) {
 
 function fuzz(target) {
   // New inputs go to an ignored folder unless --keep is passed, so that the committed corpus stays small.
-  const corpus = options.keep ? [] : [`fuzz/target/corpus/${target}`, `fuzz/corpus/${target}`]
+  const corpus = options.keep
+    ? []
+    : [`${FOLDER}/target/corpus/${target}`, `${FOLDER}/corpus/${target}`]
   for (const folder of corpus) mkdirSync(`${root}${folder}`, { recursive: true })
   const flags = [`-max_total_time=${options.seconds}`, `-seed=${options.seed}`, ...limits]
   const started = Date.now()

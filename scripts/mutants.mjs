@@ -13,7 +13,8 @@ const copy = `${root}target/mutants/`
 function makeCopy() {
   for (const name of ['Cargo.toml', 'Cargo.lock', 'crates']) {
     rmSync(`${copy}${name}`, { recursive: true, force: true })
-    cpSync(`${root}${name}`, `${copy}${name}`, { recursive: true })
+    const filter = (path) => path !== `${root}crates/fuzz`
+    cpSync(`${root}${name}`, `${copy}${name}`, { recursive: true, filter })
   }
 }
 

@@ -28,9 +28,9 @@ jobs:
         with:
           workspaces: |
             .
-            fuzz
+            crates/fuzz
             benchmark/engines
       - run: .ci/nightly
       - if: failure()
         uses: actions/upload-artifact@v7
-        with: { name: fuzz, path: fuzz/artifacts, if-no-files-found: ignore }
+        with: { name: fuzz, path: crates/fuzz/artifacts, if-no-files-found: ignore }

@@ -86,5 +86,5 @@ jobs:
           name: ${{ matrix.name }}
           path: |
             stress-results
-            fuzz/artifacts
+            crates/fuzz/artifacts
           retention-days: 30

@@ -6,9 +6,9 @@ import { type RestoreOptions, Store, type StoreOptions } from '../../index.js'
 import { SMALL, zstd } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 
-/** The objects of a bucket in `fixtures/`. */
+/** The objects of a bucket in `__test__/fixtures/`. */
 export function objectsOfFixture(name: string): Record<string, Buffer> {
-  const texts = JSON.parse(readFileSync(`fixtures/${name}/objects.json`, 'utf8'))
+  const texts = JSON.parse(readFileSync(`__test__/fixtures/${name}/objects.json`, 'utf8'))
   const entries = Object.entries<string>(texts)
   return Object.fromEntries(entries.map(([key, text]) => [key, Buffer.from(text, 'base64')]))
 }

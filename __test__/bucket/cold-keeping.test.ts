@@ -296,7 +296,7 @@ test('commands read and purge a cold store, and info and the metrics show what i
 })
 
 describe('the bucket of format 1 with cold segments', () => {
-  const points = JSON.parse(readFileSync('fixtures/cold-1/points.json', 'utf8'))
+  const points = JSON.parse(readFileSync('__test__/fixtures/cold-1/points.json', 'utf8'))
 
   test('starts a new machine', async () => {
     const folder = temporaryFolder()

@@ -12,7 +12,7 @@ import { FolderBucket, objectsOfFixture } from './backups.js'
 
 const OBJECTS = objectsOfFixture('bucket-1')
 const POINTS: { value: number; checkpoints: string[] }[] = JSON.parse(
-  readFileSync('fixtures/bucket-1/points.json', 'utf8'),
+  readFileSync('__test__/fixtures/bucket-1/points.json', 'utf8'),
 )
 const DESCRIBING = Object.keys(OBJECTS).filter((key) => !key.startsWith('files/'))
 

@@ -1,12 +1,12 @@
-// Stores of old formats, made from the texts in fixtures/.
+// Stores of old formats, made from the texts in __test__/fixtures/.
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { temporaryFolder } from './stores.js'
 
-const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url))
+const fixtures = fileURLToPath(new URL('../fixtures', import.meta.url))
 
-/** Gives the bytes that a text describes; fixtures/README.md has its form. */
+/** Gives the bytes that a text describes; __test__/fixtures/README.md has its form. */
 function bytesOf(text: string): Buffer {
   const [length = '', ...lines] = text.trimEnd().split('\n')
   const bytes = Buffer.alloc(Number(length.replace('length ', '')))

@@ -135,7 +135,7 @@ describe('idempotency keys', () => {
     expect([decide.mock.calls.length, await store.head()]).toEqual([1, 2])
   })
 
-  const FIXTURE = new URL('../../fixtures/limited-keys-1/limits.json', import.meta.url)
+  const FIXTURE = new URL('../fixtures/limited-keys-1/limits.json', import.meta.url)
   const earlier: object[] = JSON.parse(readFileSync(FIXTURE, 'utf8'))
 
   test('that an earlier release has stored still count', async () => {

@@ -202,6 +202,6 @@ testOfWriter('the reader in Python reads compressed segments', ({ skip }) => {
   const words = ['scripts/check-format.py', '--events', storeOfFixture('compressed-1')]
   expect(spawnSync(python, words, { encoding: 'utf8' })).toMatchObject({
     status: 0,
-    stdout: readFileSync('fixtures/compressed-1/events.json', 'utf8'),
+    stdout: readFileSync('__test__/fixtures/compressed-1/events.json', 'utf8'),
   })
 })

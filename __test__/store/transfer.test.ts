@@ -118,7 +118,7 @@ test('a store of the first release is exported with all that it says', async () 
     .trimEnd()
     .split('\n')
     .map((line) => JSON.parse(line))
-  const file = new URL('../../fixtures/format-1/events.json', import.meta.url)
+  const file = new URL('../fixtures/format-1/events.json', import.meta.url)
   const events = JSON.parse(readFileSync(file, 'utf8')) as EventJson[]
   const fields = ({ position, entity, fact, clock, id, tags, link, previousLink }: EventJson) => {
     return { position, entity, fact, clock, id, tags, link, previousLink }

@@ -63,7 +63,7 @@ beforeAll(async () => {
   await startRegistry()
   const tracked = (await run(root, 'git', 'ls-tree', '--name-only', 'HEAD')).trim().split('\n')
   // Without the Rust sources, no addon counts as built until it is marked.
-  const sources = tracked.filter((name) => !['crates', 'fuzz', 'fixtures'].includes(name))
+  const sources = tracked.filter((name) => name !== 'crates')
   clone = cloneWith([...sources, 'dist', addonOf({ name: ownPlatform() })])
   await commit(clone)
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')

@@ -1,4 +1,4 @@
-//! Stores of every format that was ever released (`fixtures/`), opened by today's engine: read in full,
+//! Stores of every format that was ever released (`__test__/fixtures/`), opened by today's engine: read in full,
 //! verified, and appended to.
 
 use std::fmt::Write as _;
@@ -17,14 +17,14 @@ use crate::common::{keyed, verify};
 const PAYLOAD_SHOWN_BYTES: usize = 256;
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../__test__/fixtures").join(name)
 }
 
 fn parse_bytes(text: &str) -> Vec<u8> {
     text.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
 }
 
-/// The bytes that a text describes; fixtures/README.md has its form.
+/// The bytes that a text describes; __test__/fixtures/README.md has its form.
 fn from_hex(text: &str) -> Vec<u8> {
     let mut lines = text.lines();
     let length = lines.next().and_then(|line| line.strip_prefix("length ")).unwrap();

@@ -1,5 +1,5 @@
 //! Writes every target's initial inputs into `corpus`. Most are files of the example store. Run it in
-//! `fuzz` as `RUSTFLAGS='--cfg fuzzing' cargo run --bin seeds`, so that its checksums are the fuzzer's.
+//! `crates/fuzz` as `RUSTFLAGS='--cfg fuzzing' cargo run --bin seeds`, so that its checksums are the fuzzer's.
 
 use std::error::Error;
 use std::fs;
