@@ -47,7 +47,7 @@ function load() {
   let cause
   for (const name of abiSuffixes().map((suffix) => platform + suffix)) {
     for (const attempt of [require, requireInstalled]) {
-      for (const specifier of [`./tetralog.${name}.node`, `@tetralog/${name}`]) {
+      for (const specifier of [`./tetralog.${name}.node`, `@tetralog/tetralog-${name}`]) {
         try {
           return attempt(specifier)
         } catch (error) {
@@ -77,10 +77,10 @@ export function runtimeFiles(ending) {
   const folder = dirname(fileURLToPath(import.meta.url))
   return [
     join(folder, `tetralog.${ending}.node`),
-    join(folder, `../@tetralog/${process.platform}-${process.arch}${ending}/package.json`),
+    join(folder, `../@tetralog/tetralog-${process.platform}-${process.arch}${ending}/package.json`),
     join(
       folder,
-      `../@tetralog/${process.platform}-${process.arch}${ending}/tetralog.${ending}.node`,
+      `../@tetralog/tetralog-${process.platform}-${process.arch}${ending}/tetralog.${ending}.node`,
     ),
     join(folder, 'dist/src/open/shared/writer-thread.js'),
     join(folder, 'dist/src/open/shared/blocking-thread.js'),

@@ -1,12 +1,15 @@
 // @ts-check
-// The program behind `npm run build:all`: builds the addons that are missing or outdated, checks every addon, and
-// compiles dist/. Arguments limit it to the named platforms.
+// The program behind `npm run build:all`: builds the addons that are missing or outdated, checks every addon, puts them
+// into the root and into their packages in npm/, and compiles dist/. Arguments limit it to the named platforms, whose
+// addons then go only into the root, for a package file.
 import { readFileSync } from 'node:fs'
-import { compileIfOutdated, installAddon } from './build.mjs'
+import { join } from 'node:path'
+import { compileIfOutdated } from './build.mjs'
+import { installAddon, napi } from './napi.mjs'
 import { checkAddon } from './platforms/check.mjs'
 import { crossBuild } from './platforms/cross.mjs'
 import { addonOf, platforms } from './platforms/list.mjs'
-import { fail, root } from './run.mjs'
+import { fail, root, targetFolder } from './run.mjs'
 import { isAddonCurrent } from './sources.mjs'
 import { checkToolchain } from './toolchain.mjs'
 
@@ -18,42 +21,40 @@ const unknown = named.find((name) => !names.includes(name))
 if (unknown !== undefined) fail(`There is no platform ${unknown}, only ${names.join(', ')}.`)
 const wanted = platforms.filter(({ name }) => named.length === 0 || named.includes(name))
 
-let done = 0
-/** @type {string[]} */
-const faults = []
+const artifacts = join(targetFolder, 'artifacts')
+
+/** @param {Platform} platform */
+const artifactOf = (platform) => join(artifacts, addonOf(platform))
 
 /**
  * Checks an addon's file and prints the result. Returns whether the addon can be used.
  *
  * @param {Platform} platform
- * @param {string} path
  */
-function check(platform, path) {
-  const file = readFileSync(path)
-  const prefix = `[${++done}/${wanted.length}] ${platform.name.padEnd(16)}`
+function check(platform) {
+  const file = readFileSync(artifactOf(platform))
+  const name = platform.name.padEnd(16)
   try {
-    console.log(`${prefix} ${(file.length / 1e6).toFixed(1)} MB, ${checkAddon(platform, file)}`)
+    console.log(`${name} ${(file.length / 1e6).toFixed(1)} MB, ${checkAddon(platform, file)}`)
     return true
   } catch (error) {
-    const fault = /** @type {Error} */ (error).message
-    console.log(`${prefix} ${fault}`)
-    faults.push(`${path} ${fault}.`)
+    console.log(`${name} ${/** @type {Error} */ (error).message}`)
     return false
   }
 }
 
-const outdated = wanted.filter((platform) => !isAddonCurrent(addonOf(platform), ['release']))
-for (const platform of wanted) {
-  if (!outdated.includes(platform)) check(platform, `${root}${addonOf(platform)}`)
-}
+const outdated = wanted.filter((platform) => !isAddonCurrent(artifactOf(platform), ['release']))
 if (outdated.length > 0) {
   checkToolchain()
   console.log(
     `Building ${outdated.map(({ name }) => name).join(', ')}. Each takes a core for some minutes.`,
   )
-  await crossBuild(outdated, 'release', (platform, file) => {
-    if (check(platform, file)) installAddon(file, `${root}${addonOf(platform)}`)
-  })
+  await crossBuild(outdated, 'release', artifacts)
 }
-if (faults.length > 0) fail(faults.join('\n'))
-process.exitCode = (await compileIfOutdated()) ? 0 : 1
+const unusable = wanted.filter((platform) => !check(platform)).map(artifactOf)
+if (unusable.length > 0) fail(`Fix the cause, and delete ${unusable.join(', ')}.`)
+
+if (!(await compileIfOutdated())) process.exit(1)
+if (named.length > 0)
+  for (const platform of wanted) installAddon(artifactOf(platform), root + addonOf(platform))
+else if (!(await napi(['artifacts', '--output-dir', artifacts]))) process.exit(1)

@@ -1,18 +1,16 @@
 // @ts-check
 // Builds a variant of the addon in which tests can inject disk errors and simulate time, and prints its path. It reuses
 // the engine that was compiled for the clone's addon, so only the bindings are compiled.
-import { installAddon } from './build.mjs'
-import { libraryOf } from './platforms/list.mjs'
-import { fail, isMain, run, targetFolder } from './run.mjs'
+import { buildAddon } from './napi.mjs'
+import { fail, isMain, targetFolder } from './run.mjs'
 
 /** Resolves with the addon's path. */
 export async function buildFaultsAddon() {
   const addon = `${targetFolder}/quick/tetralog.faults.node`
-  const args = ['build', '-q', '-p', 'tetralog-node', '--profile', 'quick', '--features', 'faults']
+  const args = ['--features', 'faults', '--', '--quiet']
   for (const check of ['debug-assertions', 'overflow-checks'])
     args.push('--config', `profile.quick.package.tetralog-node.${check}=true`)
-  if ((await run('cargo', args)) !== 0) fail('The addon with faults was not built.')
-  installAddon(`${targetFolder}/quick/${libraryOf(process.platform)}`, addon)
+  if (!(await buildAddon(addon, 'quick', args))) fail('The addon with faults was not built.')
   return addon
 }
 

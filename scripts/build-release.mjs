@@ -15,13 +15,19 @@ import { join } from 'node:path'
 import { cached, compilerInputs } from './cache.mjs'
 import { copyDependencies } from './dependencies.mjs'
 import { isMain, root, run, targetFolder } from './run.mjs'
+import { hostTarget } from './toolchain.mjs'
 
 /** The releases whose stores, clients and servers must work with this one's. */
 export const UPGRADED_FROM = ['57575247', 'c4ead1f1', 'df73c5cd', 'fc519dbe']
 
-/** A release's own crates are left unoptimised, which shortens its build. */
-const CARGO_CONFIG =
-  '[profile.quick.package]\ntetralog-core.opt-level = 0\ntetralog-node.opt-level = 0\n'
+/** With these settings, a release reuses this clone's dependencies. Its own crates are unoptimised, to shorten its build. */
+const cargoConfig = () => `build.target = "${hostTarget()}"
+[profile.quick]
+strip = "none"
+package.tetralog-core.opt-level = 0
+package.tetralog-node.opt-level = 0
+`
+const LIBRARY = 'quick/libtetralog_node.so'
 /** What a release needs to run. */
 const KEPT = /^(dist|console|package\.json|binding\.\w+|.*\.node)$/
 
@@ -47,7 +53,10 @@ async function compile(commit, folder) {
   const target = join(folder, 'target')
   copyDependencies(targetFolder, target, ['quick'])
   mkdirSync(join(folder, '.cargo'))
-  writeFileSync(join(folder, '.cargo/config.toml'), CARGO_CONFIG)
+  writeFileSync(join(folder, '.cargo/config.toml'), cargoConfig())
+  // Releases up to fc519dbe name no target, and so look for their library here.
+  mkdirSync(join(target, 'quick'), { recursive: true })
+  symlinkSync(join(target, hostTarget(), LIBRARY), join(target, LIBRARY))
   const options = { env: { CARGO_TARGET_DIR: target }, showsOnlyFailure: true }
   if ((await run(process.execPath, [join(folder, 'scripts/build.mjs')], options)) !== 0)
     throw new Error(`The release ${commit} was not built.`)

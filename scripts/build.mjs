@@ -5,28 +5,16 @@
 // benchmarks. `--symbols` does the same, but keeps function names for a profiler.
 //
 // `npm ci` and an install from git run this as `postprepare`. With `prepare`, npm would ask users of a package file to approve it.
-import { copyFileSync, existsSync, renameSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, rmSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { writeCommonJsTypes } from './commonjs-types.mjs'
-import { addonOf, libraryOf, ownPlatform } from './platforms/list.mjs'
-import { isMain, localCommand, root, run, targetFolder } from './run.mjs'
+import { buildAddon } from './napi.mjs'
+import { addonOf, ownPlatform } from './platforms/list.mjs'
+import { isMain, localCommand, root, run } from './run.mjs'
 import { addonMark, isAddonCurrent, isDistCurrent, markDist } from './sources.mjs'
 import { checkToolchain } from './toolchain.mjs'
 
 /** @import { Profile } from './sources.mjs' */
-
-/**
- * Copies a library to the path from which it is loaded. The file is replaced by a rename, because overwriting it would crash
- * processes that have the old one loaded.
- *
- * @param {string} library
- * @param {string} addon
- */
-export function installAddon(library, addon) {
-  copyFileSync(library, `${addon}.tmp`)
-  renameSync(`${addon}.tmp`, addon)
-}
 
 /**
  * Resolves with false if the build fails.
@@ -34,26 +22,17 @@ export function installAddon(library, addon) {
  * @param {Profile} profile
  */
 async function buildAddonIfOutdated(profile) {
-  const platform = ownPlatform()
-  const addon = addonOf({ name: platform })
+  const addon = root + addonOf({ name: ownPlatform() })
   if (isAddonCurrent(addon, profile === 'quick' ? ['quick', 'release', 'symbols'] : [profile]))
     return true
   checkToolchain()
-  const cargoProfile = profile === 'quick' ? 'quick' : 'release'
   const env = {
     TETRALOG_BUILT_FROM: addonMark(profile),
     ...(profile === 'symbols' && { TETRALOG_SYMBOLS: '1' }),
-    // An addon shares the C library of Node.js.
-    ...(platform.endsWith('-musl') && { RUSTFLAGS: '-Ctarget-feature=-crt-static' }),
   }
-  const library = join(targetFolder, cargoProfile, libraryOf(process.platform))
-  const args = ['build', '-p', 'tetralog-node', '--profile', cargoProfile]
-  if ((await run('cargo', args, { env })) !== 0 || !existsSync(library)) {
-    console.error('The addon was not built.')
-    return false
-  }
-  installAddon(library, `${root}${addon}`)
-  return true
+  if (await buildAddon(addon, profile === 'quick' ? 'quick' : 'release', [], env)) return true
+  console.error('The addon was not built.')
+  return false
 }
 
 async function bundle() {

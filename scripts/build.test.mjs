@@ -1,10 +1,17 @@
 // Builds and packages must match the current sources. The compilers are replaced by stubs that record their calls.
 import { spawnSync } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { libraryOf } from './platforms/list.mjs'
 import { root } from './run.mjs'
 
 let clone
@@ -33,16 +40,15 @@ beforeEach(() => {
   for (const folder of ['src', 'crates/core/src', 'node_modules/.bin']) {
     mkdirSync(join(clone, folder), { recursive: true })
   }
-  put('package.json', '{ "exports": {} }')
+  const { napi } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+  put('package.json', JSON.stringify({ exports: {}, napi }))
   put('src/store.ts', '1')
   put('crates/core/src/lib.rs', '1')
   const tool = (name, script) =>
     writeFileSync(join(clone, 'node_modules/.bin', name), `#!/bin/sh\n${script}`, { mode: 0o755 })
-  tool(
-    'cargo',
-    `[ $1 = --version ] && echo 9.9 && exit
-    touch ran/$5; mkdir -p target/$5; echo "$TETRALOG_BUILT_FROM" > target/$5/${libraryOf(process.platform)}`,
-  )
+  tool('cargo', 'echo 9.9')
+  // These arguments are the profile and the output folder.
+  tool('napi', 'touch ran/$6; echo "$TETRALOG_BUILT_FROM" > $8/tetralog.node')
   tool('tsc', 'touch ran/tsc; mkdir -p dist && touch dist/index.js')
   tool('rolldown', '')
 })

@@ -1,5 +1,6 @@
 // Lists every file that states the package's version, and fails if they disagree.
 import { readFileSync } from 'node:fs'
+import { packageFolderOf, platforms } from './platforms/list.mjs'
 import { root } from './run.mjs'
 
 function workspaceVersion() {
@@ -16,9 +17,9 @@ function packageVersion(path) {
   return JSON.parse(readFileSync(`${root}${path}`, 'utf8')).version
 }
 
+const addons = platforms.map((platform) => `${packageFolderOf(platform)}/package.json`)
 const stated = new Map([
-  ['package.json', packageVersion('package.json')],
-  ['package-lock.json', packageVersion('package-lock.json')],
+  ...['package.json', 'package-lock.json', ...addons].map((path) => [path, packageVersion(path)]),
   ['Cargo.toml', workspaceVersion()],
   ['binding.mjs', loaderVersion()],
 ])

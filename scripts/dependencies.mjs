@@ -3,6 +3,7 @@
 // compiled from their sources, and Cargo checks by itself that each copied dependency still fits.
 import { cpSync, existsSync } from 'node:fs'
 import { join, relative } from 'node:path'
+import { hostTarget } from './toolchain.mjs'
 
 /**
  * @param {string} from No build may be running there.
@@ -10,7 +11,8 @@ import { join, relative } from 'node:path'
  * @param {readonly string[]} profiles By default, those of the tests and the lints.
  */
 export function copyDependencies(from, to, profiles = ['quick', 'debug']) {
-  for (const profile of profiles) {
+  // With a named target, macros and build scripts are in the first of these folders, and libraries in the second.
+  for (const profile of profiles.flatMap((name) => [name, join(hostTarget(), name)])) {
     if (!existsSync(join(from, profile)) || existsSync(join(to, profile))) continue
     cpSync(join(from, profile), join(to, profile), {
       recursive: true,

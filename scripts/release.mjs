@@ -1,8 +1,8 @@
 // @ts-check
-// Publishes what `npm run build:all` has built: each addon as a package of its own, and then the main package, which
+// Publishes what `npm run build:all` has built: the packages of the addons in npm/, and then the main package, which
 // depends on them. If it stops, run it again from the same commit, and it publishes what is missing.
 import { execFileSync } from 'node:child_process'
-import { addonOf, platforms } from './platforms/list.mjs'
+import { addonOf, packageFolderOf, platforms } from './platforms/list.mjs'
 import { stagePackages } from './release/packages.mjs'
 import {
   checkPublishable,
@@ -21,7 +21,9 @@ const changes = git('status', '--porcelain', '--untracked-files=normal')
 if (changes !== '') {
   fail(`${changes}\nNothing was published: commit or remove these changes first.`)
 }
-const lacking = platforms.map(addonOf).filter((name) => !isAddonCurrent(name, ['release']))
+const lacking = platforms
+  .map((platform) => `${packageFolderOf(platform)}/${addonOf(platform)}`)
+  .filter((addon) => !isAddonCurrent(addon, ['release']))
 if (!isDistCurrent()) lacking.push('dist/')
 if (lacking.length > 0) {
   fail(`Nothing was published: run "npm run build:all" first, to make ${lacking.join(', ')}.`)

@@ -31,8 +31,13 @@ export function writeResults(path, results) {
  */
 export const isMain = (url) => url === pathToFileURL(process.argv[1] ?? '').href
 
-/** On Windows, the commands of npm packages are batch files, which only a shell can start. */
-const isWindows = process.platform === 'win32'
+/**
+ * On Windows, npm and the commands of its packages are batch files, which only a shell can start.
+ *
+ * @param {string} command
+ */
+const isBatchFile = (command) =>
+  process.platform === 'win32' && /^np[mx]$|node_modules\/\.bin\//.test(command)
 
 /**
  * Prints a message and exits with code 1.
@@ -80,11 +85,14 @@ export function run(
 ) {
   return new Promise((resolve) => {
     const errors = showsOnlyFailure ? 'pipe' : 'inherit'
-    const child = spawn(isWindows ? `"${command}"` : command, args, {
+    const shell = isBatchFile(command)
+    /** @param {string} word */
+    const quoted = (word) => (shell && /[^\w.=/-]/.test(word) ? `"${word}"` : word)
+    const child = spawn(quoted(command), args.map(quoted), {
       cwd: root,
       env: { ...process.env, ...env },
       stdio: ['ignore', onLine ? 'pipe' : errors, errors],
-      shell: isWindows,
+      shell,
     })
     if (isInBackground && child.pid) setPriority(child.pid, constants.priority.PRIORITY_LOW)
     let held = ''

@@ -3,6 +3,7 @@
 // packages never use a build of older code.
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { root } from './run.mjs'
 
 const ADDON = [
@@ -58,12 +59,13 @@ export const addons = () => readdirSync(root).filter((name) => /^tetralog\..+\.n
 /**
  * Whether an addon exists, and was built from the current sources with one of these profiles.
  *
- * @param {string} name
+ * @param {string} addon Its path, which may be relative to the project's root.
  * @param {readonly Profile[]} profiles
  */
-export function isAddonCurrent(name, profiles) {
-  if (!existsSync(`${root}${name}`)) return false
-  const file = readFileSync(`${root}${name}`)
+export function isAddonCurrent(addon, profiles) {
+  const path = resolve(root, addon)
+  if (!existsSync(path)) return false
+  const file = readFileSync(path)
   return profiles.some((profile) => file.includes(addonMark(profile)))
 }
 

@@ -35,6 +35,13 @@ export function isOlder(version, minimum) {
   return false
 }
 
+/**
+ * Returns Rust's name for this machine. `napi build` always names its target, so Cargo builds in a folder with this name,
+ * and another command reuses that build only if it names the target too.
+ */
+export const hostTarget = () =>
+  execFileSync('rustc', ['--print', 'host-tuple'], { cwd: root, encoding: 'utf8' }).trim()
+
 function checkRust(command, minimum) {
   const version = versionOf(command)
   const advice = `install Rust ${minimum} or newer, for example with rustup`

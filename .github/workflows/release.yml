@@ -18,6 +18,9 @@ jobs:
   # No job uses a cache: other workflows can write to it, and what is published must come from the sources alone.
   build:
     runs-on: ubuntu-24.04
+    env:
+      # Pinned like zig, so that a release is built with the compiler that CI has tested.
+      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
@@ -26,7 +29,7 @@ jobs:
       - name: Check that the tag names the package's version
         if: github.event_name == 'push'
         run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      - run: rustup toolchain install stable --profile minimal
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: npm ci --ignore-scripts
       - run: npm run build:all
       - run: npm pack
@@ -43,7 +46,7 @@ jobs:
         with:
           name: built
           path: |
-            tetralog.*.node
+            npm/*/*.node
             dist
           if-no-files-found: error
 

@@ -2,11 +2,13 @@
 // Builds addons for other systems on Linux, with zig as the C compiler and linker.
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
-import { homedir } from 'node:os'
+import { availableParallelism, homedir } from 'node:os'
 import { delimiter, join } from 'node:path'
+import { buildAddon, installAddon } from '../napi.mjs'
 import { fail, root, run, targetFolder } from '../run.mjs'
 import { addonMark } from '../sources.mjs'
-import { GLIBC, libraryOf, MACOS } from './list.mjs'
+import { inLanes } from '../steps.mjs'
+import { addonOf, GLIBC, MACOS } from './list.mjs'
 
 /** @import { Platform } from './list.mjs' */
 
@@ -54,30 +56,41 @@ function makeLibnode() {
   return folder
 }
 
-/**
- * Returns the name and value of the environment variable with a platform's compiler flags.
- *
- * @param {Platform} platform
- * @returns {[string, string]}
- */
-function flagsOf({ target, libc }) {
-  // Otherwise panic messages would contain paths of the build machine.
+/** Without this flag, panic messages would contain paths of the build machine. */
+function remappedPaths() {
   const cargoHome = process.env.CARGO_HOME ?? join(homedir(), '.cargo')
-  const flags = /\s/.test(cargoHome) ? [] : [`--remap-path-prefix=${cargoHome}=cargo`]
-  // An addon shares the C library of Node.js.
-  if (libc === 'musl') flags.push('-Ctarget-feature=-crt-static')
-  return [`CARGO_TARGET_${target.toUpperCase().replaceAll('-', '_')}_RUSTFLAGS`, flags.join(' ')]
+  return /\s/.test(cargoHome) ? '' : `--remap-path-prefix=${cargoHome}=cargo`
 }
 
 /**
- * Builds addons in parallel, and calls `onBuilt` as each one finishes. Exits with a message if a tool is missing or a build
- * fails.
+ * Resolves with whether a platform's addon was built.
+ *
+ * @param {Platform} platform
+ * @param {'quick' | 'release'} profile
+ * @param {string} addon
+ * @param {NodeJS.ProcessEnv} env
+ */
+async function buildFor({ name, target, os, libc }, profile, addon, env) {
+  // Cargo does one build at a time in a folder.
+  const folder = join(targetFolder, 'cross', name)
+  const args = ['--target', libc === 'gnu' ? `${target}.${GLIBC}` : target, '--target-dir', folder]
+  if (os !== 'win32') return buildAddon(addon, profile, ['--cross-compile', ...args], env)
+  // napi cross-compiles for Windows only with Microsoft's SDK, not with zig.
+  const command = ['zigbuild', '--package', 'tetralog-node', '--profile', profile, ...args]
+  if ((await run('cargo', command, { env: { ...env, LIBNODE_PATH: makeLibnode() } })) !== 0)
+    return false
+  installAddon(join(folder, target, profile, 'tetralog_node.dll'), addon)
+  return true
+}
+
+/**
+ * Builds addons into a folder, one on each core. Exits with a message if a tool is missing or a build fails.
  *
  * @param {readonly Platform[]} platforms
  * @param {'quick' | 'release'} profile
- * @param {(platform: Platform, file: string) => void} onBuilt
+ * @param {string} folder
  */
-export async function crossBuild(platforms, profile, onBuilt) {
+export async function crossBuild(platforms, profile, folder) {
   if (process.platform !== 'linux') {
     fail(
       'Addons for other systems are built on Linux: "npm run build" builds the one for this machine.',
@@ -85,29 +98,17 @@ export async function crossBuild(platforms, profile, onBuilt) {
   }
   await installTargets(platforms)
   const env = {
-    ...Object.fromEntries(platforms.map(flagsOf)),
     PATH: `${await installZig()}${delimiter}${process.env.PATH}`,
-    LIBNODE_PATH: makeLibnode(),
+    RUSTFLAGS: remappedPaths(),
     MACOSX_DEPLOYMENT_TARGET: MACOS,
     TETRALOG_BUILT_FROM: addonMark(profile),
   }
-  const targets = platforms.map(
-    ({ target, libc }) => `--target=${target}${libc === 'gnu' ? `.${GLIBC}` : ''}`,
+  const missing = new Set(platforms)
+  const builds = platforms.map(
+    (platform) => async () =>
+      (await buildFor(platform, profile, join(folder, addonOf(platform)), env)) &&
+      missing.delete(platform),
   )
-  const waiting = new Set(platforms)
-  /** @param {string} line */
-  const onLine = (line) => {
-    /** @type {{ filenames?: string[] }} */
-    const { filenames = [] } = line.startsWith('{') ? JSON.parse(line) : {}
-    for (const platform of waiting) {
-      const ending = join(platform.target, profile, libraryOf(platform.os))
-      const file = filenames.find((name) => name.endsWith(ending))
-      if (file !== undefined && waiting.delete(platform)) onBuilt(platform, file)
-    }
-  }
-  const args = ['zigbuild', '-p', 'tetralog-node', '--profile', profile, '--keep-going', ...targets]
-  args.push('--message-format=json-render-diagnostics')
-  await run('cargo', args, { env, onLine, isQuiet: true })
-  if (waiting.size === 0) return
-  fail(`The addons for ${[...waiting].map(({ name }) => name).join(', ')} were not built.`)
+  if (!(await inLanes(availableParallelism(), builds)))
+    fail(`The addons for ${[...missing].map(({ name }) => name).join(', ')} were not built.`)
 }

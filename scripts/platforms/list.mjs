@@ -1,9 +1,11 @@
 // @ts-check
-// The platforms for which addons are built.
+// The platforms for which addons are built. They are the targets of `napi` in package.json.
+import { readFileSync } from 'node:fs'
+import { root } from '../run.mjs'
 
 /**
  * @typedef {object} Platform
- * @property {string} name As in the name of its addon and of its package.
+ * @property {string} name As in the names of its addon, its package and its folder in npm/.
  * @property {string} target Rust's target for a build on Linux.
  * @property {'linux' | 'darwin' | 'win32'} os
  * @property {'x64' | 'arm64'} cpu
@@ -14,61 +16,39 @@
 export const GLIBC = '2.28'
 export const MACOS = '11.0'
 
-/** @type {readonly Platform[]} */
-export const platforms = [
-  {
-    name: 'linux-x64-gnu',
-    target: 'x86_64-unknown-linux-gnu',
-    os: 'linux',
-    cpu: 'x64',
-    libc: 'gnu',
-  },
-  {
-    name: 'linux-x64-musl',
-    target: 'x86_64-unknown-linux-musl',
-    os: 'linux',
-    cpu: 'x64',
-    libc: 'musl',
-  },
-  {
-    name: 'linux-arm64-gnu',
-    target: 'aarch64-unknown-linux-gnu',
-    os: 'linux',
-    cpu: 'arm64',
-    libc: 'gnu',
-  },
-  {
-    name: 'linux-arm64-musl',
-    target: 'aarch64-unknown-linux-musl',
-    os: 'linux',
-    cpu: 'arm64',
-    libc: 'musl',
-  },
-  { name: 'darwin-arm64', target: 'aarch64-apple-darwin', os: 'darwin', cpu: 'arm64' },
-  { name: 'darwin-x64', target: 'x86_64-apple-darwin', os: 'darwin', cpu: 'x64' },
-  // Named after the Node.js that loads it. Microsoft's own linker and libraries are not available on Linux.
-  { name: 'win32-x64-msvc', target: 'x86_64-pc-windows-gnu', os: 'win32', cpu: 'x64' },
-]
+/** @type {{ napi: { binaryName: string, packageName: string, targets: string[] } }} */
+const { napi } = JSON.parse(readFileSync(`${root}package.json`, 'utf8'))
+
+/** @type {(target: string) => Platform} */
+function platformOf(target) {
+  const [processor, , system, abi] = target.split('-')
+  const cpu = processor === 'aarch64' ? 'arm64' : 'x64'
+  if (system === 'darwin') return { name: `darwin-${cpu}`, target, os: 'darwin', cpu }
+  // Microsoft's own linker and libraries are not available on Linux. Node.js loads an addon that is built for MinGW too.
+  if (system === 'windows')
+    return { name: `win32-${cpu}-msvc`, target: target.replace('msvc', 'gnu'), os: 'win32', cpu }
+  const libc = abi === 'musl' ? 'musl' : 'gnu'
+  return { name: `linux-${cpu}-${libc}`, target, os: 'linux', cpu, libc }
+}
+
+export const platforms = napi.targets.map(platformOf)
 
 /** @param {Pick<Platform, 'name'>} platform */
-export const addonOf = ({ name }) => `tetralog.${name}.node`
+export const addonOf = ({ name }) => `${napi.binaryName}.${name}.node`
 
 /**
  * Returns the name of the package that has a platform's addon. npm's spam filter refuses such names unless they have a scope.
  *
  * @param {Pick<Platform, 'name'>} platform
  */
-export const packageOf = ({ name }) => `@tetralog/${name}`
+export const packageOf = ({ name }) => `${napi.packageName}-${name}`
 
 /**
- * Returns the file name of the library that Cargo builds for a system.
+ * Returns the folder of that package, relative to the project's root.
  *
- * @param {string} os
+ * @param {Pick<Platform, 'name'>} platform
  */
-export function libraryOf(os) {
-  if (os === 'win32') return 'tetralog_node.dll'
-  return `libtetralog_node.${os === 'darwin' ? 'dylib' : 'so'}`
-}
+export const packageFolderOf = ({ name }) => `npm/${name}`
 
 /** Returns the name of this machine's platform, which need not be on the list. */
 export function ownPlatform() {

@@ -1,10 +1,11 @@
 // @ts-check
-// Assembles the packages of a release: one for each addon, and a main package that depends on them.
+// Copies the packages of a release to a staging folder, and adds what is known only then, such as the commit. They are the
+// packages in npm/, and the main package, which depends on them.
 import { execFileSync } from 'node:child_process'
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { addonOf, packageOf, platforms } from '../platforms/list.mjs'
-import { root, targetFolder } from '../run.mjs'
+import { packageFolderOf, platforms } from '../platforms/list.mjs'
+import { fail, root, targetFolder } from '../run.mjs'
 
 /**
  * @typedef {object} Package
@@ -31,23 +32,17 @@ function stage(manifest, files) {
   return { name, version, gitHead, folder }
 }
 
-/** @type {(platform: import('../platforms/list.mjs').Platform, main: Record<string, any>) => Package} */
-function stageAddon(platform, { name, version, gitHead, license, repository, engines }) {
-  const { os, cpu, libc } = platform
-  const description = `The compiled engine of Tetralog for ${platform.name}`
-  const manifest = {
-    ...{ name: packageOf(platform), version, gitHead, description, license, repository, engines },
-    main: addonOf(platform),
-    os: [os],
-    cpu: [cpu],
-    libc: libc && [libc === 'gnu' ? 'glibc' : libc],
-  }
-  const addon = stage(manifest, [manifest.main, 'LICENSE', 'THIRD-PARTY-NOTICES.txt'])
-  writeFileSync(
-    join(addon.folder, 'README.md'),
-    `# \`${addon.name}\`\n\n${description}. Install \`${name}\`, which installs this package on the matching system.\n`,
-  )
-  return addon
+/** @param {string} folder */
+const manifestIn = (folder) => JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8'))
+
+/** @type {(folder: string, main: Record<string, any>) => Package} */
+function stageAddon(folder, { version, gitHead, repository }) {
+  // That list lacks the licence notices.
+  const { files, ...manifest } = manifestIn(folder)
+  if (manifest.version !== version)
+    fail(`Nothing was published: ${folder} is not version ${version}. Run "npx napi version".`)
+  cpSync(join(root, folder), join(staged, manifest.name), { recursive: true })
+  return stage({ ...manifest, gitHead, repository }, ['LICENSE', 'THIRD-PARTY-NOTICES.txt'])
 }
 
 /** Returns the paths in the package file, without its addons and bundled dependencies. */
@@ -65,14 +60,12 @@ function mainFiles() {
 export function stagePackages(gitHead) {
   rmSync(staged, { recursive: true, force: true })
   // Dependencies are bundled only in the package file, which must install without a registry.
-  const { scripts, devDependencies, bundleDependencies, files, ...manifest } = JSON.parse(
-    readFileSync(`${root}package.json`, 'utf8'),
-  )
+  const { scripts, devDependencies, bundleDependencies, files, napi, ...manifest } = manifestIn('.')
   manifest.gitHead = gitHead
   // npm requires each package to name the repository of the workflow that publishes it.
   const { GITHUB_SERVER_URL: server, GITHUB_REPOSITORY: repository } = process.env
   if (repository) manifest.repository = { type: 'git', url: `git+${server}/${repository}.git` }
-  const addons = platforms.map((platform) => stageAddon(platform, manifest))
+  const addons = platforms.map((platform) => stageAddon(packageFolderOf(platform), manifest))
   const optionalDependencies = Object.fromEntries(
     addons.map(({ name, version }) => [name, version]),
   )

@@ -1,11 +1,12 @@
 // @ts-check
 // Makes the package file and the addons that systems need, and installs them in an empty project.
-import { copyFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { build, installAddon } from '../build.mjs'
+import { build } from '../build.mjs'
+import { buildAddon } from '../napi.mjs'
 import { crossBuild } from '../platforms/cross.mjs'
-import { addonOf, libraryOf, platforms } from '../platforms/list.mjs'
-import { fail, run, targetFolder } from '../run.mjs'
+import { addonOf, platforms } from '../platforms/list.mjs'
+import { fail, run } from '../run.mjs'
 import { addonMark, isAddonCurrent } from '../sources.mjs'
 import { workFolder } from './fetch.mjs'
 
@@ -53,10 +54,7 @@ export async function addQuickAddons(installed, names) {
       names.includes(platform.name) &&
       !isAddonCurrent(addonOf(platform), ['quick', 'release', 'symbols']),
   )
-  if (lacking.length === 0) return
-  await crossBuild(lacking, 'quick', (platform, file) => {
-    copyFileSync(file, join(installed, addonOf(platform)))
-  })
+  if (lacking.length > 0) await crossBuild(lacking, 'quick', installed)
 }
 
 /** Returns the path of an addon for this machine that uses the engine's macOS code. Builds it if it is outdated. */
@@ -64,11 +62,9 @@ export async function portableAddon() {
   const addon = join(workFolder, 'tetralog.portable.node')
   const mark = `${addonMark('quick')}-portable`
   if (existsSync(addon) && readFileSync(addon).includes(mark)) return addon
-  const args = ['-p', 'tetralog-node', '--profile', 'quick', '--features', 'tetralog-core/portable']
-  if ((await run('cargo', ['build', ...args], { env: { TETRALOG_BUILT_FROM: mark } })) !== 0) {
+  const args = ['--features', 'tetralog-core/portable']
+  if (!(await buildAddon(addon, 'quick', args, { TETRALOG_BUILT_FROM: mark })))
     fail('The portable addon was not built.')
-  }
-  installAddon(join(targetFolder, 'quick', libraryOf('linux')), addon)
   return addon
 }
 

@@ -8,7 +8,7 @@ import { json } from 'node:stream/consumers'
 import { afterAll, beforeEach, expect, test, vi } from 'vitest'
 import { packageOf, platforms } from '../../../scripts/platforms/list.mjs'
 import { removeProjects, run } from '../projects.js'
-import { cloneWith, commit, markAsBuilt, variablesFor } from './releases.js'
+import { cloneWith, commit, markAsBuilt, napi, variablesFor } from './releases.js'
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 180_000 })
 
@@ -71,9 +71,14 @@ beforeEach(async () => {
 })
 afterAll(removeProjects)
 
-function commitVersion(version: string) {
+function setMainVersion(version: string) {
   const path = join(clone, 'package.json')
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), version }))
+}
+
+async function commitVersion(version: string) {
+  setMainVersion(version)
+  await napi(clone, 'version')
   return commit(clone)
 }
 
@@ -153,6 +158,13 @@ test('an error of the registry does not count as "not published"', async () => {
 
 test.each([undefined, 'expired'])('nothing is published with the token %s', async (token) => {
   await expect(releaseWith(await variablesFor(registry, token))).rejects.toThrow('run "npm login"')
+  expect(published()).toEqual([])
+})
+
+test('nothing is published if the packages in npm/ have another version', async () => {
+  setMainVersion('1.0.1')
+  await commit(clone)
+  await expect(release()).rejects.toThrow('is not version 1.0.1. Run "npx napi version"')
   expect(published()).toEqual([])
 })
 

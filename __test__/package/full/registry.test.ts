@@ -1,6 +1,6 @@
 // A release, published to a registry that the test starts, and installed from there.
 import { type ChildProcess, spawn } from 'node:child_process'
-import { copyFileSync, cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -64,7 +64,9 @@ beforeAll(async () => {
   const tracked = (await run(root, 'git', 'ls-tree', '--name-only', 'HEAD')).trim().split('\n')
   // Without the Rust sources, no addon counts as built until it is marked.
   const sources = tracked.filter((name) => name !== 'crates')
-  clone = cloneWith([...sources, 'dist', addonOf({ name: ownPlatform() })])
+  clone = cloneWith([...sources, 'dist'])
+  const addon = addonOf({ name: ownPlatform() })
+  cpSync(join(root, addon), join(clone, 'target/artifacts', addon))
   await commit(clone)
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
   await markAsBuilt(clone)
@@ -107,11 +109,14 @@ test.each(platforms)('$name gets its own addon, and no other', async (platform) 
   const system = [`--os=${os}`, `--cpu=${cpu}`, `--libc=${libc === 'musl' ? libc : 'glibc'}`]
   const modules = join(await install('npm', 'install', ...system), 'node_modules')
   const addon = join(modules, packageOf(platform))
-  expect(readdirSync(join(addon, '..'))).toEqual([platform.name])
+  expect(readdirSync(join(addon, '..'))).toEqual([`tetralog-${platform.name}`])
   expect(readdirSync(addon).toSorted()).toEqual([
     ...['LICENSE', 'README.md', 'THIRD-PARTY-NOTICES.txt', 'package.json'],
     addonOf(platform),
   ])
+  const read = (folder: string) => JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
+  const { files, ...committed } = read(join(root, 'npm', platform.name))
+  expect(read(addon)).toEqual({ ...committed, gitHead: expect.any(String) })
 })
 
 test.each(['npm', 'pnpm'])(

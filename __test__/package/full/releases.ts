@@ -3,11 +3,13 @@ import { cpSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { project, root, run, tool } from '../projects.js'
 
+const FOR_RELEASE = ['.gitignore', 'npm', 'scripts', 'LICENSE', 'THIRD-PARTY-NOTICES.txt']
+
 /** Makes a clone with the release's scripts and these other files of the project. */
 export function cloneWith(names: readonly string[]): string {
   const folder = project()
-  for (const name of ['.gitignore', 'scripts', 'LICENSE', 'THIRD-PARTY-NOTICES.txt', ...names]) {
-    const filter = (path: string) => !path.endsWith('/node_modules')
+  for (const name of [...FOR_RELEASE, ...names]) {
+    const filter = (path: string) => !/\/node_modules$|\/npm\/.*\.node$/.test(path)
     cpSync(join(root, name), join(folder, name), { recursive: true, filter })
   }
   return folder
@@ -26,13 +28,22 @@ const MARK = `
 import { appendFileSync, mkdirSync } from 'node:fs'
 import { addonOf, platforms } from './scripts/platforms/list.mjs'
 import { addonMark, markDist } from './scripts/sources.mjs'
-for (const platform of platforms) appendFileSync(addonOf(platform), addonMark('release'))
-mkdirSync('dist', { recursive: true })
+for (const folder of ['dist', 'target/artifacts']) mkdirSync(folder, { recursive: true })
+for (const one of platforms) appendFileSync('target/artifacts/' + addonOf(one), addonMark('release'))
 markDist()`
 
-/** Marks dist/ and the addons as built for a release, which changes each addon. Missing addons become placeholders. */
-export const markAsBuilt = (folder: string) =>
-  run(folder, process.execPath, '--input-type=module', '--eval', MARK)
+/** Runs the command of @napi-rs/cli in a clone. */
+export const napi = (folder: string, ...args: string[]) =>
+  run(folder, `${root}node_modules/.bin/napi`, ...args)
+
+/**
+ * Marks dist/ and the addons in target/artifacts as built for a release, which changes each addon, and collects them as
+ * `npm run build:all` does. Missing addons become placeholders.
+ */
+export async function markAsBuilt(folder: string) {
+  await run(folder, process.execPath, '--input-type=module', '--eval', MARK)
+  await napi(folder, 'artifacts', '--output-dir', 'target/artifacts')
+}
 
 /** Writes a file of settings for npm and pnpm, and gives its path. */
 export function settingsFor(registry: string, token?: string): string {
