@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
+import { TAGS } from './scripts/tests/selection.mjs'
 
 const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
 
@@ -48,7 +49,7 @@ const folderOf = (name: string): string =>
 
 /**
  * Redirects imports of src/ to dist/, because Node.js loads and runs that faster than through Vitest's loader. Only
- * `npm test` enables this, because it has just built dist/. The test kit and the adapter then use the bundle, as for users.
+ * the test commands enable this, because they have just built dist/. The test kit and the adapter then use the bundle, as for users.
  */
 const FROM_DIST: ViteUserConfig = {
   plugins: [
@@ -77,8 +78,12 @@ const V8_FLAGS = [
   ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=2000000'] : []),
 ]
 
-/** Set by `npm run test:systems`, in milliseconds. The flag --hookTimeout does not reach projects. */
-const timeout = Number(process.env.TETRALOG_TEST_TIMEOUT) || undefined
+/**
+ * Syncs and new processes take many times as long on macOS and Windows as on Linux. `npm run test:systems` sets the
+ * variable for emulators, because the flag --hookTimeout does not reach projects.
+ */
+const timeout =
+  Number(process.env.TETRALOG_TEST_TIMEOUT) || (process.platform === 'linux' ? 30_000 : 120_000) * SCALE
 
 export default defineConfig({
   test: {
@@ -100,6 +105,7 @@ export default defineConfig({
         test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },
       })),
     ],
+    tags: TAGS,
     server: { deps: { external: [/\/dist\/src\//] } },
     setupFiles: ['__test__/helpers/setup.ts'],
     // `npm run test:package` runs these: they install bundlers, compilers and a registry.
@@ -110,7 +116,7 @@ export default defineConfig({
     // Many tests wait for timers and other processes, so two cores take three files at a time.
     maxWorkers: availableParallelism() + 1,
     expect: { poll: { timeout: 10_000 * SCALE } },
-    testTimeout: timeout ?? 30_000 * SCALE,
-    hookTimeout: timeout ?? 30_000 * SCALE,
+    testTimeout: timeout,
+    hookTimeout: timeout,
   },
 })

@@ -41,7 +41,7 @@ test('events that went through JSON verify, as do those that were just read', as
   expect((await verifyLinks(store.stream('a'))).ok).toBe(true)
 })
 
-test('a link does not hold if any field of its event is changed', async () => {
+test('a link does not hold if any field of its event is changed', { tags: 'slow' }, async () => {
   const changes: ((event: Record<string, unknown>) => void)[] = [
     (event) => (event.fact = 'other'),
     (event) => (event.scope = 'other'),

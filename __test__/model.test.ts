@@ -244,17 +244,13 @@ describe('a random program has the results of the model', () => {
     120_000 * SCALE,
   )
 
-  test(
-    'on disk, reopened at random',
-    async () => {
-      await fc.assert(
-        fc.asyncProperty(commands, async (list) => {
-          const folder = temporaryFolder()
-          await follow(list, () => Store.open(folder, { durability: 'none' }), true)
-        }),
-        cases(40),
-      )
-    },
-    120_000 * SCALE,
-  )
+  test('on disk, reopened at random', { tags: 'slow', timeout: 120_000 * SCALE }, async () => {
+    await fc.assert(
+      fc.asyncProperty(commands, async (list) => {
+        const folder = temporaryFolder()
+        await follow(list, () => Store.open(folder, { durability: 'none' }), true)
+      }),
+      cases(40),
+    )
+  })
 })

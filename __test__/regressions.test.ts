@@ -76,7 +76,7 @@ describe('EventfoldDB', () => {
     expect(await store.version('a')).toBe(-1)
   })
 
-  test('ids are remembered at any age', async () => {
+  test('ids are remembered at any age', { tags: 'slow' }, async () => {
     const store = await memoryStore()
     const first = withIds('a', [randomUUID()])
     await store.append(first)

@@ -5,6 +5,7 @@
 // - The `ts` block of an `@example` may also use an open, empty `store` in memory without declaring it.
 // - The `sh` blocks of a page run one after another, beside a store `./data` and a vault `./vault`.
 // - Blocks in other languages do not run.
+// @module-tag slow
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

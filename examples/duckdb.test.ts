@@ -1,4 +1,5 @@
 // The SQL of docs/guides/analytics.md, run by DuckDB on a real export.
+// @module-tag slow
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

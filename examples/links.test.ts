@@ -68,7 +68,7 @@ test("the manual's contents list every page, because the site's sidebar is made 
   expect(manual.filter((page) => !listed.includes(page))).toEqual([])
 })
 
-test('no link on a page of the package leads out of it', { timeout: 120_000 }, () => {
+test('no link on a page of the package leads out of it', { tags: 'slow', timeout: 120_000 }, () => {
   const args = ['pack', '--dry-run', '--json', '--ignore-scripts']
   const output = execFileSync('npm', args, { cwd: root, encoding: 'utf8' })
   const [{ files }] = JSON.parse(output) as [{ files: { path: string }[] }]

@@ -74,7 +74,9 @@ test('only entries that have not been used for long are removed', async () => {
   expect(entries.map(existsSync)).toEqual([true, false])
 })
 
-test('Cargo reuses copied dependencies, but compiles our crates even if their sources look older', () => {
+test('Cargo reuses copied dependencies, but compiles our crates even if their sources look older', {
+  tags: 'slow',
+}, () => {
   const put = (path, text) => {
     mkdirSync(dirname(join(home, path)), { recursive: true })
     writeFileSync(join(home, path), text)

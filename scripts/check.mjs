@@ -5,14 +5,15 @@ import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { fail, root } from './run.mjs'
 import { allOf, runSteps, step } from './steps.mjs'
+import { PROJECTS } from './tests/selection.mjs'
 import {
   checkPlatform,
   testRust,
   testTypeScript,
   testTypes,
-  UNIT_TESTS,
-  UNOPTIMISED,
-} from './suites.mjs'
+  unitTests,
+  unoptimised,
+} from './tests/suites.mjs'
 
 /** @param {string[]} args */
 const git = (...args) =>
@@ -46,23 +47,21 @@ async function checkPackage() {
     testTypes(),
     checkPlatform(),
   ])
-  await testTypeScript('TypeScript tests', [
-    '--project=default',
-    '--project=isolated',
-    '--project=simulation',
-    ...testFiles(),
-  ])
+  await testTypeScript('TypeScript tests', {
+    projects: [...PROJECTS.main, ...PROJECTS.simulation],
+    files: testFiles(),
+  })
 }
 
 async function checkEngine() {
   await step('Rust formatting and lints', ['npm', 'run', 'lint:rust'])
-  await testRust('Rust tests: units', UNIT_TESTS)
+  await testRust('Rust tests: units', unitTests())
   const modules = changed
     .filter((path) => existsSync(root + path))
     .flatMap((path) => /^crates\/core\/tests\/engine\/(?!main\.rs)(\w+)/.exec(path)?.[1] ?? [])
   if (modules.length === 0) return
   const filters = modules.map((name) => `${name}::`)
-  await testRust('Rust tests: changed', [...UNOPTIMISED, '--test', 'engine', '--', ...filters])
+  await testRust('Rust tests: changed', [...unoptimised(), '--test', 'engine', '--', ...filters])
 }
 
 await runSteps(() => allOf([checkPackage(), hasChanged(/^(crates\/|Cargo\.)/) && checkEngine()]))

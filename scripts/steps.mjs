@@ -1,5 +1,5 @@
 // @ts-check
-// The steps of `npm test` and of CI. Each is one command, and prints one line with its result and its times.
+// The steps of the test commands and of CI. Each is one command, and prints one line with its result and its times.
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -11,7 +11,8 @@ export const scratch = mkdtempSync(join(tmpdir(), 'tetralog-steps-'))
 process.on('exit', () => rmSync(scratch, { recursive: true, force: true }))
 process.on('SIGINT', () => process.exit(130))
 
-/** Node.js cannot tell the processor time of a child, but a shell can. */
+/** Node.js cannot tell the processor time of a child, but a POSIX shell can. */
+const HAS_SHELL = process.platform !== 'win32'
 const TIMED = '"$@"; code=$?; times >"$0"; exit $code'
 /** A step's output is held back, so this reminder is what identifies one that hangs. */
 const REMINDER_MINUTES = 10
@@ -34,7 +35,7 @@ function secondsIn(path) {
 
 /** @type {(since: number, seconds: number) => string} */
 const timesOf = (since, seconds) =>
-  `(${Math.round((performance.now() - since) / 1000)} s wall, ${Math.round(seconds)} s processor)`
+  `(${Math.round((performance.now() - since) / 1000)} s wall${HAS_SHELL ? `, ${Math.round(seconds)} s processor` : ''})`
 
 /**
  * @typedef {object} StepOptions
@@ -54,7 +55,8 @@ export async function step(title, command, { count, countLine, advice, ...option
   const [since, timesFile] = [performance.now(), join(scratch, `times-${started++}`)]
   const own = new Totals()
   const reminder = setInterval(console.log, REMINDER_MINUTES * 60_000, `${title}: still running.`)
-  const code = await run('sh', ['-c', TIMED, timesFile, ...command], {
+  const [program = '', ...args] = HAS_SHELL ? ['sh', '-c', TIMED, timesFile, ...command] : command
+  const code = await run(program, args, {
     showsOnlyFailure: true,
     ...(countLine && { onLine: (line) => countLine(own, line) }),
     ...options,
@@ -119,13 +121,15 @@ export function inLanes(lanes, steps) {
   return allOf(Array.from({ length: lanes }, lane))
 }
 
+/** @typedef {{ package: boolean, engine: boolean }} Parts */
+
 /**
- * Returns which halves of the tests the command line selects. Without an argument, it selects both.
+ * Returns which halves of the tests the arguments of a command select. Without any, they select both.
  *
- * @param {string} command
+ * @type {(command: string, words: readonly string[]) => Parts}
  */
-export function partsOf(command) {
-  const part = process.argv.slice(2).join(' ')
+export function partsOf(command, words) {
+  const part = words.join(' ')
   if (!['', 'package', 'engine'].includes(part)) fail(`Usage: ${command} [package | engine]`)
   return { package: part !== 'engine', engine: part !== 'package' }
 }

@@ -1,5 +1,6 @@
 // Totals of passed, failed and skipped tests, parsed from the output of the test runners. A runner that failed
 // without naming a failed test, or that ran none, counts as one failure.
+import { relative } from 'node:path'
 
 const cargoTotals = /^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;/
 
@@ -28,13 +29,14 @@ export class Totals {
 
   /** Adds the report of vitest's JSON reporter. */
   addVitestReport(report) {
-    this.passed += report.numPassedTests
-    this.failed += report.numFailedTests
-    this.skipped += report.numPendingTests + report.numTodoTests
-    const broken = report.testResults.filter(
-      (file) => file.status === 'failed' && !file.assertionResults.some(hasFailed),
-    )
-    this.failed += broken.length
+    for (const { status, assertionResults: tests } of report.testResults) {
+      const passed = tests.filter((test) => test.status === 'passed').length
+      const failed = tests.filter((test) => test.status === 'failed').length
+      this.passed += passed
+      this.skipped += tests.length - passed - failed
+      // A file fails without a failed test if it cannot be loaded.
+      this.failed += status === 'failed' ? Math.max(failed, 1) : failed
+    }
   }
 
   add(totals) {
@@ -61,15 +63,31 @@ export class Totals {
   }
 }
 
-/** Summarises which programs the skipped tests of a vitest report need. Their titles name them, as in "(needs weed)". */
-export function leftOutOf(report) {
-  const counts = new Map()
-  for (const { status, fullName } of report.testResults.flatMap((file) => file.assertionResults)) {
-    const [, needed] = /.*\(needs ([^)]+)\)/.exec(fullName) ?? []
-    if (status === 'skipped' && needed) counts.set(needed, (counts.get(needed) ?? 0) + 1)
+/** Returns a vitest report that has only the tests for which a function is true. */
+export const withTests = (report, isKept) => ({
+  testResults: report.testResults.map((file) => ({
+    ...file,
+    assertionResults: file.assertionResults.filter(isKept),
+  })),
+})
+
+/**
+ * Accounts for every skipped test of a vitest report: by the program that it needs if its title names one, as in
+ * "(needs weed)", and otherwise by its file.
+ */
+export function leftOutOf(report, root) {
+  const groups = new Map()
+  for (const { name, assertionResults } of report.testResults) {
+    for (const { status, fullName } of assertionResults) {
+      if (status === 'passed' || status === 'failed') continue
+      const [, needed] = /.*\(needs ([^)]+)\)/.exec(fullName) ?? []
+      const group = needed ? `that need ${needed}` : `in ${relative(root, name)}`
+      groups.set(group, [...(groups.get(group) ?? []), fullName])
+    }
   }
-  return [...counts].map(
-    ([needed, count]) => `Left out: ${count} of the tests that need ${needed}.`,
+  return [...groups].map(
+    ([group, names]) =>
+      `Left out: ${names.length} of the tests ${group}${names.length > 1 ? ', such as' : ':'} "${names[0]}".`,
   )
 }
 
@@ -81,9 +99,5 @@ export function slowestOf(report, root) {
   return [...times]
     .sort(([, one], [, other]) => other - one)
     .slice(0, 10)
-    .map(([name, ms]) => `${`${Math.round(ms / 1000)}`.padStart(6)} s  ${name.replace(root, '')}`)
-}
-
-function hasFailed(assertion) {
-  return assertion.status === 'failed'
+    .map(([name, ms]) => `${`${Math.round(ms / 1000)}`.padStart(6)} s  ${relative(root, name)}`)
 }

@@ -1,12 +1,13 @@
 import { describe, expect, test, vi } from 'vitest'
-import { leftOutOf, slowestOf, Totals } from './totals.mjs'
+import { leftOutOf, slowestOf, Totals, withTests } from './totals.mjs'
 
-function vitestReport(passed, failed, testResults = []) {
-  return {
-    ...{ numPassedTests: passed, numFailedTests: failed, numPendingTests: 0, numTodoTests: 0 },
-    testResults,
-  }
-}
+/** A report with a file of five tests that have passed, and these other files. */
+const vitestReport = (...files) => ({
+  testResults: [
+    { status: 'passed', assertionResults: Array(5).fill({ status: 'passed', tags: [] }) },
+    ...files,
+  ],
+})
 
 describe('totals', () => {
   test('count only the last line of the platform check', () => {
@@ -36,36 +37,47 @@ describe('totals', () => {
   test('count a file of tests that could not be loaded as a failure', () => {
     const totals = new Totals()
     const broken = { status: 'failed', assertionResults: [] }
-    totals.addVitestReport(vitestReport(5, 0, [broken]))
+    totals.addVitestReport(vitestReport(broken))
     expect(String(totals.settle('vitest', 1))).toBe('5 passed, 1 failed')
   })
 
   test('count a failed test once', () => {
     const totals = new Totals()
     const file = { status: 'failed', assertionResults: [{ status: 'failed' }] }
-    totals.addVitestReport(vitestReport(5, 1, [file]))
+    totals.addVitestReport(vitestReport(file))
     expect(String(totals.settle('vitest', 1))).toBe('5 passed, 1 failed')
+  })
+
+  test('do not count the tests of another selection as skipped', () => {
+    const totals = new Totals()
+    const assertionResults = [[], ['slow']].map((tags) => ({ status: 'skipped', tags }))
+    const report = vitestReport({ status: 'passed', assertionResults })
+    totals.addVitestReport(withTests(report, ({ tags }) => tags.length === 0))
+    expect(String(totals)).toBe('5 passed, 0 failed, 1 skipped')
   })
 
   test('count a runner that died, or that ran nothing, as a failure', () => {
     const complain = vi.spyOn(console, 'error').mockImplementation(() => undefined)
     expect(String(new Totals().settle('cargo test', 0))).toBe('0 passed, 1 failed')
     const totals = new Totals()
-    totals.addVitestReport(vitestReport(5, 0))
+    totals.addVitestReport(vitestReport())
     expect(String(totals.settle('vitest', 139))).toBe('5 passed, 1 failed')
     complain.mockRestore()
   })
 })
 
-test('skipped tests are summed up by the program that they need', () => {
+test('skipped tests are named by the program that they need, or by their file', () => {
   const assertionResults = [
     { status: 'skipped', fullName: 'S3 (needs weed) lists' },
     { status: 'skipped', fullName: 'S3 (needs weed) deletes' },
     { status: 'skipped', fullName: 'only on Windows' },
     { status: 'passed', fullName: 'NATS (needs nats-server) appends' },
   ]
-  expect(leftOutOf(vitestReport(1, 0, [{ assertionResults }]))).toEqual([
-    'Left out: 2 of the tests that need weed.',
+  expect(
+    leftOutOf(vitestReport({ name: '/clone/a.test.ts', assertionResults }), '/clone/'),
+  ).toEqual([
+    'Left out: 2 of the tests that need weed, such as "S3 (needs weed) lists".',
+    'Left out: 1 of the tests in a.test.ts: "only on Windows".',
   ])
 })
 

@@ -113,7 +113,7 @@ test.each([false, true])(
   },
 )
 
-test('a handler that fails or loops fails the test', async () => {
+test('a handler that fails or loops fails the test', { tags: 'slow' }, async () => {
   const run = (handler: (store: Store) => unknown) =>
     given()
       .with({ start: (store) => store.consume('c', {}, () => handler(store)) })

@@ -1,4 +1,5 @@
 // Leases and restore points under wrong clocks.
+// @module-tag slow
 
 import { setTimeout } from 'node:timers/promises'
 import threads, { type WorkerOptions } from 'node:worker_threads'

@@ -61,7 +61,10 @@ test('a segment stays on the disk if its manifest is not stored, or its lease is
   }
 })
 
-test('offloading continues after one failure, without waiting for a long interval', async () => {
+test('offloading continues after one failure, without waiting for a long interval', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const folder = temporaryFolder()
   const url = moduleWith(`${IN_MEMORY}
     let hasFailed = false
@@ -76,7 +79,7 @@ test('offloading continues after one failure, without waiting for a long interva
   await fillSegments(store)
   await offloading(folder)
   await eventually(async () => expect((await store.stats()).bucket?.problem).toBeUndefined())
-}, 60_000)
+})
 
 test('a compaction of cold segments rejects if the thread that offloads has stopped', async () => {
   const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
@@ -104,7 +107,10 @@ test('a compaction of cold segments rejects if the thread that offloads has stop
 }, 60_000)
 
 describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
-  test('deletions, redactions and retention rules reach cold segments and their objects', async () => {
+  test('deletions, redactions and retention rules reach cold segments and their objects', {
+    tags: 'slow',
+    timeout: 60_000,
+  }, async () => {
     const bucket = new FolderBucket()
     const { folder, open } = await coldStore(bucket)
     const store = await open()
@@ -123,7 +129,7 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     expect(await contentsOf(store)).toEqual(before)
     expect(await contentsOf(await bucket.restored())).toEqual(before)
     expect((await store.verify()).ok).toBe(true)
-  }, 60_000)
+  })
 
   test('a purge reaches the bucket while offloading fails', async () => {
     const bucket = new WatchedBucket()
@@ -138,7 +144,9 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
   }, 60_000)
 })
 
-test('an erasure makes cold events unreadable, without a read of them', async () => {
+test('an erasure makes cold events unreadable, without a read of them', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   const encryption = { keys: generateKey(), vault: await openStore(temporaryFolder()) }
   const secret = {
@@ -174,7 +182,9 @@ test('a new machine downloads no cold segment, not even for a declared index', a
   expect((await contentsOf(store)).events.slice(0, -1)).toEqual(expected.events)
 })
 
-test('a restore and a backup are local stores, and a copy of the prefix serves the cold one', async () => {
+test('a restore and a backup are local stores, and a copy of the prefix serves the cold one', {
+  tags: 'slow',
+}, async () => {
   const [bucket, other] = [new FolderBucket(), new FolderBucket()]
   const { folder, open } = await coldStore(bucket)
   const [store, backup] = [await open(), temporaryFolder()]
@@ -195,7 +205,9 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
   await eventually(async () => expect((await readBucketRecord(folder))?.url).toBe(other.url))
 })
 
-test('a cold node cannot be cloned, and a new one starts from a copy of its prefix', async () => {
+test('a cold node cannot be cloned, and a new one starts from a copy of its prefix', {
+  tags: 'slow',
+}, async () => {
   const [journal, bucket, other] = [new MemoryJournal(), new FolderBucket(), new FolderBucket()]
   const first = await nodeOf(journal, coldIn(bucket))
   await fillSegments(first.store)
@@ -233,7 +245,9 @@ test('a lost object is announced as a problem, and not as a lag', async () => {
   expect(warnings).toEqual([expect.stringMatching(/^The backup has a problem.*only copy/)])
 })
 
-test('a repair replaces a damaged cold file, and gives up a lost object only in the right prefix', async () => {
+test('a repair replaces a damaged cold file, and gives up a lost object only in the right prefix', {
+  tags: 'slow',
+}, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)
   const path = objectOf(bucket, folder)
@@ -255,7 +269,9 @@ test('a repair replaces a damaged cold file, and gives up a lost object only in 
   expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
 })
 
-test('a repair restores a damaged tombstone in a cold file from its local copy', async () => {
+test('a repair restores a damaged tombstone in a cold file from its local copy', {
+  tags: 'slow',
+}, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket, {}, async (store) => {
     await store.append({ entity: 'cart:1', fact: 'opened' })
@@ -273,7 +289,9 @@ test('a repair restores a damaged tombstone in a cold file from its local copy',
   expect([await store.all().count(), (await store.verify()).ok]).toEqual([3500, true])
 })
 
-test('commands read and purge a cold store, and info and the metrics show what is cold', async () => {
+test('commands read and purge a cold store, and info and the metrics show what is cold', {
+  tags: 'slow',
+}, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)
   const run = (...words: string[]) => tetralog([...words, '--bucket', bucket.url])

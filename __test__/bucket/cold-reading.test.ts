@@ -80,7 +80,9 @@ test('every read gives the same result, embedded, read-only, shared and connecte
   expect([coldBytes > 2.5e6, diskBytes < bytes - 0.9 * coldBytes]).toEqual([true, true])
 }, 120_000)
 
-test('a client counts and explains a query that has to fetch its events', async () => {
+test('a client counts and explains a query that has to fetch its events', {
+  tags: 'slow',
+}, async () => {
   const { open } = await coldStore(new FolderBucket())
   const filter = { payload: { number: 77 } }
   for (const [call, expected] of [
@@ -162,7 +164,9 @@ test('close() does not wait for the bucket, and ends the reads that do', async (
   expect(await within(9000, ended, 'late')).toEqual(['ERR_CLOSED', 'ERR_CLOSED', 'ERR_CLOSED'])
 })
 
-test('an append that has to read a cold event fails alone while the bucket is silent', async () => {
+test('an append that has to read a cold event fails alone while the bucket is silent', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   const first = { ...EVENT, id: crypto.randomUUID() }
   const store = await (await coldStore(bucket, {}, (early) => early.append(first))).open()
@@ -177,7 +181,9 @@ test('an append that has to read a cold event fails alone while the bucket is si
   )
 })
 
-test('without the bucket, cold reads fail, followers wait, and afterwards all is as before', async () => {
+test('without the bucket, cold reads fail, followers wait, and afterwards all is as before', {
+  tags: 'slow',
+}, async () => {
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open()
   await store.append(EVENT)
@@ -209,7 +215,9 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
   expect(await store.verify()).toMatchObject({ ok: true, events: 3502 })
 })
 
-test('followers that wait for cold events say why, in stats() and in one warning', async () => {
+test('followers that wait for cold events say why, in stats() and in one warning', {
+  tags: 'slow',
+}, async () => {
   shrinkTimeouts({ longWait: 100 })
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open({ bucket: bucket.quiet })
@@ -257,7 +265,10 @@ test('localBytes keeps the newest segments, and removing it downloads nothing', 
   ])
 })
 
-test('the events that a subscription has given stay whole after a compaction, and nothing is fetched for that', async () => {
+test('the events that a subscription has given stay whole after a compaction, and nothing is fetched for that', {
+  tags: 'slow',
+  timeout: 120_000,
+}, async () => {
   allowFilesLeft()
   const bucket = new WatchedBucket()
   const { folder, open } = await coldStore(bucket)
@@ -271,7 +282,7 @@ test('the events that a subscription has given stay whole after a compaction, an
   if (process.platform === 'linux')
     await vi.waitFor(() => expect(heldFiles(folder)).toEqual([]), 80_000)
   expect([JSON.stringify(given), bucket.reads]).toEqual([expected, before])
-}, 120_000)
+})
 
 test('a backwards read yields its local events without the bucket', async () => {
   const bucket = new FolderBucket()
@@ -336,7 +347,10 @@ test('after an outage, a repeated retention.set() applies its rule, and upTo() o
   expect(await store.stream('order:3').count()).toBe(349)
 })
 
-test('a worker that is terminated while it waits for the bucket releases the store', async () => {
+test('a worker that is terminated while it waits for the bucket releases the store', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const bucket = new WatchedBucket()
   const { folder, options, open } = await coldStore(bucket)
   const source = `const { workerData: { entry, folder, options } } = require('node:worker_threads')
@@ -347,9 +361,12 @@ test('a worker that is terminated while it waits for the bucket releases the sto
   await vi.waitFor(() => expect(bucket.reads).toBeGreaterThan(0), 20_000)
   await worker.terminate()
   await vi.waitFor(open, 20_000)
-}, 60_000)
+})
 
-test("a reader's events keep their names when their segment becomes cold and is then compacted", async () => {
+test("a reader's events keep their names when their segment becomes cold and is then compacted", {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   allowFilesLeft()
   const [folder, options] = [temporaryFolder(), coldIn(new FolderBucket())]
   const writer = await openStore(folder, options)
@@ -368,7 +385,7 @@ test("a reader's events keep their names when their segment becomes cold and is 
   await writer.compact()
   await reader.stream('order:1').toArray()
   expect([event?.fact, event?.tags]).toEqual(['first', ['tag']])
-}, 60_000)
+})
 
 const OPEN_BRIEFLY = `
   import { readdirSync, readlinkSync } from 'node:fs'
@@ -388,18 +405,18 @@ const OPEN_BRIEFLY = `
 
 test.runIf(process.platform === 'linux')(
   "a store that closes while the bucket's thread is loading leaves no file open",
+  { tags: 'slow', timeout: 90_000 },
   async () => {
     const bucket = new FolderBucket()
     const { folder } = await coldStore(bucket)
     const ended = await run(OPEN_BRIEFLY, [folder, bucket.url], [], 60_000)
     expect(ended).toMatchObject({ code: 0, stdout: '[]\n' })
   },
-  90_000,
 )
 
-test("a shared store's writer waits for its thread for cold reads to load before it exits", async ({
-  skip,
-}) => {
+test("a shared store's writer waits for its thread for cold reads to load before it exits", {
+  tags: 'slow',
+}, async ({ skip }) => {
   const folder = temporaryFolder()
   const path = join(folder, 'bucket.mjs')
   // The thread for cold reads is started just before the uploader's. It loads until after the store has begun to close.

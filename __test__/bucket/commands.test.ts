@@ -29,7 +29,9 @@ test('commands upload what they change, and restore brings back any of it', asyn
   expect(await printed('info', next)).toMatchObject({ id: (await printed('info', data)).id })
 })
 
-test('TETRALOG_BUCKET does not restore a store into the directory of an import', async () => {
+test('TETRALOG_BUCKET does not restore a store into the directory of an import', {
+  tags: 'slow',
+}, async () => {
   const [{ url }, data] = [new FolderBucket(), newPath()]
   vi.stubEnv('TETRALOG_BUCKET', url)
   onTestFinished(() => void vi.unstubAllEnvs())
@@ -53,7 +55,9 @@ test('repair names the bucket, and fetches from it', async () => {
   expect(report).toMatchObject({ events: 20, lost: { events: 0 } })
 })
 
-test('a repair without the bucket urges it first, and then says how to go on', async () => {
+test('a repair without the bucket urges it first, and then says how to go on', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_BUCKET')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({}, folder)
@@ -70,7 +74,9 @@ test('a repair without the bucket urges it first, and then says how to go on', a
   await failsAs('diverged', async () => (await bucket.open({}, folder)).upload())
 })
 
-test('the restore point of an empty store is shown without a position', async () => {
+test('the restore point of an empty store is shown without a position', {
+  tags: 'slow',
+}, async () => {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   await (await bucket.open({}, folder)).close()
   const shown = async (...words: string[]) => (await tetralog([...words, '--table'])).stdout
@@ -79,7 +85,9 @@ test('the restore point of an empty store is shown without a position', async ()
   expect(await shown('verify', folder, '--bucket', bucket.url)).toContain('a store without events')
 })
 
-test('a server whose bucket was taken over is not ready, and closes without waiting for the lease', async () => {
+test('a server whose bucket was taken over is not ready, and closes without waiting for the lease', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_BUCKET')
   const bucket = new FolderBucket()
   const store = await bucket.open({ shared: true })
@@ -109,7 +117,7 @@ test.each([
   expect(await tetralog(words)).toMatchObject({ code, stderr: expect.stringMatching(message) })
 })
 
-test('info, /stats and /metrics show the lag and the problem', async () => {
+test('info, /stats and /metrics show the lag and the problem', { tags: 'slow' }, async () => {
   allowWarnings('TETRALOG_BUCKET')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({ shared: true }, folder)

@@ -44,7 +44,9 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     return { bucket, store: mode === 'connected' ? await clientOf(own) : own }
   }
 
-  test('appends and commands wait for shared uploads, also while the store closes', async () => {
+  test('appends and commands wait for shared uploads, also while the store closes', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, store } = await open(BUCKET)
     await store.append(EVENT)
     expect(await uploadedTo(bucket)).toBe(0)
@@ -58,7 +60,9 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     expect(await uploadedTo(bucket)).toBe(61)
   })
 
-  test('without the bucket, calls and their repeats fail, and others go on', async () => {
+  test('without the bucket, calls and their repeats fail, and others go on', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_BUCKET')
     const [{ bucket, store }, id] = [await open(), randomUUID()]
     const calls = [
@@ -77,6 +81,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
 
   test.each(['an option', 'the default'])(
     'with %s, nothing is delivered before its upload',
+    { tags: 'slow' },
     async (how) => {
       allowWarnings('TETRALOG_BUCKET', 'TETRALOG_WAITING')
       const [own, ofStore] = how === 'an option' ? [BUCKET, {}] : [{}, BUCKET]
@@ -115,7 +120,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
   )
 })
 
-test('checkpoints and events that do not match ask for no upload', async () => {
+test('checkpoints and events that do not match ask for no upload', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.upload()
@@ -126,7 +131,9 @@ test('checkpoints and events that do not match ask for no upload', async () => {
   expect(await uploadedTo(bucket)).toBe(-1)
 })
 
-test('a silent bucket fails the call in time, and holds up no other', async () => {
+test('a silent bucket fails the call in time, and holds up no other', {
+  tags: 'slow',
+}, async () => {
   shrinkTimeouts({ confirmation: 200 })
   const url = moduleWith(`${IN_MEMORY}
     const put = async (key, body) => {
@@ -143,6 +150,7 @@ test('a silent bucket fails the call in time, and holds up no other', async () =
 
 test.each(['an option', 'the default'])(
   '%s works over HTTP, and for limited tokens',
+  { tags: 'slow' },
   async (how) => {
     const [own, ofStore] = how === 'an option' ? [BUCKET, {}] : [{}, BUCKET]
     const bucket = new FolderBucket()
@@ -171,7 +179,9 @@ test.each(['an option', 'the default'])(
   },
 )
 
-test('it is refused before any write without a bucket, and on a node', async () => {
+test('it is refused before any write without a bucket, and on a node', {
+  tags: 'slow',
+}, async () => {
   await failsAs('unconfigured', () => Store.open(temporaryFolder(), BUCKET))
   const bucket = new FolderBucket().quiet
   await rejectedArgument(
@@ -193,7 +203,9 @@ test('it is refused before any write without a bucket, and on a node', async () 
   }
 })
 
-test("a client that encrypts waits for its vault's bucket too, and needs one", async () => {
+test("a client that encrypts waits for its vault's bucket too, and needs one", {
+  tags: 'slow',
+}, async () => {
   const [keys, ofVault] = [generateKey(), new FolderBucket()]
   const { url, token } = await served({ store: await new FolderBucket().open(BUCKET) })
   const clientWith = (vault: Store) => connected(url, { token, encryption: { keys, vault } })
@@ -207,7 +219,9 @@ test("a client that encrypts waits for its vault's bucket too, and needs one", a
   expect(await uploadedTo(ofVault)).toBe(await vault.head())
 })
 
-test("a worker that decrypts gets no event whose key is not in the vault's bucket", async () => {
+test("a worker that decrypts gets no event whose key is not in the vault's bucket", {
+  tags: 'slow',
+}, async () => {
   const ofVault = new FolderBucket()
   const vault = await ofVault.open()
   const { url, token } = await served({ store: await new FolderBucket().open() })
@@ -221,6 +235,7 @@ test("a worker that decrypts gets no event whose key is not in the vault's bucke
 describe('without it, after the loss of the last writes', () => {
   test.each([false, true])(
     'handlers give their events the same ids again, connected: %s',
+    { tags: 'slow' },
     async (isConnected) => {
       const bucket = new FolderBucket()
       const first = await bucket.open()
@@ -262,7 +277,9 @@ describe('without it, after the loss of the last writes', () => {
     }
   })
 
-  test('tables are rebuilt if they may be, but not for another store', async () => {
+  test('tables are rebuilt if they may be, but not for another store', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, database] = [new FolderBucket(), memoryDatabase()]
     const lost = await bucket.open()
     await lost.append(EVENT, BUCKET)
@@ -282,7 +299,9 @@ describe('without it, after the loss of the last writes', () => {
   })
 })
 
-test('a shared store has it as soon as a writer without a bucket has gone', async () => {
+test('a shared store has it as soon as a writer without a bucket has gone', {
+  tags: 'slow',
+}, async () => {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const writer = await openStore(folder, { shared: true })
   const heir = await bucket.open({ shared: true, ...BUCKET }, folder)

@@ -95,22 +95,21 @@ test('the parsers refuse a damaged object with a coded error, or accept it', () 
   fc.assert(fc.property(damage, fc.option(fc.nat(2000), { freq: 2 }), parse), cases(2000))
 })
 
-test(
-  'a restore from damaged objects gives a beginning of the log, or nothing',
-  async () => {
-    const restore = async ({ key, bytes }: { key: string; bytes: Buffer }) => {
-      const parent = temporaryFolder()
-      const target = join(parent, 'copy')
-      const point = await Store.restore(bucketWith({ [key]: bytes }).quiet, target).catch(
-        expectRefusal,
-      )
-      expect(readdirSync(parent)).toEqual(point ? ['copy'] : [])
-      if (!point) return
-      await using copy = await Store.open(target, { readOnly: true })
-      const { checkpoints } = await pointOf(copy)
-      expect(checkpoints).toEqual(POINTS.at(-1)?.checkpoints.slice(0, point.position + 1))
-    }
-    await fc.assert(fc.asyncProperty(damage, restore), cases(15))
-  },
-  120_000 * SCALE,
-)
+test('a restore from damaged objects gives a beginning of the log, or nothing', {
+  tags: 'slow',
+  timeout: 120_000 * SCALE,
+}, async () => {
+  const restore = async ({ key, bytes }: { key: string; bytes: Buffer }) => {
+    const parent = temporaryFolder()
+    const target = join(parent, 'copy')
+    const point = await Store.restore(bucketWith({ [key]: bytes }).quiet, target).catch(
+      expectRefusal,
+    )
+    expect(readdirSync(parent)).toEqual(point ? ['copy'] : [])
+    if (!point) return
+    await using copy = await Store.open(target, { readOnly: true })
+    const { checkpoints } = await pointOf(copy)
+    expect(checkpoints).toEqual(POINTS.at(-1)?.checkpoints.slice(0, point.position + 1))
+  }
+  await fc.assert(fc.asyncProperty(damage, restore), cases(15))
+})

@@ -1,4 +1,5 @@
 // The machine is lost again and again, while a proxy stalls and cuts the connections to a real S3 server.
+// @module-tag slow
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { rmSync } from 'node:fs'

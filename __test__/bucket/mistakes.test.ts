@@ -1,4 +1,5 @@
 // Wrong directories, wrong URLs and lost objects must not cost the last copy of anything.
+// @module-tag slow
 import { existsSync, linkSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'

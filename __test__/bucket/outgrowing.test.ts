@@ -1,4 +1,5 @@
 // A store outgrows its file system. With TETRALOG_STRESS=full, it grows to 20 GiB on one of 2 GiB.
+// @module-tag slow
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, statfsSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

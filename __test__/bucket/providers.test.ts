@@ -35,7 +35,7 @@ test.each([
   [{ ignoresMarker: true }, 'repeats its pages'],
   [{ reordersMs: Infinity }, 'outdated objects'],
   [{ hides: /./ }, 'strong consistency'],
-])('a server with %o is refused, and gets no lease', async (quirks, text) => {
+])('a server with %o is refused, and gets no lease', { tags: 'slow' }, async (quirks, text) => {
   allowWarnings('TETRALOG_BUCKET')
   const [{ bucket, keys }, folder] = [await startProvider(quirks), temporaryFolder()]
   expect((await failsAs('refused', () => Store.open(folder, { bucket }))).message).toContain(text)
@@ -44,7 +44,9 @@ test.each([
   expect(keys('leases/')).toEqual([])
 })
 
-test('a server that reorders writes within a second passes the probe, and keeps a release', async () => {
+test('a server that reorders writes within a second passes the probe, and keeps a release', {
+  tags: 'slow',
+}, async () => {
   const { url, credentials } = (await startProvider({ reordersMs: 1000 })).bucket
   const bucket = await bucketAt(url, credentials)
   const holder = { directory: 'own', boot: '', lock: '', host: 'here' }
@@ -54,7 +56,7 @@ test('a server that reorders writes within a second passes the probe, and keeps 
   expect(await greatestLease(bucket)).toMatchObject({ released: true, permit: 'a permit' })
 })
 
-test('a purge warns that old versions remain', async () => {
+test('a purge warns that old versions remain', { tags: 'slow' }, async () => {
   const { bucket } = await startProvider({ isVersioned: true })
   const store = await openStore(temporaryFolder(), { bucket })
   await store.append(EVENT)
@@ -74,7 +76,9 @@ test('addressing=virtual puts the bucket into the host name', () => {
   refusedArgument(() => at('127.0.0.1'), 'bucket.url')
 })
 
-test('offloading goes on while garbage is deleted, and its manifests do not pile up', async () => {
+test('offloading goes on while garbage is deleted, and its manifests do not pile up', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_BUCKET')
   const [deleting, folder] = [gate(), temporaryFolder()]
   const { bucket, keys } = await startProvider({ deleting: deleting.promise })

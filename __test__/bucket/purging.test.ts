@@ -45,7 +45,10 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
   })
 
-  test('rejects if the bucket fails, and finishes by itself, also after a restart', async () => {
+  test('rejects if the bucket fails, and finishes by itself, also after a restart', {
+    tags: 'slow',
+    timeout: 60_000,
+  }, async () => {
     allowWarnings('TETRALOG_BUCKET')
     for (const restarts of [false, true]) {
       const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
@@ -60,9 +63,11 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
       if (restarts) await bucket.open({}, folder)
       await eventually(() => expect(bucket.objectsWith(SECRET)).toEqual([]))
     }
-  }, 60_000)
+  })
 
-  test('without the bucket warns, and the next opening with it purges once', async () => {
+  test('without the bucket warns, and the next opening with it purges once', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open({}, folder)
     await uploadAndDelete(store)
@@ -80,7 +85,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     expect(bucket.keys('manifests/')).toEqual(expect.arrayContaining(keys))
   })
 
-  test("on one node purges the other nodes' buckets", async () => {
+  test("on one node purges the other nodes' buckets", { tags: 'slow' }, async () => {
     const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
     const [a, b] = [await nodeOf(journal, { bucket: bucket.quiet }), await nodeOf(journal)]
     await uploadAndDelete(a.store)
@@ -109,6 +114,7 @@ describe('an encrypted store', () => {
 
   test.each([{}, { shared: true }])(
     'is uploaded only after its vault, with %o',
+    { tags: 'slow' },
     async (options) => {
       allowWarnings('TETRALOG_BUCKET')
       const { ofStore, ofVault, vault, store, restored } = await encrypted(options)
@@ -128,6 +134,7 @@ describe('an encrypted store', () => {
 
   test.skipIf(!hasZstd)(
     "has an erased key removed from its vault's bucket (needs zstd)",
+    { tags: 'slow' },
     async () => {
       const { ofVault, vault, store, restored } = await encrypted()
       await store.append([secretOf('a'), secretOf('b')])

@@ -80,32 +80,36 @@ const DAMAGE: Record<string, (folder: string) => void> = {
 }
 
 describe('a repair with the bucket', () => {
-  test.each(Object.keys(DAMAGE))('loses nothing after damage to %s', async (name) => {
-    const { bucket, folder, contents } = await uploaded()
-    DAMAGE[name]?.(folder)
-    const [files, keys] = [filesOf(folder), bucket.keys()]
-    const plan = await Store.repair(folder, { bucket: bucket.quiet, dryRun: true })
-    expect(filesOf(folder)).toEqual(files)
-    expect(plan.steps.map(({ action }) => action)).toContain('fetch')
-    expect(plan.damage).not.toEqual([])
-    expect(plan.lost).toEqual({ events: 0, whole: 0 })
+  test.each(Object.keys(DAMAGE))(
+    'loses nothing after damage to %s',
+    { tags: 'slow' },
+    async (name) => {
+      const { bucket, folder, contents } = await uploaded()
+      DAMAGE[name]?.(folder)
+      const [files, keys] = [filesOf(folder), bucket.keys()]
+      const plan = await Store.repair(folder, { bucket: bucket.quiet, dryRun: true })
+      expect(filesOf(folder)).toEqual(files)
+      expect(plan.steps.map(({ action }) => action)).toContain('fetch')
+      expect(plan.damage).not.toEqual([])
+      expect(plan.lost).toEqual({ events: 0, whole: 0 })
 
-    const report = await Store.repair(folder, { bucket: bucket.quiet })
-    const kept = name.includes('state log') ? undefined : expect.stringContaining('damaged')
-    expect(report).toEqual({ ...plan, dryRun: false, kept })
-    expect(bucket.keys()).toEqual(keys)
-    const store = await bucket.open({}, folder)
-    expect(await contentsOf(store)).toEqual(contents)
-    expect(await store.verify()).toMatchObject({ ok: true })
-    await appendOrders(store, 1000)
-    await store.upload()
-    expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
-  })
+      const report = await Store.repair(folder, { bucket: bucket.quiet })
+      const kept = name.includes('state log') ? undefined : expect.stringContaining('damaged')
+      expect(report).toEqual({ ...plan, dryRun: false, kept })
+      expect(bucket.keys()).toEqual(keys)
+      const store = await bucket.open({}, folder)
+      expect(await contentsOf(store)).toEqual(contents)
+      expect(await store.verify()).toMatchObject({ ok: true })
+      await appendOrders(store, 1000)
+      await store.upload()
+      expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(store))
+    },
+  )
 
   test.each([
     ['compressed', { compressAfterBytes: 0 }, {}],
     ['protected', { integrity: { keys: KEY } }, { keys: KEY }],
-  ])('restores a segment of a %s store', async (_, options, keys) => {
+  ])('restores a segment of a %s store', { tags: 'slow' }, async (_, options, keys) => {
     const { bucket, folder, contents } = await uploaded(options)
     overwrite(segment(folder, 1), 9000, 500)
     const report = await Store.repair(folder, { bucket: bucket.quiet, ...keys })
@@ -113,7 +117,7 @@ describe('a repair with the bucket', () => {
     expect(await contentsOf(await bucket.open(options, folder))).toEqual(contents)
   })
 
-  test('restores the state log of a protected store', async () => {
+  test('restores the state log of a protected store', { tags: 'slow' }, async () => {
     const options = { integrity: { keys: KEY } }
     const { bucket, folder, contents } = await uploaded(options, 100)
     DAMAGE['a value in the state log']?.(folder)
@@ -121,7 +125,9 @@ describe('a repair with the bucket', () => {
     expect(await contentsOf(await bucket.open(options, folder))).toEqual(contents)
   })
 
-  test('restores a segment that a retention rule has rewritten just before the store closed', async () => {
+  test('restores a segment that a retention rule has rewritten just before the store closed', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open({}, folder)
     await store.append({ entity: 'customer:1', fact: 'registered', payload: 'kept' })
@@ -135,7 +141,9 @@ describe('a repair with the bucket', () => {
     expect((await (await bucket.open({}, folder)).latest('customer:1'))?.payload).toBe('kept')
   })
 
-  test('restores the only segment of a store, and reports the events that the bucket lacks', async () => {
+  test('restores the only segment of a store, and reports the events that the bucket lacks', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, folder, contents } = await uploaded({}, 100)
     rmSync(segment(folder, 1))
     const report = await Store.repair(folder, { bucket: bucket.quiet })
@@ -156,7 +164,9 @@ describe('a repair with the bucket', () => {
     expect(lost.events).toBeGreaterThan(0)
   })
 
-  test('refuses the backup of another store, or of a copy that went its own way', async () => {
+  test('refuses the backup of another store, or of a copy that went its own way', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, folder } = await uploaded()
     const fork = temporaryFolder()
     await Store.restore(bucket.quiet, fork)
@@ -184,7 +194,7 @@ describe('a repair with the bucket', () => {
   })
 })
 
-test("a repair without the store's bucket warns if it loses data", async () => {
+test("a repair without the store's bucket warns if it loses data", { tags: 'slow' }, async () => {
   const { bucket, folder } = await uploaded()
   const repair = (options = {}) =>
     warningsOf('TETRALOG_BUCKET', () => Store.repair(folder, options))

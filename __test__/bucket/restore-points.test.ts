@@ -31,7 +31,7 @@ async function survives(
   )
 }
 
-test('only a compaction after a removal by the program ends them', async () => {
+test('only a compaction after a removal by the program ends them', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'f', payload: { name: 'Ada' } })))
@@ -60,6 +60,7 @@ test('only a compaction after a removal by the program ends them', async () => {
 
 test.each(['embedded', 'shared', 'connected'])(
   'a meta.set() that changes nothing ends none (%s)',
+  { tags: 'slow' },
   async (mode) => {
     const bucket = new FolderBucket()
     const store = await bucket.open({ shared: mode === 'shared' })
@@ -104,7 +105,9 @@ test('removing a lost value is a change', async () => {
   expect(await meta.get('value')).toBeUndefined()
 })
 
-test('a new machine knows of a value that the old one has dropped by itself', async () => {
+test('a new machine knows of a value that the old one has dropped by itself', {
+  tags: 'slow',
+}, async () => {
   const bucket = new FolderBucket()
   const old = await bucket.open()
   await old.meta.set('value', 'secret').then(() => old.meta.set('value', undefined))
@@ -118,7 +121,9 @@ test('a new machine knows of a value that the old one has dropped by itself', as
     expect(await survives(bucket, store, () => store.compact())).toBe(isRoutine)
 })
 
-test('deferPurge keeps them, also in a command, until a compaction without it', async () => {
+test('deferPurge keeps them, also in a command, until a compaction without it', {
+  tags: 'slow',
+}, async () => {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({ bucket: { ...bucket.quiet, deferPurge: true } }, folder)
   const purge = async () => {
@@ -131,7 +136,7 @@ test('deferPurge keeps them, also in a command, until a compaction without it', 
   expect(await survives(bucket, strict, () => strict.compact())).toBe(false)
 })
 
-test('erase(), rewrap() and rekey end them in spite of deferPurge', async () => {
+test('erase(), rewrap() and rekey end them in spite of deferPurge', { tags: 'slow' }, async () => {
   const [ofVault, bucket, keys] = [new FolderBucket(), new FolderBucket(), generateKey()]
   const vault = await ofVault.open({ bucket: { ...ofVault.quiet, deferPurge: true } })
   const store = await openStore(temporaryFolder(), { encryption: { keys, vault } })
@@ -144,7 +149,9 @@ test('erase(), rewrap() and rekey end them in spite of deferPurge', async () => 
   expect(await survives(bucket, signed, () => signed.compact({ rekey: true }))).toBe(false)
 })
 
-test('the filter of a deleted consumer is purged, if an earlier compaction had to keep it', async () => {
+test('the filter of a deleted consumer is purged, if an earlier compaction had to keep it', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_FILTER_KEPT')
   const bucket = new FolderBucket()
   const store = await bucket.open()
@@ -156,7 +163,9 @@ test('the filter of a deleted consumer is purged, if an earlier compaction had t
   expect(await survives(bucket, store, () => store.compact())).toBe(false)
 })
 
-test('a start with a mistyped prefix does not use up a pending purge', async () => {
+test('a start with a mistyped prefix does not use up a pending purge', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_BUCKET')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({}, folder)
@@ -170,6 +179,7 @@ test('a start with a mistyped prefix does not use up a pending purge', async () 
 
 test.each(['increments/', 'manifests/'])(
   'damage to the last of the %s ends no earlier point',
+  { tags: 'slow' },
   async (kind) => {
     allowWarnings('TETRALOG_BUCKET')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]

@@ -56,7 +56,9 @@ describe('Store.restore()', () => {
     )
   }, 120_000)
 
-  test('reports its progress, changes nothing in the bucket, and makes a store that goes on', async () => {
+  test('reports its progress, changes nothing in the bucket, and makes a store that goes on', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, at } = await history()
     const [keys, folder, reports] = [bucket.keys(), temporaryFolder(), [] as OpenProgress[]]
     const point = await Store.restore(bucket.quiet, folder, {
@@ -72,7 +74,9 @@ describe('Store.restore()', () => {
     expect(await copy.verify()).toMatchObject({ ok: true })
   })
 
-  test('leaves nothing behind if it is aborted, and refuses an occupied target or an empty prefix', async () => {
+  test('leaves nothing behind if it is aborted, and refuses an occupied target or an empty prefix', {
+    tags: 'slow',
+  }, async () => {
     const { bucket } = await history()
     const [stop, target] = [new AbortController(), join(temporaryFolder(), 'copy')]
     const options = { signal: stop.signal, onProgress: () => stop.abort('enough') }
@@ -84,7 +88,9 @@ describe('Store.restore()', () => {
     await rejected(() => Store.restore(bucket.quiet, 's3://acme/copy'), 'ERR_INVALID_ARGUMENT')
   })
 
-  test('names the last point before a missing increment, which it can restore', async () => {
+  test('names the last point before a missing increment, which it can restore', {
+    tags: 'slow',
+  }, async () => {
     const bucket = new FolderBucket()
     const store = await bucket.open()
     for (const count of [0, 1, 1, 1]) {
@@ -97,7 +103,10 @@ describe('Store.restore()', () => {
     expect(await (await bucket.restored({ asOf: new Date(time as string) })).head()).toBe(0)
   })
 
-  test('notices a changed byte in any object, or restores the same store', async () => {
+  test('notices a changed byte in any object, or restores the same store', {
+    tags: 'slow',
+    timeout: 120_000,
+  }, async () => {
     const bucket = new FolderBucket()
     const store = await bucket.open()
     for (const value of [1, 2]) {
@@ -117,9 +126,9 @@ describe('Store.restore()', () => {
       }
       writeFileSync(path, bytes)
     }
-  }, 120_000)
+  })
 
-  test('says how to get around a damaged manifest', async () => {
+  test('says how to get around a damaged manifest', { tags: 'slow' }, async () => {
     const { bucket, points } = await history()
     const path = join(bucket.path, bucket.keys('manifests/').at(-1) as string)
     writeFileSync(path, 'damaged')
@@ -132,7 +141,7 @@ describe('Store.restore()', () => {
     )
   })
 
-  test('writes no file outside its target', async () => {
+  test('writes no file outside its target', { tags: 'slow' }, async () => {
     const bucket = new FolderBucket()
     await (await bucket.open()).close()
     const path = join(bucket.path, bucket.keys('manifests/')[0] as string)
@@ -144,7 +153,9 @@ describe('Store.restore()', () => {
     expect(readdirSync(parent)).toEqual([])
   })
 
-  test('copies a restore point to an empty prefix, from which a new store starts', async () => {
+  test('copies a restore point to an empty prefix, from which a new store starts', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, at } = await history()
     const target = new FolderBucket()
     const point = await Store.restore(bucket.quiet, target.quiet, { asOf: at(2).position })
@@ -159,7 +170,9 @@ describe('Store.restore()', () => {
 })
 
 describe('an empty directory', () => {
-  test('is restored when it is opened, also by several processes at once, and continues the history', async () => {
+  test('is restored when it is opened, also by several processes at once, and continues the history', {
+    tags: 'slow',
+  }, async () => {
     const { bucket, at } = await history()
     const folder = temporaryFolder()
     writeFileSync(join(folder, '.gitkeep'), '')
@@ -172,7 +185,7 @@ describe('an empty directory', () => {
     expect(await contentsOf(await bucket.restored({ asOf: at(0).at }))).toEqual(at(0).contents)
   })
 
-  test('waits for the lease of a store that has not closed', async () => {
+  test('waits for the lease of a store that has not closed', { tags: 'slow' }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const first = await bucket.open()
     await appendOrders(first, 1)
@@ -189,19 +202,23 @@ describe('an empty directory', () => {
     expect(messages[0]).toMatch(/waits up to 90 seconds/)
   })
 
-  test('becomes one new store if several processes open it with an empty prefix', async () => {
+  test('becomes one new store if several processes open it with an empty prefix', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const stores = await Promise.all([1, 2, 3, 4].map(() => bucket.open({ shared: true }, folder)))
     expect(new Set(stores.map(({ id }) => id)).size).toBe(1)
   })
 
-  test('does not take a backup without manifests for an empty prefix', async () => {
+  test('does not take a backup without manifests for an empty prefix', {
+    tags: 'slow',
+  }, async () => {
     const { bucket } = await history()
     rmSync(join(bucket.path, 'manifests'), { recursive: true })
     await failsAs('missing', () => bucket.open())
   })
 
-  test('becomes a new store only if it may', async () => {
+  test('becomes a new store only if it may', { tags: 'slow' }, async () => {
     const bucket = new FolderBucket()
     await rejected(() => bucket.open({ create: false }), 'ERR_FORMAT')
     expect(await (await bucket.open()).head()).toBe(-1)

@@ -212,6 +212,7 @@ test('an https endpoint without TLS is refused', async () => {
 
 test.skipIf(!hasOpenssl)(
   'a private authority is trusted only through NODE_EXTRA_CA_CERTS (needs openssl)',
+  { tags: 'slow' },
   async () => {
     const { cert, key } = certificateFor('IP:127.0.0.1', temporaryFolder())
     const files = { cert: readFileSync(cert), key: readFileSync(key) }

@@ -182,15 +182,14 @@ async function compete(
   return { faults, confirmed }
 }
 
-test(
-  'every confirmed upload survives takeovers, kills and compactions',
-  async () => {
-    const { faults, confirmed } = await compete(SEED, 60 * SCALE)
-    expect(faults).toEqual([])
-    expect(confirmed).toBeGreaterThan(5)
-  },
-  240_000 * SCALE,
-)
+test('every confirmed upload survives takeovers, kills and compactions', {
+  tags: 'slow',
+  timeout: 240_000 * SCALE,
+}, async () => {
+  const { faults, confirmed } = await compete(SEED, 60 * SCALE)
+  expect(faults).toEqual([])
+  expect(confirmed).toBeGreaterThan(5)
+})
 
 test('without confirmations, uploads are lost', async () => {
   const confirm = vi.spyOn(Lease.prototype, 'confirm').mockResolvedValue()
@@ -340,7 +339,10 @@ test.each([false, true])(
   },
 )
 
-test('a lease with many versions is replaced, and the history goes on', async () => {
+test('a lease with many versions is replaced, and the history goes on', {
+  tags: 'slow',
+  timeout: 120_000,
+}, async () => {
   const objects = new Map<string, Buffer>()
   const bucket = { ...clientOf(objects), server: { keepsVersions: true } }
   const put = vi.spyOn(bucket, 'put')
@@ -362,4 +364,4 @@ test('a lease with many versions is replaced, and the history goes on', async ()
     await using copy = await restored(objects, position)
     expect(await copy.head()).toBe(position)
   }
-}, 120_000)
+})

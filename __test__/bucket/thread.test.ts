@@ -71,7 +71,9 @@ test('a thread that dies causes a warning, and a new one continues the backup', 
   expect(await (await files.restored()).all().count()).toBe(3)
 })
 
-test('until a new thread works, stats() has a problem and no upload resolves', async () => {
+test('until a new thread works, stats() has a problem and no upload resolves', {
+  tags: 'slow',
+}, async () => {
   const { store, fatal, broken, problem } = await fragileStore()
   for (const path of [broken, fatal]) writeFileSync(path, '')
   await store.append(EVENT)
@@ -91,18 +93,24 @@ test('until a new thread works, stats() has a problem and no upload resolves', a
   expect(await problem()).toBeUndefined()
 })
 
-test.runIf(hasZstd)('a new thread finishes the purge of the one that died', async () => {
-  const { store, files, fatal } = await fragileStore()
-  await store.append({ entity: 'user:1', fact: 'joined', payload: 'a secret' })
-  await store.upload()
-  expect(files.objectsWith('a secret')).not.toEqual([])
-  await store.delete('user:1')
-  writeFileSync(fatal, '')
-  await failsAs('unreachable', () => store.compact())
-  await eventually(() => expect(files.objectsWith('a secret')).toEqual([]))
-})
+test.runIf(hasZstd)(
+  'a new thread finishes the purge of the one that died',
+  { tags: 'slow' },
+  async () => {
+    const { store, files, fatal } = await fragileStore()
+    await store.append({ entity: 'user:1', fact: 'joined', payload: 'a secret' })
+    await store.upload()
+    expect(files.objectsWith('a secret')).not.toEqual([])
+    await store.delete('user:1')
+    writeFileSync(fatal, '')
+    await failsAs('unreachable', () => store.compact())
+    await eventually(() => expect(files.objectsWith('a secret')).toEqual([]))
+  },
+)
 
-test('a store opens although its first thread dies, and the next one uploads', async () => {
+test('a store opens although its first thread dies, and the next one uploads', {
+  tags: 'slow',
+}, async () => {
   const { store, open, files, fatal } = await fragileStore()
   await store.close()
   writeFileSync(fatal, '')
@@ -112,7 +120,7 @@ test('a store opens although its first thread dies, and the next one uploads', a
   expect([existsSync(fatal), await (await files.restored()).all().count()]).toEqual([false, 2])
 })
 
-test('cold reads recover after the module has failed to load', async () => {
+test('cold reads recover after the module has failed to load', { tags: 'slow' }, async () => {
   const { store, path, url, broken } = await fragileStore({ localBytes: 0 })
   await fillSegments(store)
   await store.upload()
@@ -125,7 +133,7 @@ test('cold reads recover after the module has failed to load', async () => {
   await eventually(async () => expect(await reader.event(0)).toMatchObject(EVENT))
 })
 
-test("nothing is uploaded while the program's exit listeners run", async () => {
+test("nothing is uploaded while the program's exit listeners run", { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const program = `
     const [folder, url] = process.argv.slice(-2)
@@ -167,25 +175,29 @@ test.runIf(process.platform === 'linux').each<[string, Begin]>([
   ['an opening', opening(false)],
   ['the opening of a shared store', opening(true)],
   ['a restore', (_, url, signal) => Store.restore({ url }, temporaryFolder(), { signal })],
-])('%s that is aborted while the thread opens a file leaves no file open', async (_, begin) => {
-  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-  await (await bucket.open({}, folder)).close()
-  // Opening a named pipe for reading blocks until it has a writer.
-  const lease = realpathSync(join(bucket.path, ...bucket.keys('leases/')))
-  rmSync(lease)
-  execFileSync('mkfifo', [lease])
-  for (let [ms, wasBlocked] = [400, false]; !wasBlocked; ms *= 2) {
-    const signal = AbortSignal.timeout(ms)
-    const ended = begin(folder, bucket.url, signal).catch((error: unknown) => error)
-    await sleep(ms + 300)
-    // This fails if the thread has not reached the pipe yet.
-    const writer = unlessFailing(() => openSync(lease, constants.O_WRONLY | constants.O_NONBLOCK))
-    wasBlocked = writer !== undefined
-    const descriptor = writer ?? openSync(lease, 'r+')
-    const outcome = await ended
-    closeSync(descriptor)
-    // An opening waits only two seconds for its bucket, so a late attempt may succeed.
-    expect([signal.reason, undefined]).toContain(outcome)
-  }
-  expect(openFiles()).not.toContain(lease)
-})
+])(
+  '%s that is aborted while the thread opens a file leaves no file open',
+  { tags: 'slow' },
+  async (_, begin) => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await (await bucket.open({}, folder)).close()
+    // Opening a named pipe for reading blocks until it has a writer.
+    const lease = realpathSync(join(bucket.path, ...bucket.keys('leases/')))
+    rmSync(lease)
+    execFileSync('mkfifo', [lease])
+    for (let [ms, wasBlocked] = [400, false]; !wasBlocked; ms *= 2) {
+      const signal = AbortSignal.timeout(ms)
+      const ended = begin(folder, bucket.url, signal).catch((error: unknown) => error)
+      await sleep(ms + 300)
+      // This fails if the thread has not reached the pipe yet.
+      const writer = unlessFailing(() => openSync(lease, constants.O_WRONLY | constants.O_NONBLOCK))
+      wasBlocked = writer !== undefined
+      const descriptor = writer ?? openSync(lease, 'r+')
+      const outcome = await ended
+      closeSync(descriptor)
+      // An opening waits only two seconds for its bucket, so a late attempt may succeed.
+      expect([signal.reason, undefined]).toContain(outcome)
+    }
+    expect(openFiles()).not.toContain(lease)
+  },
+)

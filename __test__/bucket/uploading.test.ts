@@ -99,7 +99,7 @@ describe('a store with a bucket', () => {
     await rejected(() => bucket.restored({ integrity: { keys: generateKey() } }), 'ERR_KEY')
   })
 
-  test('is restored with its compressed segments in that form', async () => {
+  test('is restored with its compressed segments in that form', { tags: 'slow' }, async () => {
     const [bucket, folder, copy] = [new FolderBucket(), temporaryFolder(), temporaryFolder()]
     const first = await bucket.open(COMPRESSING, folder)
     await appendOrders(first, 3500)
@@ -129,7 +129,9 @@ test('a store without a bucket refuses upload(), and has no figures of one', asy
 describe('a bucket that fails', () => {
   allowWarnings('TETRALOG_BUCKET')
 
-  test('stops no append, is reported once, and gets the rest afterwards', async () => {
+  test('stops no append, is reported once, and gets the rest afterwards', {
+    tags: 'slow',
+  }, async () => {
     const bucket = new FolderBucket()
     const store = await bucket.open()
     await store.upload()
@@ -185,7 +187,9 @@ describe('a bucket that fails', () => {
 describe('a prefix has one writer', () => {
   allowWarnings('TETRALOG_BUCKET')
 
-  test('another store and a stale copy are refused, and displace nobody', async () => {
+  test('another store and a stale copy are refused, and displace nobody', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder, other] = [new FolderBucket(), temporaryFolder(), temporaryFolder()]
     await (await Store.open(other)).close()
     const copyAfter = async (write: (store: Store) => Promise<unknown>): Promise<string> => {
@@ -298,7 +302,9 @@ describe('a prefix has one writer', () => {
     expect(await contentsOf(await bucket.restored())).toEqual(await contentsOf(second))
   })
 
-  test('an older disk of a node does not reuse the objects of its twin, whose files have other bytes', async () => {
+  test('an older disk of a node does not reuse the objects of its twin, whose files have other bytes', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_BUCKET')
     const [journal, bucket, folder] = [new MemoryJournal(), new FolderBucket(), temporaryFolder()]
     const session = async (where: string, values: number[]) => {
@@ -330,7 +336,9 @@ test('a pinned state log can be uploaded after a compaction has replaced it', as
   pin.release()
 })
 
-test('a node starts from its bucket, and gets the rest from the journal', async () => {
+test('a node starts from its bucket, and gets the rest from the journal', {
+  tags: 'slow',
+}, async () => {
   const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
   const a = await nodeOf(journal, { ...SMALL, bucket: bucket.quiet })
   const b = await nodeOf(journal)

@@ -1,5 +1,6 @@
 // Makes the same random calls on the client and on a Store, each with a log of its own, and compares the answers. One
 // client serves all users in turn. The only permitted difference is its refusal of a query's incomplete state.
+// @module-tag slow
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import {

@@ -87,7 +87,9 @@ test('a subscription resumes without a gap or a duplicate, and splits no append'
   expect(relay.cuts.down).toBeGreaterThan(3)
 })
 
-test('a subscription outlasts an outage that is longer than the timeout, and stops at another log', async () => {
+test('a subscription outlasts an outage that is longer than the timeout, and stops at another log', {
+  tags: 'slow',
+}, async () => {
   const { store, port } = await served()
   const relay = await relayTo(port)
   const subscription = connect(relay.url, { timeoutMs: 1000 }).subscribe()
@@ -229,7 +231,9 @@ test('an older server, and something that is no server, get ERR_FORMAT', async (
     expect(refusedArgument(() => connect(url as string), 'url').message).not.toContain('secret')
 })
 
-test('a token function is asked again when its token expires, also by a subscription', async () => {
+test('a token function is asked again when its token expires, also by a subscription', {
+  tags: 'slow',
+}, async () => {
   const { store, url } = await served({ jwt: { secret: fileWith(SECRET) } })
   const lifetimes = [-60, -60, 2]
   let asked = 0
@@ -341,7 +345,9 @@ test('a fold never decides on what only a snapshot has, or on envelopes', async 
   refused(() => event?.payload, 'ERR_KEY', { subject: 'ada' })
 })
 
-test('with several nodes it reads its own writes, fails over, and decides nothing on a stale copy', async () => {
+test('with several nodes it reads its own writes, fails over, and decides nothing on a stale copy', {
+  tags: 'slow',
+}, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const journal = new MemoryJournal()
   const [a, b] = [
@@ -366,7 +372,7 @@ test('with several nodes it reads its own writes, fails over, and decides nothin
   await rejected(() => cutOff.execute(count, 'a', () => expect.unreachable()), 'ERR_JOURNAL')
 })
 
-test('a reader that stalls gets every event once', async () => {
+test('a reader that stalls gets every event once', { tags: 'slow' }, async () => {
   const store = await memoryStore()
   const relay = await relayTo((await served({ store })).port)
   const client = connect(relay.url)

@@ -1,4 +1,5 @@
 // The built client, bundled by esbuild, in the runtimes that the manual names.
+// @module-tag slow
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'

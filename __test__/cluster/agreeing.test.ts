@@ -187,7 +187,7 @@ test('figures name the nodes, the writer and the item', async () => {
   })
 })
 
-test('a node compacts while another node deletes', async () => {
+test('a node compacts while another node deletes', { tags: 'slow', timeout: 120_000 }, async () => {
   const journal = new MemoryJournal()
   const { store } = await nodeOf(journal)
   for (let n = 0; n < 120; n++) {
@@ -213,7 +213,7 @@ test('a node compacts while another node deletes', async () => {
     expect([await late.all().count(), (await late.verify()).ok]).toEqual([120, true])
     await late.close()
   }
-}, 120_000)
+})
 
 describe('after a compaction on one node', () => {
   test('what was erased leaves the files of all, also of one that was closed and of a new one', async () => {
@@ -327,7 +327,9 @@ describe('a rule of one node', () => {
 })
 
 describe.runIf(IS_LINUX)('clocks', () => {
-  test('a node whose clock is ahead hides nothing by age, from its opening on, and warns', async () => {
+  test('a node whose clock is ahead hides nothing by age, from its opening on, and warns', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_CLOCK_OFF')
     const { journal, a, b } = await twoNodes()
     const folder = temporaryFolder()

@@ -270,7 +270,9 @@ test('a node that is damaged opens for reading, and says so', async () => {
   await expect(store.append(EVENT)).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })
 })
 
-test('a node that runs goes on when its journal is restored from a copy like its own', async () => {
+test('a node that runs goes on when its journal is restored from a copy like its own', {
+  tags: 'slow',
+}, async () => {
   const journal = new MemoryJournal()
   const { store } = await nodeOf(journal)
   await store.append(EVENT)

@@ -34,7 +34,9 @@ test('a second one stands by, and goes on where the first has closed', async () 
   expect([first.seen, second.seen]).toEqual([[0, 1], [2]])
 })
 
-test('a node that was killed has its consumer again when it is back', async () => {
+test('a node that was killed has its consumer again when it is back', {
+  tags: 'slow',
+}, async () => {
   const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
   const child = await childNode(journal.way(), { folder })
   await child.run(
@@ -46,7 +48,10 @@ test('a node that was killed has its consumer again when it is back', async () =
   await vi.waitFor(() => expect(consumer.active).toBe(true), 5000)
 })
 
-test('a silent node loses its consumer; when it is back it saves nothing, and its effect is not stored again', async () => {
+test('a silent node loses its consumer; when it is back it saves nothing, and its effect is not stored again', {
+  tags: 'slow',
+  timeout: 90_000,
+}, async () => {
   shrinkTimeouts({ nodeGone: 3000, reportWithLease: 750 })
   const { a, b } = await twoNodes({ journalTimeoutMs: 60_000 })
   const [entered, goOn] = [gate(), gate()]
@@ -79,7 +84,7 @@ test('a silent node loses its consumer; when it is back it saves nothing, and it
     'b',
   ])
   expect((await a.store.consumers.get('work'))?.position).toBeGreaterThanOrEqual(2)
-}, 90_000)
+})
 
 test('what is parked on one node is retried and skipped from another', async () => {
   const { a, b } = await twoNodes()
@@ -104,7 +109,9 @@ test('what is parked on one node is retried and skipped from another', async () 
   expect(consumer.active).toBe(true)
 })
 
-test('it is reset or deleted from another node only while it runs on none', async () => {
+test('it is reset or deleted from another node only while it runs on none', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await twoNodes()
   await a.store.append([EVENT, EVENT])
   const { consumer } = await noting(a.store)
@@ -120,7 +127,9 @@ test('it is reset or deleted from another node only while it runs on none', asyn
   expect(await b.store.consumers.delete('work')).toBe(true)
 })
 
-test('a reset waits while the lease is taken for another change, here or on another node', async () => {
+test('a reset waits while the lease is taken for another change, here or on another node', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await twoNodes()
   const { consumer } = await noting(a.store)
   await consumer.upTo((await a.store.append(EVENT)).position)
@@ -137,7 +146,9 @@ test('a reset waits while the lease is taken for another change, here or on anot
   expect(await b.store.consumers.get('work')).toMatchObject({ position: -1 })
 })
 
-test('it goes on by itself after the journal was away for longer than calls wait', async () => {
+test('it goes on by itself after the journal was away for longer than calls wait', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await twoNodes({ journalTimeoutMs: 500 })
   const resumeTimeouts = suspendTimeouts(a.store)
   const [entered, goOn] = [gate(), gate()]
@@ -162,7 +173,10 @@ test('it goes on by itself after the journal was away for longer than calls wait
   await active(consumer)
 })
 
-test('a slow handler that succeeds after its node has lost the consumer is not run a third time', async () => {
+test('a slow handler that succeeds after its node has lost the consumer is not run a third time', {
+  tags: 'slow',
+  timeout: 90_000,
+}, async () => {
   shrinkTimeouts({ nodeGone: 3000, reportWithLease: 750 })
   const { a, b } = await twoNodes({ journalTimeoutMs: 60_000 })
   const [entered, goOn] = [gate(), gate()]
@@ -184,7 +198,7 @@ test('a slow handler that succeeds after its node has lost the consumer is not r
   await active(first)
   await first.upTo()
   expect(calls).toEqual(['a', 'b'])
-}, 90_000)
+})
 
 test('it stands by at once on a node that has opened without its journal', async () => {
   const journal = new MemoryJournal()
@@ -221,7 +235,9 @@ test('two releases on nodes each handle what the other has passed', async () => 
   expect(handled).toEqual(['old', 'both', 'new', 'new', 'both', 'old'])
 })
 
-test('erasing on one node reaches errors, keys and saved states on the other', async () => {
+test('erasing on one node reaches errors, keys and saved states on the other', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await twoNodes()
   const people = ['redacted', 'deleted', 'kept'].map((name) => ({
     entity: `person:${name}`,

@@ -57,7 +57,9 @@ test('a rule keeps the events of a snapshot that another node has saved', async 
   await expectKept(b.store)
 })
 
-test('it does so too if that node saves it after the rule has looked', async () => {
+test('it does so too if that node saves it after the rule has looked', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await withEvents()
   const held = holdRule(b.store)
   const setting = b.store.retention.set(FEW)

@@ -37,7 +37,7 @@ describe('after a failover to a node that is behind, a client waits for', () => 
       (client) => client.meta.get('n'),
       3,
     ],
-  ])('%s', async (_, write, read, due) => {
+  ])('%s', { tags: 'slow' }, async (_, write, read, due) => {
     const { a, b, client, loseFirst } = await clientOfTwo()
     await Promise.all([a.store.append(EVENT), a.store.meta.set('n', 1)])
     await b.store.sync()
@@ -53,7 +53,9 @@ describe('after a failover to a node that is behind, a client waits for', () => 
   })
 })
 
-test('without the journal, reads go on at a node that has all that the client has seen', async () => {
+test('without the journal, reads go on at a node that has all that the client has seen', {
+  tags: 'slow',
+}, async () => {
   const { a, b, client, loseFirst } = await clientOfTwo()
   await client.append(EVENT)
   await b.store.sync()
@@ -68,7 +70,9 @@ test('without the journal, reads go on at a node that has all that the client ha
   await eventually(() => expect(client.connection?.state).toBe('connected'))
 })
 
-test('a client that only follows leaves a node that has lost its journal', async () => {
+test('a client that only follows leaves a node that has lost its journal', {
+  tags: 'slow',
+}, async () => {
   // The news has to pass from the node's thread to the server's.
   const { a, b, urls, client } = await clientOfTwo(linkedNode)
   const [model, own] = [client.project(count), a.store.project(count)]
@@ -94,7 +98,9 @@ test('so it does behind a load balancer', async () => {
   a.way.isCut = false
 })
 
-test('a consumer goes on at the next node, although its last one has not seen the connection end', async () => {
+test('a consumer goes on at the next node, although its last one has not seen the connection end', {
+  tags: 'slow',
+}, async () => {
   const { a, b, client } = await clientOfTwo()
   const consumer = await client.consume('work', {}, () => {})
   a.proxy.target = undefined
@@ -110,6 +116,7 @@ test('a consumer goes on at the next node, although its last one has not seen th
 describe('execute() among nodes', () => {
   test.each(['linked', 'not linked'])(
     'gives all 64 callers of three nodes that are %s their turn',
+    { tags: 'slow' },
     async (how) => {
       const journal = new MemoryJournal()
       const stores: Store[] = []
@@ -131,7 +138,7 @@ describe('execute() among nodes', () => {
     },
   )
 
-  test('goes on when the node whose turn it is has gone', async () => {
+  test('goes on when the node whose turn it is has gone', { tags: 'slow' }, async () => {
     const { a, b } = await twoNodes()
     await a.store.append(EVENT)
     const { tickets } = clusterOf(a.store)

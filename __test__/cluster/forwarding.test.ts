@@ -52,6 +52,7 @@ test('forwarded appends have their receipts and refusals, and are read at once',
 
 test.each(['up', 'down'] as const)(
   'when the way %s is frozen, they are stored once and in order',
+  { tags: 'slow' },
   async (direction) => {
     const { a, b, passage } = await forwarding()
     passage.hold(direction)
@@ -82,7 +83,9 @@ function freeze(passage: Passage) {
   }
 }
 
-test('a writer that thaws does not store again what the sender has put itself', async () => {
+test('a writer that thaws does not store again what the sender has put itself', {
+  tags: 'slow',
+}, async () => {
   const { a, b, passage } = await forwarding()
   const { sent, thaw } = freeze(passage)
   await Promise.all([...numbered(3).map((event) => b.store.append(event)), sent()])
@@ -91,7 +94,7 @@ test('a writer that thaws does not store again what the sender has put itself', 
   expect(await numbersOf(a.store)).toEqual([0, 1, 2])
 })
 
-test('nor once those events are purged', async () => {
+test('nor once those events are purged', { tags: 'slow' }, async () => {
   const { a, b, passage } = await forwarding()
   const { sent, thaw } = freeze(passage)
   await Promise.all([b.store.append(numbered(1)), sent()])
@@ -104,7 +107,7 @@ test('nor once those events are purged', async () => {
   expect(await numbersOf(a.store)).toEqual([])
 })
 
-test('nor what the sender has refused meanwhile', async () => {
+test('nor what the sender has refused meanwhile', { tags: 'slow' }, async () => {
   const { a, b, passage } = await forwarding()
   const { sent, thaw } = freeze(passage)
   const [error] = await Promise.all([
@@ -118,7 +121,7 @@ test('nor what the sender has refused meanwhile', async () => {
   expect(await numbersOf(a.store)).toEqual([0])
 })
 
-test('a writer that has lost the journal fails none of them', async () => {
+test('a writer that has lost the journal fails none of them', { tags: 'slow' }, async () => {
   const { a, b } = await forwarding({ journalTimeoutMs: 1000 })
   a.way.isCut = true
   await Promise.all(numbered(5).map((event) => b.store.append(event)))
@@ -127,13 +130,13 @@ test('a writer that has lost the journal fails none of them', async () => {
   expect(await numbersOf(a.store)).toEqual([0, 1, 2, 3, 4])
 })
 
-test('nor does one that closes', async () => {
+test('nor does one that closes', { tags: 'slow' }, async () => {
   const { a, b } = await forwarding()
   await Promise.all([...numbered(5).map((event) => b.store.append(event)), a.store.close()])
   expect(await numbersOf(b.store)).toEqual([0, 1, 2, 3, 4])
 })
 
-test('the limit on payloads is that of the node which is called', async () => {
+test('the limit on payloads is that of the node which is called', { tags: 'slow' }, async () => {
   const event = { ...EVENT, payload: Buffer.alloc(5000) }
   await (await forwarding({ maxPayloadBytes: 1000 })).b.store.append(event)
   const { b } = await forwarding({}, { maxPayloadBytes: 1000 })
@@ -176,6 +179,7 @@ test('openings that share the directory of a node write through it, and go on wh
 
 test.each(['closes', 'loses the journal'])(
   'a client with several addresses goes on when its node %s',
+  { tags: 'slow' },
   async (how) => {
     const journal = new MemoryJournal()
     const options = { shared: true, journalTimeoutMs: 1000 }

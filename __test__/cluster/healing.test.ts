@@ -58,7 +58,7 @@ test('an empty node passes over a silent peer and one of another store, clones t
   await expectEqual(store, added)
 })
 
-test('processes that share an empty directory become one node', async () => {
+test('processes that share an empty directory become one node', { tags: 'slow' }, async () => {
   const { journal, store, link } = await prunedCluster()
   const options = { link, shared: true, folder: temporaryFolder() }
   const both = await Promise.all([nodeOf(journal, options), nodeOf(journal, options)])
@@ -66,7 +66,7 @@ test('processes that share an empty directory become one node', async () => {
   await eventually(async () => expect(await listed(store)).toHaveLength(2))
 })
 
-test('a protected store is cloned only with its keys', async () => {
+test('a protected store is cloned only with its keys', { tags: 'slow' }, async () => {
   const integrity = { keys }
   const { journal, store, link } = await prunedCluster({ integrity })
   expect(await failureOf(nodeOf(journal, { link }))).toMatchObject({ code: 'ERR_KEY' })
@@ -156,7 +156,9 @@ test('a new node is not ready before it has caught up, although it has opened', 
   await eventually(async () => expect((await call('/health/ready')).status).toBe(200))
 })
 
-test('a new node that has caught up is ready, although a busy writer takes every entry first', async () => {
+test('a new node that has caught up is ready, although a busy writer takes every entry first', {
+  tags: 'slow',
+}, async () => {
   const { journal, store } = await prunedCluster()
   const [folder, way] = [temporaryFolder(), journal.way()]
   await store.backup(folder)
@@ -232,7 +234,9 @@ test('only a dead node is removed, and it joins again if it returns in time', as
   await eventually(async () => expect(await listed(a.store)).toContain(id))
 })
 
-test('a node removes the dead one whose address it has, and no other', async () => {
+test('a node removes the dead one whose address it has, and no other', {
+  tags: 'slow',
+}, async () => {
   const [journal, link] = [new MemoryJournal(), await newLink()]
   const [replaced, stopped] = [
     await nodeOf(journal, { link }),

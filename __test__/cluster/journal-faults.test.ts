@@ -102,6 +102,7 @@ describe('while the journal is away', () => {
 
   test.each([false, true])(
     'close() ends, and closes the journal, although no call of it does (shared: %s)',
+    { tags: 'slow' },
     async (shared) => {
       const { store, way } = await nodeOf(new MemoryJournal(), { ...SHORT, shared })
       let closings = 0
@@ -258,7 +259,7 @@ describe('a large change', () => {
     expect(await a.store.head()).toBe(1)
   })
 
-  test('counts for nothing without its last part', async () => {
+  test('counts for nothing without its last part', { tags: 'slow' }, async () => {
     const { journal, b } = await twoNodes()
     const way = journal.way()
     const [child, { put }, stuck] = [await childNode(way), way, gate()]

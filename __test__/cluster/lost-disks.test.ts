@@ -1,4 +1,5 @@
 // What a StatefulSet does to nodes: each loses its disk in turn under load, and is started again with the same command.
+// @module-tag slow
 import { randomUUID } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'

@@ -53,7 +53,7 @@ test('a consumer that starts while a compaction removes its dead letter gets the
   expect(handled).toEqual(['returned'])
 })
 
-test("a node's request or reply that nobody removes is erased", async () => {
+test("a node's request or reply that nobody removes is erased", { tags: 'slow' }, async () => {
   const { a, b } = await twoNodes()
   await a.store.append(REGISTERED)
   await (await a.store.consume('mails', {}, bounce, QUIET)).upTo()

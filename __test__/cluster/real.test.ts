@@ -1,4 +1,5 @@
 // Nodes as processes on real servers, under load. `npm run stress cluster` is the long form.
+// @module-tag slow
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import {
   hasNats,

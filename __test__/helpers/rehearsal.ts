@@ -123,7 +123,7 @@ let addon: Promise<string> | undefined
 
 /** Builds the addon with faults if it is out of date, and gives its path. */
 export function addonWithFaults(): Promise<string> {
-  // `npm test` has built it. Cargo would wait for its lock while the Rust tests compile.
+  // `npm run test:all` has built it. Cargo would wait for its lock while the Rust tests compile.
   if (process.env.TETRALOG_FAULTS_ADDON) return Promise.resolve(process.env.TETRALOG_FAULTS_ADDON)
   const script = fileURLToPath(new URL('../../scripts/build-faults.mjs', import.meta.url))
   addon ??= promisify(execFile)(process.execPath, [script]).then(({ stdout }) => stdout.trim())

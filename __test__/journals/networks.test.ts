@@ -1,4 +1,5 @@
 // Both journals, and nodes on them, behind a relay that is slow or silent.
+// @module-tag slow
 import { randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, StoreOptions } from '../../index.js'

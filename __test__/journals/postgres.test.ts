@@ -245,7 +245,10 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     expect(await numbers(journal)).toEqual([2])
   })
 
-  test('a put needs the standby, which is found when it has taken over', async () => {
+  test('a put needs the standby, which is found when it has taken over', {
+    tags: 'slow',
+    timeout: 120_000,
+  }, async () => {
     const pair = await startPostgres({ standby: true, settings: { synchronous_commit: 'off' } })
     onTestFinished(() => pair.stop(), 60_000)
     const node = () =>
@@ -269,5 +272,5 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     await pair.promote()
     expect(await eventually(() => putNext(journal, 5))).toBe(true)
     expect(await numbers(journal)).toEqual([1, 2, 3, 4, 5])
-  }, 120_000)
+  })
 })

@@ -1,4 +1,5 @@
 // Each way to install the package, and then the README's first example, as a new user would.
+// @module-tag slow
 import {
   copyFileSync,
   cpSync,

@@ -1,4 +1,5 @@
 // Bun and Deno run the installed package file, with the commands of docs/reference/platforms.md, and beside Node.js.
+// @module-tag slow
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'

@@ -67,7 +67,9 @@ test.each(['plain', 'shared'])('a %s service sees what commands change', async (
   ])
 })
 
-test('a writer that takes no commands, as those of older releases, is named', async () => {
+test('a writer that takes no commands, as those of older releases, is named', {
+  tags: 'slow',
+}, async () => {
   const data = temporaryFolder()
   const store = await openStore(data)
   await listening(data)
@@ -79,7 +81,7 @@ test('a writer that takes no commands, as those of older releases, is named', as
   expect(await store.head()).toBe(-1)
 })
 
-test('an import goes on when the service dies', async () => {
+test('an import goes on when the service dies', { tags: 'slow' }, async () => {
   const { data, service } = await startService('plain')
   const { process: child, ended } = startImport(data)
   child.stdin?.write(line('first'))

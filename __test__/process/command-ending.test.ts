@@ -1,4 +1,5 @@
 // How the command `tetralog` ends when somebody stops it, or does not read on.
+// @module-tag slow
 import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import { constants } from 'node:os'

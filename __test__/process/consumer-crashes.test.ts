@@ -66,6 +66,7 @@ describe.skipIf(process.platform === 'win32')('a consumer whose process is kille
 
   test.each([{}, { due: {} }])(
     'parks one that does it from a callback, beside other handlers: %j',
+    { tags: 'slow', timeout: 120_000 },
     async (options) => {
       const handler = `({ entity }) => {
       if (entity === 'e1') setTimeout(() => ${KILL}, 150)
@@ -79,15 +80,17 @@ describe.skipIf(process.platform === 'win32')('a consumer whose process is kille
       )
       expect(parked).toMatchObject([{ position: 1 }])
     },
-    120_000,
   )
 
-  test('finds it among thousands that are handled between two saves', async () => {
+  test('finds it among thousands that are handled between two saves', {
+    tags: 'slow',
+    timeout: 120_000,
+  }, async () => {
     const handler = `({ entity }) => { if (entity === 'e4000') ${KILL} }`
     const folder = await folderWith(5000)
     const { parked } = await supervised(folder, handler, { attempts: 1 }, 8, OPEN_WITHOUT_TIMERS)
     expect(parked.map(({ key }) => key)).toEqual(['e4000'])
-  }, 120_000)
+  })
 
   test('parks nothing when each kill hits another event', async () => {
     const handler = `({ position }) => { if (deaths < 4 && position === deaths) ${KILL} }`

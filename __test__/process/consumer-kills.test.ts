@@ -1,5 +1,6 @@
 // Kills processes whose consumer appends. Its handler decides otherwise each time, so a second effect of an event would
 // show. `npm run stress consumers` is the long form.
+// @module-tag slow
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { SEED } from '../helpers/seeded.js'

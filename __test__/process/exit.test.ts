@@ -65,7 +65,9 @@ describe('a process', () => {
     expect(await (await openStore(folder)).head()).toBe(99)
   })
 
-  test('that exits, throws or is killed keeps every acknowledged event', async () => {
+  test('that exits, throws or is killed keeps every acknowledged event', {
+    tags: 'slow',
+  }, async () => {
     for (const end of [
       'process.exit(3)',
       "throw new Error('boom')",
@@ -235,7 +237,9 @@ describe('the garbage collector', () => {
     },
   )
 
-  test('frees reads that were dropped in the middle, and the batches of detached events', async () => {
+  test('frees reads that were dropped in the middle, and the batches of detached events', {
+    tags: 'slow',
+  }, async () => {
     const ended = await run(
       `${OPEN}
       const payload = new Uint8Array(900_000)
@@ -266,7 +270,7 @@ describe('the garbage collector', () => {
     expect(ended).toMatchObject({ code: 0, stderr: '' })
   })
 
-  test('frees stores that are closed', async () => {
+  test('frees stores that are closed', { tags: 'slow' }, async () => {
     const ended = await run(
       `for (let i = 0; i < 200; i++) {
         const store = await Store.memory()

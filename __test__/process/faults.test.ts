@@ -1,5 +1,6 @@
 // Failures of the disk and of the engine, as an application sees them. The addon is the real one, on a disk that fails
 // on request.
+// @module-tag faults
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import addon from '#binding'
 import { run } from '../helpers/child.js'

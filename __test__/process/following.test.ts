@@ -102,7 +102,10 @@ const writer = `
     if (round === 200) console.log('has appended')
   }`
 
-test('subscriptions in other processes get everything once, whatever is killed', async () => {
+test('subscriptions in other processes get everything once, whatever is killed', {
+  tags: 'slow',
+  timeout: 120_000,
+}, async () => {
   const path = temporaryFolder()
   await (await Store.open(path)).close()
   const follow = (fact: string) => start(reader, [], [], 60_000, { STORE: path, FACT: fact })
@@ -128,4 +131,4 @@ test('subscriptions in other processes get everything once, whatever is killed',
     expect(stdout.split('\n')[1], stderr).toBe(JSON.stringify(expected))
   }
   await store.close()
-}, 120_000)
+})

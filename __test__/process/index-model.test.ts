@@ -1,4 +1,5 @@
 // Whatever happens to declared indexes and their files, a filter finds what a scan in JavaScript finds.
+// @module-tag slow
 import { copyFileSync, rmSync, truncateSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { IndexDefinition, JsonMatch, RecordedEvent, Store, StoreOptions } from '../../index.js'

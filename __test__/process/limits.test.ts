@@ -1,4 +1,5 @@
 // Exceeds each documented limit by far, in a process with little memory and time.
+// @module-tag slow
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'

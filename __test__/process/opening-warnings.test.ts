@@ -51,7 +51,7 @@ test.each([false, true])(
   },
 )
 
-test('a server logs the bytes that recovery has cut off', async () => {
+test('a server logs the bytes that recovery has cut off', { tags: 'slow' }, async () => {
   const path = temporaryFolder()
   await run(
     `const store = await Store.open(process.argv[1], { segmentMaxBytes: 1 << 20 })
@@ -80,7 +80,7 @@ describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on t
     return path
   }
 
-  test('the only copy of a durable store warns once, in production', async () => {
+  test('the only copy of a durable store warns once, in production', { tags: 'slow' }, async () => {
     const { stdout } = await run(
       `const [, folder, bucket] = process.argv
       process.on('warning', ({ code, message }) => console.log(code, message))
@@ -101,7 +101,7 @@ describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on t
   test.each([
     ['127.0.0.1', []],
     ['0.0.0.0', [{ code: 'TETRALOG_EPHEMERAL' }]],
-  ])('a server on %s logs %j', async (host, warnings) => {
+  ])('a server on %s logs %j', { tags: 'slow' }, async (host, warnings) => {
     const flags = `--create --insecure --port 0 --host ${host} --tokens`.split(' ')
     const server = startServe([folder(), ...flags, tokensFile()])
     await server.started()

@@ -1,4 +1,5 @@
 // Compaction frees the disk space, even while subscriptions and reads are running.
+// @module-tag slow
 import { existsSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { run } from '../helpers/child.js'

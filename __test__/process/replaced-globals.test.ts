@@ -58,7 +58,9 @@ describe('the package works', () => {
     expect(ended).toMatchObject({ code: 0, stderr: '', stdout: `${USED}\n${USED}\n` })
   })
 
-  test('and its pauses end while a test of node:test stops the time', async () => {
+  test('and its pauses end while a test of node:test stops the time', {
+    tags: 'slow',
+  }, async () => {
     const ended = await run(
       `
       import { mock } from 'node:test'

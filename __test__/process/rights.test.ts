@@ -112,7 +112,7 @@ describe.runIf(process.getuid?.() === 0)('as root', () => {
     chownSync(data, SERVICE, SERVICE)
   })
 
-  test('every command leaves the store to its owner', async () => {
+  test('every command leaves the store to its owner', { tags: 'slow' }, async () => {
     const event = `{ entity: 'a', fact: 'f', payload: 'x'.repeat(1000) }`
     const begun = await service(
       `await store.append(Array.from({ length: 1500 }, () => (${event}))); await store.meta.set('a', 1)`,

@@ -1,4 +1,5 @@
 // erase() and rewrap() in a process that is killed at each of their steps.
+// @module-tag slow
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'

@@ -10,12 +10,13 @@ const DEADLINE_MS = isFull ? 3_600_000 : 120_000
 describe('worker threads', () => {
   const threads = isFull ? 5000 : 200
 
-  test(
-    `that open, append and are terminated, ${threads} of them, crash nothing and lose nothing`,
-    async () => {
-      const folder = temporaryFolder()
-      const ended = await run(
-        `import { Worker } from 'node:worker_threads'
+  test(`that open, append and are terminated, ${threads} of them, crash nothing and lose nothing`, {
+    tags: 'slow',
+    timeout: DEADLINE_MS,
+  }, async () => {
+    const folder = temporaryFolder()
+    const ended = await run(
+      `import { Worker } from 'node:worker_threads'
       const [, folder, count] = process.argv
       const WORK = \`
         import { Store } from 'tetralog'
@@ -69,23 +70,21 @@ describe('worker threads', () => {
       await Promise.all([0, 1, 2].map(lane))
       if (failure !== undefined) throw failure
       console.log(JSON.stringify({ highest, opened }))`,
-        [folder, String(threads)],
-        [],
-        DEADLINE_MS,
-      )
-      expect(ended).toMatchObject({ code: 0, stderr: '' })
-      const { highest, opened } = JSON.parse(ended.stdout) as { highest: number; opened: number }
-      expect(opened).toBeGreaterThan(threads / 10)
-      for (const nth of [0, 1]) {
-        const store = await openStore(`${folder}/${nth}`)
-        if (nth === 0) expect(await store.head()).toBeGreaterThanOrEqual(highest)
-        expect(await store.version('w0')).toBe(await store.version('w1'))
-        expect(store.damage).toEqual([])
-        expect((await store.verify()).ok).toBe(true)
-      }
-    },
-    DEADLINE_MS,
-  )
+      [folder, String(threads)],
+      [],
+      DEADLINE_MS,
+    )
+    expect(ended).toMatchObject({ code: 0, stderr: '' })
+    const { highest, opened } = JSON.parse(ended.stdout) as { highest: number; opened: number }
+    expect(opened).toBeGreaterThan(threads / 10)
+    for (const nth of [0, 1]) {
+      const store = await openStore(`${folder}/${nth}`)
+      if (nth === 0) expect(await store.head()).toBeGreaterThanOrEqual(highest)
+      expect(await store.version('w0')).toBe(await store.version('w1'))
+      expect(store.damage).toEqual([])
+      expect((await store.verify()).ok).toBe(true)
+    }
+  })
 })
 
 describe('a process that ends in the middle of appending', () => {
@@ -101,6 +100,7 @@ describe('a process that ends in the middle of appending', () => {
 
   test.each(Object.entries(ends))(
     '%s keeps every acknowledged event',
+    { tags: 'slow', timeout: DEADLINE_MS },
     async (_, end) => {
       for (let round = 0; round < rounds; round++) {
         const folder = temporaryFolder()
@@ -131,7 +131,6 @@ describe('a process that ends in the middle of appending', () => {
         await store.close()
       }
     },
-    DEADLINE_MS,
   )
 })
 
@@ -172,7 +171,9 @@ describe('a store that nobody closes', () => {
     DEADLINE_MS,
   )
 
-  test('is collected although it has a retention rule, unless something still reads from it', async () => {
+  test('is collected although it has a retention rule, unless something still reads from it', {
+    tags: 'slow',
+  }, async () => {
     const ended = await run(
       `import { manualTime } from './dist/src/native/manual-time.js'
       import { contextOf, Store as Unjoined } from './dist/src/store.js'

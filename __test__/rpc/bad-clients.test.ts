@@ -1,4 +1,5 @@
 // Clients that send nonsense, stop in the middle or do not read. The writer goes on for the others.
+// @module-tag slow
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'

@@ -1,5 +1,6 @@
 // Every writing call takes effect exactly once and in real-time order, through relays that lose its answer, drop it, or deliver it
 // after its retry. TETRALOG_SEED selects the choices of a run, though not its timing, and TETRALOG_CASES multiplies its rounds.
+// @module-tag slow
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'

@@ -49,7 +49,7 @@ describe('a transfer that takes longer than the timeout finishes over its first 
     expect(relay.passages).toHaveLength(1)
   })
 
-  test('a read of one event', async () => {
+  test('a read of one event', { tags: 'slow' }, async () => {
     const { server, relay, client } = await relayed(options)
     await server.store.append(large())
     relay.set({ bytesPerSecond: 100_000 })
@@ -62,12 +62,16 @@ test.each([
   ['both directions', (passage: Passage) => passage.silence()],
   ['the way up', (passage: Passage) => passage.hold('up')],
   ['the way down', (passage: Passage) => passage.hold('down')],
-])('a connection that is silent in %s is replaced before its calls time out', async (_, fail) => {
-  const { server, client, passage } = await relayed({ timeoutMs: 4000 })
-  fail(passage)
-  await Promise.all([client.append(PLACED), client.meta.set('a', 1)])
-  expect([await server.store.head(), await server.store.meta.get('a')]).toEqual([0, 1])
-})
+])(
+  'a connection that is silent in %s is replaced before its calls time out',
+  { tags: 'slow' },
+  async (_, fail) => {
+    const { server, client, passage } = await relayed({ timeoutMs: 4000 })
+    fail(passage)
+    await Promise.all([client.append(PLACED), client.meta.set('a', 1)])
+    expect([await server.store.head(), await server.store.meta.get('a')]).toEqual([0, 1])
+  },
+)
 
 test('calls time out as the option says, and say whether they were sent', async () => {
   const { relay, client } = await relayed({ timeoutMs: 500, connectTimeoutMs: 20_000 })
@@ -195,7 +199,7 @@ describe('the state of the connection', () => {
     expect(server.store.connection).toBeUndefined()
   })
 
-  test('shows in `live`, and a long outage is one warning', async () => {
+  test('shows in `live`, and a long outage is one warning', { tags: 'slow' }, async () => {
     const { server, relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 10_000 })
     const subscription = client.subscribe()
     const next = subscription[Symbol.asyncIterator]().next()
@@ -327,7 +331,9 @@ test('a process ends when its appends are aborted, although its server is silent
   expect(await run(source, [], [], 60_000)).toMatchObject({ code: 0, stdout: 'unknown\nfalse\n' })
 })
 
-test('a shared opening beside a plain one rejects, and does not end its process', async () => {
+test('a shared opening beside a plain one rejects, and does not end its process', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   await openStore(folder)
   const source = `for (const _ of [1, 2]) await Store.open(process.argv[1], { shared: true }).catch(({ code }) => console.log(code))`
@@ -340,7 +346,9 @@ test('a shared opening beside a plain one rejects, and does not end its process'
 describe('all clients together hold a bounded amount of memory', () => {
   const MIB = 1 << 20
 
-  test('large appends wait for each other, and small calls pass them', async () => {
+  test('large appends wait for each other, and small calls pass them', {
+    tags: 'slow',
+  }, async () => {
     const server = await served({ limits: { allBodyBytes: 4 * MIB } })
     // Each upload stalls before its end.
     const stalled: Passage[] = []

@@ -78,6 +78,7 @@ test.each([
   ['another node that has a standby', 1, true],
 ])(
   'a frozen client of a node does not save a dead letter that was purged from %s',
+  { tags: 'slow', timeout: 90_000 },
   async (_, compacting, hasStandby) => {
     const [journal, relay] = [new MemoryJournal(), await Relay.to(undefined)]
     onTestFinished(() => relay.close())
@@ -116,11 +117,11 @@ test.each([
       expect(nodes.flatMap(({ folder }) => filesWith(folder, 'user:ada'))).toEqual([]),
     )
   },
-  90_000,
 )
 
 test.each(['retry', 'skip'] as const)(
   'a consumer that finds a restarted server follows a %s() that was called meanwhile',
+  { tags: 'slow', timeout: 60_000 },
   async (how) => {
     const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
     onTestFinished(() => relay.close())
@@ -150,5 +151,4 @@ test.each(['retry', 'skip'] as const)(
     await consumer.close()
     expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, unfinished: 0 })
   },
-  60_000,
 )

@@ -246,14 +246,14 @@ test('a value is stored after a failover from a node that had a stale one', asyn
   a.way.isCut = false
 })
 
-test('a node takes a large value together with its record', async () => {
+test('a node takes a large value together with its record', { tags: 'slow' }, async () => {
   const { client, b } = await clientOfNodes()
   await client.meta.set('large', 'b'.repeat(17 << 20))
   await b.store.sync()
   expect((await b.store.meta.get<string>('large'))?.at(-1)).toBe('b')
 })
 
-test('a value within the limit replaces one of the same size', async () => {
+test('a value within the limit replaces one of the same size', { tags: 'slow' }, async () => {
   const { own, server } = await clientOfServer()
   await own.meta.set('large', 'a'.repeat(37 << 20))
   await (await connected(server.url, { token })).meta.set('large', 'b'.repeat(37 << 20))

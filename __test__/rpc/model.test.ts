@@ -1,4 +1,5 @@
 // Nothing that was acknowledged is lost, nothing is stored twice, and each process keeps its order, whatever ends when.
+// @module-tag slow
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { OLDEST_SHARING_VERSION } from '../../src/open/shared/releases.js'

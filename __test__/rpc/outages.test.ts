@@ -72,7 +72,9 @@ test.each([
   await store.close()
 })
 
-test('work that a restore interrupts fails, and does not go on in the other log', async () => {
+test('work that a restore interrupts fails, and does not go on in the other log', {
+  tags: 'slow',
+}, async () => {
   const [folder, restored, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
   const many = (fact: string) =>
     Array.from({ length: 8000 }, () => ({ entity: 'a', fact, payload: new Uint8Array(1000) }))
@@ -131,7 +133,7 @@ test('a shared store says what its writer has synced', async () => {
   expect(await store.stats()).toMatchObject({ head: 1, syncedPosition: 1 })
 })
 
-test('the threads do not run what NODE_OPTIONS preloads', async () => {
+test('the threads do not run what NODE_OPTIONS preloads', { tags: 'slow' }, async () => {
   const preload = join(temporaryFolder(), 'preload.cjs')
   writeFileSync(preload, 'process.chdir(process.cwd())')
   const source = `

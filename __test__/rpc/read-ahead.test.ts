@@ -73,7 +73,9 @@ describe('the batches that are read ahead', () => {
     await vi.waitFor(() => expect(held.size).toBeLessThanOrEqual(14), 20_000)
   })
 
-  test('leave more readers than the budget their events, large ones too', async () => {
+  test('leave more readers than the budget their events, large ones too', {
+    tags: 'slow',
+  }, async () => {
     const { own, proxy } = await clientOfServer()
     const sized = (bytes: number) => (event: object) => ({
       ...event,

@@ -1,5 +1,6 @@
 // Read-ahead, grouped calls and cached positions never show a deleted or redacted event, or an older one as the newest. The
 // server and its writer are another process, and this one changes the store as a sharing process and as a client.
+// @module-tag slow
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'

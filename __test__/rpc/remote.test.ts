@@ -75,7 +75,9 @@ test('a client ends by itself without close(), after its appends', async () => {
 })
 
 describe('a connection that is lost', () => {
-  test('after the server has done the calls gives their answers, and does nothing twice', async () => {
+  test('after the server has done the calls gives their answers, and does nothing twice', {
+    tags: 'slow',
+  }, async () => {
     const { own, store, passage } = await proxied()
     await store.append(eventsOf('gone', 2))
     passage.hold('down')
@@ -95,7 +97,7 @@ describe('a connection that is lost', () => {
     expect([await own.head(), facts(await own.stream('gone').toArray())]).toEqual([6, ['again']])
   })
 
-  test('repeats no deletion that was taken back meanwhile', async () => {
+  test('repeats no deletion that was taken back meanwhile', { tags: 'slow' }, async () => {
     const { own, store, passage } = await proxied()
     await store.append(eventsOf('e', 2))
     passage.hold('down')
@@ -167,6 +169,7 @@ describe('a connection that is lost', () => {
 
   test.each([{}, { backwards: true }, { limit: 250 }])(
     'in the middle of a read with %o loses no event',
+    { tags: 'slow' },
     async (options) => {
       const { own, proxy, store } = await proxied()
       await own.append(
@@ -197,7 +200,9 @@ describe('a connection that is lost', () => {
   })
 })
 
-test('subscriptions, read models and consumers go on when the server is back', async () => {
+test('subscriptions, read models and consumers go on when the server is back', {
+  tags: 'slow',
+}, async () => {
   const [folder, tokens] = [temporaryFolder(), tokensFile()]
   let serving = await server({ folder }, tokens)
   const proxy = await relayTo(serving.port)

@@ -62,7 +62,9 @@ const WAYS: Record<string, () => Promise<Store[]>> = {
 }
 
 describe.each(Object.entries(WAYS))('among %s', (_, open) => {
-  test('64 callers on one entity and a slow one all succeed, and then take no lock', async () => {
+  test('64 callers on one entity and a slow one all succeed, and then take no lock', {
+    tags: 'slow',
+  }, async () => {
     const stores = await open()
     const [own, ...others] = stores as [Store, ...Store[]]
     const callers = Array.from({ length: 64 }, (_, nth) => stores[nth % 3] as Store)
@@ -91,7 +93,7 @@ describe.each(Object.entries(WAYS))('among %s', (_, open) => {
     })
   })
 
-  test('a command with an id never decides on its own events', async () => {
+  test('a command with an id never decides on its own events', { tags: 'slow' }, async () => {
     const stores = await open()
     const place = (placed: number) => (placed === 0 ? counted(0) : expect.fail('placed twice'))
     for (let nth = 0; nth < 30; nth++) {
@@ -137,6 +139,7 @@ test("a tenant's locks, however many, do not make another tenant queue", async (
 
 test.each(Object.entries(WAYS).slice(0, 2))(
   'among %s, a decision that takes most of the time of a lock succeeds',
+  { tags: 'slow' },
   async (_, open) => {
     const [own, ...others] = (await open()) as [Store, ...Store[]]
     let isDone = false

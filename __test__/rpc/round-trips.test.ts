@@ -88,7 +88,9 @@ describe.each(Object.entries(CLIENTS))('%s', (who, connect) => {
     return who.includes('limited') || kind.includes('query') ? TWO : ['append']
   }
 
-  test('needs the fewest round trips for each kind of command, and gets the stored state', async () => {
+  test('needs the fewest round trips for each kind of command, and gets the stored state', {
+    tags: 'slow',
+  }, async () => {
     const client = await connect()
     for (const [kind, command] of Object.entries(COMMANDS)) {
       await expectCalls(() => command(client), callsFor(kind))

@@ -76,7 +76,9 @@ describe.each([
     }
   })
 
-  test('a rule waits for a read model of another process, which has all events after a compaction', async () => {
+  test('a rule waits for a read model of another process, which has all events after a compaction', {
+    tags: 'slow',
+  }, async () => {
     const place = await placeOf()
     const store = await place.open()
     const projecting = await other(place, `await store.project(${SUM}).upTo()`)
@@ -90,7 +92,9 @@ describe.each([
     expect(await store.verify()).toMatchObject({ ok: true })
   })
 
-  test('a long read leaves out what another process has deleted since it began', async () => {
+  test('a long read leaves out what another process has deleted since it began', {
+    tags: 'slow',
+  }, async () => {
     const place = await placeOf()
     const store = await place.open()
     const payload = 'x'.repeat(10_000)
@@ -105,7 +109,9 @@ describe.each([
     expect(read).toBe(500)
   })
 
-  test('a read model loses what another process deletes and compacts, and a read under way goes on', async () => {
+  test('a read model loses what another process deletes and compacts, and a read under way goes on', {
+    tags: 'slow',
+  }, async () => {
     const place = await placeOf()
     const store = await place.open()
     const payload = 'x'.repeat(10_000)

@@ -45,7 +45,7 @@ describe('opening', () => {
     }
   })
 
-  test('stores whose paths differ only after 107 bytes stay apart', async () => {
+  test('stores whose paths differ only after 107 bytes stay apart', { tags: 'slow' }, async () => {
     const long = join(temporaryFolder(), 'x'.repeat(120))
     const stores = []
     for (const name of ['a', 'b']) {
@@ -57,7 +57,9 @@ describe('opening', () => {
     expect(all.map(facts)).toEqual([['a'], ['b']])
   })
 
-  test('a copy of a directory does not write to its original, although it has its LINK', async () => {
+  test('a copy of a directory does not write to its original, although it has its LINK', {
+    tags: 'slow',
+  }, async () => {
     const { folder, store } = await beside()
     const copy = temporaryFolder()
     cpSync(folder, copy, { recursive: true, filter: (path) => !statSync(path).isSocket() })
@@ -65,7 +67,9 @@ describe('opening', () => {
     expect(await store.append(PLACED)).toMatchObject({ position: 0 })
   })
 
-  test('a shared opening is refused beside a plain writer, and a plain one beside a shared writer', async () => {
+  test('a shared opening is refused beside a plain writer, and a plain one beside a shared writer', {
+    tags: 'slow',
+  }, async () => {
     const [plain, shared] = [temporaryFolder(), temporaryFolder()]
     const [first, second] = await Promise.all([
       opener({ folder: plain, options: {} }),
@@ -75,7 +79,9 @@ describe('opening', () => {
     await rejected(() => Store.open(shared), 'ERR_LOCKED', { pid: second.process.pid })
   })
 
-  test('an opening waits for a writer that has the lock and no LINK yet', async () => {
+  test('an opening waits for a writer that has the lock and no LINK yet', {
+    tags: 'slow',
+  }, async () => {
     const folder = temporaryFolder()
     const writer = await opener({ folder })
     const [link, aside] = [join(folder, 'LINK'), join(temporaryFolder(), 'LINK')]
@@ -92,6 +98,7 @@ describe('opening', () => {
 
   onLinux(
     'LINK and the socket are for those who may write the files, and the socket goes with the writer',
+    { tags: 'slow' },
     async () => {
       const folder = temporaryFolder()
       await (await openStore(folder)).close()
@@ -112,7 +119,9 @@ describe('opening', () => {
     },
   )
 
-  test('processes end by themselves without close(), after their appends', async () => {
+  test('processes end by themselves without close(), after their appends', {
+    tags: 'slow',
+  }, async () => {
     const folder = temporaryFolder()
     const source = `
       const store = await Store.open(process.argv[1], { shared: true })
@@ -128,7 +137,7 @@ describe('opening', () => {
 })
 
 describe('a process that does not write itself', () => {
-  test('sees its own appends, values and deletions at once', async () => {
+  test('sees its own appends, values and deletions at once', { tags: 'slow' }, async () => {
     const { store } = await beside({ durability: 'none' }, { durability: 'none' })
     for (let n = 0; n < 40; n++) {
       const event = { entity: 'e', fact: `f${n}` }
@@ -179,7 +188,9 @@ describe('a process that does not write itself', () => {
     }
   })
 
-  test('has its own limit for payloads, be it larger or smaller than that of the writer', async () => {
+  test('has its own limit for payloads, be it larger or smaller than that of the writer', {
+    tags: 'slow',
+  }, async () => {
     const { folder, store } = await beside({ maxPayloadBytes: 4000 }, { maxPayloadBytes: 2000 })
     const of = (bytes: number) => ({ ...PLACED, payload: new Uint8Array(bytes) })
     await store.append(of(3000))
@@ -188,7 +199,7 @@ describe('a process that does not write itself', () => {
     await rejected(() => strict.append(of(1500)), 'ERR_LIMIT_EXCEEDED', { limit: 1000 })
   })
 
-  onLinux('is told of a full disk, and goes on when there is room', async () => {
+  onLinux('is told of a full disk, and goes on when there is room', { tags: 'slow' }, async () => {
     const { store, writer } = await beside()
     const allow = (bytes: number | string) =>
       execFileSync('prlimit', [`--pid=${writer.process.pid}`, `--fsize=${bytes}:unlimited`])
@@ -205,7 +216,7 @@ describe('taking over', () => {
   test.each([
     ['is killed', kill],
     ['closes', finish],
-  ])('an idle process takes over from a writer that %s', async (_, end) => {
+  ])('an idle process takes over from a writer that %s', { tags: 'slow' }, async (_, end) => {
     const { folder, store, writer } = await beside()
     const following = store.subscribe({})[Symbol.asyncIterator]()
     await end(writer)
@@ -245,7 +256,9 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     return parts
   }
 
-  test('keeps the lock: calls fail with its pid, and are stored once at most when it goes on', async () => {
+  test('keeps the lock: calls fail with its pid, and are stored once at most when it goes on', {
+    tags: 'slow',
+  }, async () => {
     const { folder, store, writer } = await stopped()
     const { pid } = writer.process
     const locked = { code: 'ERR_LOCKED', pid, retryable: true }
@@ -266,7 +279,7 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     expect(writerOf(folder)).toBe(pid)
   })
 
-  test('lets appendSync() fail likewise, and the others close', async () => {
+  test('lets appendSync() fail likewise, and the others close', { tags: 'slow' }, async () => {
     const { store, writer } = await stopped()
     expect(() => store.appendSync(PLACED)).toThrow(
       expect.objectContaining({ code: 'ERR_LOCKED', pid: writer.process.pid }),
@@ -274,7 +287,9 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     await store.close()
   })
 
-  test('for longer than calls wait ends no subscription, read model or consumer', async () => {
+  test('for longer than calls wait ends no subscription, read model or consumer', {
+    tags: 'slow',
+  }, async () => {
     const { store, writer } = await beside({ lockTimeoutMs: 2000 })
     const following = store.subscribe({ fact: 'placed' })[Symbol.asyncIterator]()
     const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
@@ -299,7 +314,9 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     expect([(await following.next()).value?.position, await projection.upTo(0)]).toEqual([0, 1])
   })
 
-  test('and then killed leaves what has waited for it to the next one', async () => {
+  test('and then killed leaves what has waited for it to the next one', {
+    tags: 'slow',
+  }, async () => {
     const { store, writer } = await beside()
     await stop(writer)
     const events = eventsOf('e', 3)

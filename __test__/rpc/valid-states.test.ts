@@ -39,6 +39,7 @@ async function projected(store: Store, over: object, fold = count): Promise<numb
 describe.each(Object.entries(MODES))('%s', (mode, create) => {
   test.each(['runs', 'has stopped', 'was purged'])(
     'a rule does not rely on the outdated state of a projection that %s',
+    { tags: 'slow' },
     async (how) => {
       const store = await (await create())()
       await store.append([...sales('a', 10), ...sales('test', 1)])
@@ -102,6 +103,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
 
   test.each([{}, { facts: ['sold'] }])(
     'a snapshot at the version of a deleted event keeps out no later one, with %j',
+    { tags: 'slow' },
     async (more) => {
       allowWarnings('TETRALOG_STATE_LOST')
       const [store, fold] = [await (await create())(), { ...count, ...more }]

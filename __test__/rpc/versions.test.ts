@@ -29,7 +29,9 @@ test('a server uses the smaller of both versions', async () => {
   }
 })
 
-test('an older writer serves the calls that it has, and gives up the lock for one that it lacks', async () => {
+test('an older writer serves the calls that it has, and gives up the lock for one that it lacks', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const older = await opener(
     { folder, main: olderPackage('forget', OLDEST_SHARING_VERSION) },

@@ -1,4 +1,5 @@
 // Workers in processes that are killed, frozen and partitioned: every effect is stored once, and each entity stays in order.
+// @module-tag slow
 import { setTimeout as sleep } from 'node:timers/promises'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'

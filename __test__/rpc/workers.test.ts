@@ -76,7 +76,9 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
     )
   })
 
-  test('a worker at which everything fails backs off, and uses up no attempts', async () => {
+  test('a worker at which everything fails backs off, and uses up no attempts', {
+    tags: 'slow',
+  }, async () => {
     const [a, b] = await pair()
     const options = { ...WORKER, attempts: 3, retryDelayMs: [1, 1], onRetry() {} } as const
     let failures = 0
@@ -230,7 +232,9 @@ test('a worker keeps the metadata, and a standby does not create a deleted consu
   await Promise.all(stopped)
 })
 
-test('an event whose handler kills the only process is parked, and no other', async () => {
+test('an event whose handler kills the only process is parked, and no other', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const source = `
     const store = await Store.open(given.folder)
@@ -254,6 +258,7 @@ test('a worker without ref lets its process end', async () => {
 
 test.each(['consume', 'receive'])(
   'a lease of %s() lasts while its event is downloaded',
+  { tags: 'slow' },
   async (how) => {
     const { store, port, token } = await served({ host: '127.0.0.1' })
     const relay = await relayTo(port)
@@ -275,7 +280,9 @@ test.each(['consume', 'receive'])(
   },
 )
 
-test('an event uses up no attempt while its worker waits for the vault, or loses its connection', async () => {
+test('an event uses up no attempt while its worker waits for the vault, or loses its connection', {
+  tags: 'slow',
+}, async () => {
   const [events, secrets, keys] = [
     await served({ host: '127.0.0.1' }),
     await served({ host: '127.0.0.1' }),

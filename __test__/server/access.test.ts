@@ -52,25 +52,29 @@ test('only these routes are open, and only these take another method than GET', 
   ])
 })
 
-test.each([1, 2] as const)('each route needs the right of its row, over HTTP/%i', async (http) => {
-  const { open } = await served({ http, tokens: tokensFile() })
-  const callers = [{}, bearer('unknown'), ...PERMISSIONS.map((right) => bearer(TOKENS[right]))]
-  for (const { method, path, right } of ROUTES) {
-    const statuses: (number | 'in')[] = []
-    for (const headers of callers) {
-      const { status, body } = await open(path.replace(/\{\w+\}/, '0'), { method, headers })
-      body.resume()
-      statuses.push(status === 401 || status === 403 ? status : 'in')
+test.each([1, 2] as const)(
+  'each route needs the right of its row, over HTTP/%i',
+  { tags: 'slow' },
+  async (http) => {
+    const { open } = await served({ http, tokens: tokensFile() })
+    const callers = [{}, bearer('unknown'), ...PERMISSIONS.map((right) => bearer(TOKENS[right]))]
+    for (const { method, path, right } of ROUTES) {
+      const statuses: (number | 'in')[] = []
+      for (const headers of callers) {
+        const { status, body } = await open(path.replace(/\{\w+\}/, '0'), { method, headers })
+        body.resume()
+        statuses.push(status === 401 || status === 403 ? status : 'in')
+      }
+      const expected = {
+        null: ['in', 'in', 'in', 'in', 'in'],
+        read: [401, 401, 'in', 'in', 'in'],
+        append: [401, 401, 403, 'in', 'in'],
+        admin: [401, 401, 403, 403, 'in'],
+      }[`${right}` as const]
+      expect(statuses, `${method} ${path}`).toEqual(expected)
     }
-    const expected = {
-      null: ['in', 'in', 'in', 'in', 'in'],
-      read: [401, 401, 'in', 'in', 'in'],
-      append: [401, 401, 403, 'in', 'in'],
-      admin: [401, 401, 403, 403, 'in'],
-    }[`${right}` as const]
-    expect(statuses, `${method} ${path}`).toEqual(expected)
-  }
-})
+  },
+)
 
 describe('without a file of tokens', () => {
   const rightsOf = async (insecure: boolean, all: Record<string, string>[]) => {

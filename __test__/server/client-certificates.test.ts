@@ -85,7 +85,9 @@ describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
     await rejected(() => store.compact(), 'ERR_FORBIDDEN', { needed: 'admin' })
   })
 
-  test('let Store.connect() in, as text or bytes, and grant no permission', async () => {
+  test('let Store.connect() in, as text or bytes, and grant no permission', {
+    tags: 'slow',
+  }, async () => {
     const { tls, ca, own } = setUp()
     const { url } = await served({ tls, tokens: tokensFile() })
     const { cert, key } = read(own)
@@ -99,7 +101,9 @@ describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
     }
   })
 
-  test('of an intermediate authority are accepted, but no others of its root', async () => {
+  test('of an intermediate authority are accepted, but no others of its root', {
+    tags: 'slow',
+  }, async () => {
     const { authority, tls, ca, own: ofRoot } = setUp()
     const [ours, theirs] = [issuedBy(authority, 2, 'Ours'), issuedBy(authority, 2, 'Theirs')]
     const { url } = await served({ tls: { ...tls, ca: ours.cert } })
@@ -120,7 +124,9 @@ describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
     await rejectedArgument(() => served({ tls: { ...tls, ca: file } }), 'options.tls.ca')
   })
 
-  test('that are missing, foreign or expired are named in the error, whatever the token', async () => {
+  test('that are missing, foreign or expired are named in the error, whatever the token', {
+    tags: 'slow',
+  }, async () => {
     const { authority, tls, ca, foreign } = setUp()
     const { url, token } = await served({ tls })
     const expired = read(issuedBy(authority, 0))
@@ -214,7 +220,9 @@ describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
     await expect(served({ tls: { ...tls, ca: `${tls.ca}x` } })).rejects.toThrow(`${tls.ca}x`)
   })
 
-  test('let a node forward its appends, and one with a foreign certificate warns', async () => {
+  test('let a node forward its appends, and one with a foreign certificate warns', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_NODE_LINK')
     const { tls, ca, own, foreign } = setUp()
     const journal = new MemoryJournal()
@@ -251,23 +259,27 @@ describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
     await appendsUntil(good, () => expect(forwarded).toHaveBeenCalled())
   })
 
-  test.each(['info', 'clone'])('are given to the command %s by --cert and --key', async (name) => {
-    const { tls, own, foreign } = setUp()
-    const { store } = await nodeOf(new MemoryJournal())
-    await store.append(EVENT)
-    const { url, token } = await store.serve({ port: 0, tls })
-    const words = name === 'clone' ? [url, join(temporaryFolder(), 'copy')] : [url]
-    const run = (more: readonly string[]) =>
-      tetralog([name, ...words, `--token=${token}`, '--ca', tls.ca, ...more])
-    for (const [more, code, problem] of [
-      [[], 1, /requires a client certificate.*--cert FILE and --key FILE/],
-      [flags(foreign), 1, /refuses the client certificate/],
-      [['--cert', own.cert], 2, /--key is missing/],
-      [flags({ ...own, key: foreign.key }), 2, /--key does not belong.*--cert/],
-      [flags({ ...own, key: own.cert }), 1, /--key has no private key/],
-      [flags({ ...own, cert: `${own.cert}x` }), 1, /--cert cannot be read/],
-    ] as const)
-      expect(await run(more)).toMatchObject({ code, stderr: expect.stringMatching(problem) })
-    expect(await run(flags(own))).toMatchObject({ code: 0 })
-  })
+  test.each(['info', 'clone'])(
+    'are given to the command %s by --cert and --key',
+    { tags: 'slow' },
+    async (name) => {
+      const { tls, own, foreign } = setUp()
+      const { store } = await nodeOf(new MemoryJournal())
+      await store.append(EVENT)
+      const { url, token } = await store.serve({ port: 0, tls })
+      const words = name === 'clone' ? [url, join(temporaryFolder(), 'copy')] : [url]
+      const run = (more: readonly string[]) =>
+        tetralog([name, ...words, `--token=${token}`, '--ca', tls.ca, ...more])
+      for (const [more, code, problem] of [
+        [[], 1, /requires a client certificate.*--cert FILE and --key FILE/],
+        [flags(foreign), 1, /refuses the client certificate/],
+        [['--cert', own.cert], 2, /--key is missing/],
+        [flags({ ...own, key: foreign.key }), 2, /--key does not belong.*--cert/],
+        [flags({ ...own, key: own.cert }), 1, /--key has no private key/],
+        [flags({ ...own, cert: `${own.cert}x` }), 1, /--cert cannot be read/],
+      ] as const)
+        expect(await run(more)).toMatchObject({ code, stderr: expect.stringMatching(problem) })
+      expect(await run(flags(own))).toMatchObject({ code: 0 })
+    },
+  )
 })

@@ -166,7 +166,9 @@ test.each(['SIGINT', 'SIGKILL'] as const)(
   },
 )
 
-test('a server that clones a peer is alive but not ready, and starts over after a kill', async () => {
+test('a server that clones a peer is alive but not ready, and starts over after a kill', {
+  tags: 'slow',
+}, async () => {
   let isStalled = true
   const peer = await mock((out) => (isStalled ? out.write(whole.subarray(0, -10)) : out.end(whole)))
   const { store, url, token, path, words } = await source({ url: peer })

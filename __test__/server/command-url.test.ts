@@ -42,7 +42,7 @@ test('commands that look show the same for a URL as for its directory', async ()
   expect(JSON.parse((await tetralog(['consumers', url])).stdout)).toMatchObject({ name: 'mails' })
 })
 
-test('consumers shows workers only if it asks the writer', async () => {
+test('consumers shows workers only if it asks the writer', { tags: 'slow' }, async () => {
   const { data, store, url } = await server()
   await (await store.consume('jobs', {}, () => {}, { distribute: true, leaseMs: 60_000 })).upTo()
   const shown = async (...words: string[]) => (await tetralog(['consumers', ...words])).stdout
@@ -60,7 +60,7 @@ test('consumers shows workers only if it asks the writer', async () => {
   }
 })
 
-test('consumers says that a key is not parked on a server', async () => {
+test('consumers says that a key is not parked on a server', { tags: 'slow' }, async () => {
   const { url, serving } = await server()
   for (const change of ['--retry', '--skip']) {
     const words = ['consumers', url, 'mails', change, 'a', '--token', serving.token]
@@ -68,7 +68,9 @@ test('consumers says that a key is not parked on a server', async () => {
   }
 })
 
-test('commands change a store with the right for it, and say which one is missing', async () => {
+test('commands change a store with the right for it, and say which one is missing', {
+  tags: 'slow',
+}, async () => {
   const { store, url } = await server({ tokens: tokensFile() })
   expect(await tetralog(['read', url])).toMatchObject(
     failure(1, /'read'.*--token or TETRALOG_TOKEN/),
@@ -95,7 +97,9 @@ test('commands change a store with the right for it, and say which one is missin
   expect(await store.all().toArray()).toMatchObject([{ redacted: true }, { entity: 'order:3' }])
 })
 
-test('follow shows what a server stores, and a signal ends it while that is away', async () => {
+test('follow shows what a server stores, and a signal ends it while that is away', {
+  tags: 'slow',
+}, async () => {
   const { store, serving, url } = await server()
   const { process: child, ended } = startCommand(['follow', url, '--after', 'start'])
   onTestFinished(() => void child.kill('SIGKILL'))
@@ -111,7 +115,7 @@ test('follow shows what a server stores, and a signal ends it while that is away
   expect(await ended).toMatchObject({ code: 130, stderr: '' })
 })
 
-test('a server that is not at a URL is named', async () => {
+test('a server that is not at a URL is named', { tags: 'slow' }, async () => {
   const { url } = await server()
   expect(await tetralog(['info', `${url}/other`])).toMatchObject(
     failure(1, /other cannot be reached/),
@@ -121,19 +125,25 @@ test('a server that is not at a URL is named', async () => {
   )
 })
 
-test('an expired token is called so', async () => {
+test('an expired token is called so', { tags: 'slow' }, async () => {
   const { jwt, token } = limitedAccess('acme/*', 1)
   const { url } = await server({ jwt })
   expect(await tetralog(['read', url, '--token', token])).toMatchObject(failure(1, /has expired/))
 })
 
-test.skipIf(!isInstalled('openssl'))('a certificate is trusted with --ca only', async () => {
-  const tls = certificate()
-  const { url } = await server({ tls })
-  expect(await tetralog(['info', url])).toMatchObject(failure(1, /not trusted.*--ca FILE/))
-  expect(await tetralog(['info', url, '--ca', tls.key])).toMatchObject(failure(1, /no certificate/))
-  expect(await tetralog(['info', url, '--ca', tls.cert])).toMatchObject({ code: 0 })
-})
+test.skipIf(!isInstalled('openssl'))(
+  'a certificate is trusted with --ca only',
+  { tags: 'slow' },
+  async () => {
+    const tls = certificate()
+    const { url } = await server({ tls })
+    expect(await tetralog(['info', url])).toMatchObject(failure(1, /not trusted.*--ca FILE/))
+    expect(await tetralog(['info', url, '--ca', tls.key])).toMatchObject(
+      failure(1, /no certificate/),
+    )
+    expect(await tetralog(['info', url, '--ca', tls.cert])).toMatchObject({ code: 0 })
+  },
+)
 
 test.each([
   ['backup URL copy --token secret', /run it on the machine that has the store/],

@@ -54,7 +54,9 @@ test('a server whose thread ends comes back with its port and token', async () =
   expect(stderr).toContain('starts again')
 })
 
-test('serve fails when the thread of its server ends again and again', async () => {
+test('serve fails when the thread of its server ends again and again', {
+  tags: 'slow',
+}, async () => {
   const source = `
     const { run } = await import('./dist/src/cli/run.js')
     let hasListened = false

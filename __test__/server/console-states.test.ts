@@ -1,4 +1,5 @@
 // What the console says about backups, encryption and empty results, and how it lays that out.
+// @module-tag slow
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Page } from 'playwright-core'

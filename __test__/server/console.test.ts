@@ -66,7 +66,9 @@ async function park(store: Store, name: string, failing: Set<string>, message: s
 describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   useBrowser()
 
-  test('an empty store says so, and shows its first events without a reload', async () => {
+  test('an empty store says so, and shows its first events without a reload', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     await open('')
     await sees(page, 'This store has no events yet')
@@ -136,7 +138,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'f1')
   })
 
-  test('the keyboard filters and pages, and the address shows the same events again', async () => {
+  test('the keyboard filters and pages, and the address shows the same events again', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     const facts = ['a & b?', 'other']
     await store.append(down(239, 0).map((_, nth) => ({ entity: 'e', fact: facts[nth % 2] ?? '' })))
@@ -214,7 +218,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(readFileSync(await download.path())).toEqual(bytes)
   })
 
-  test('events are found by glob, member, id and local time, and the fields keep what was typed', async () => {
+  test('events are found by glob, member, id and local time, and the fields keep what was typed', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit({ context: { timezoneId: 'Asia/Tokyo' } })
     const id = randomUUID()
     const at = (time: string) => ({ clock: new Date(`2020-03-${time}+09:00`) })
@@ -324,7 +330,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'No other event is correlated')
   })
 
-  test('a limited token sees its events, and asks for nothing that it may not have', async () => {
+  test('a limited token sees its events, and asks for nothing that it may not have', {
+    tags: 'slow',
+  }, async () => {
     const { jwt, token } = limitedAccess('acme/*')
     const { store, page, open } = await visit({
       jwt,
@@ -361,7 +369,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(forbidden).toEqual([])
   })
 
-  test('the live tail pauses, and keeps no more than 200 events', async () => {
+  test('the live tail pauses, and keeps no more than 200 events', { tags: 'slow' }, async () => {
     const { store, page, open } = await visit()
     await open('live?entity=e')
     await sees(page, 'Following')
@@ -377,6 +385,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
 
   test.each(['cut', 502] as const)(
     'the live tail misses and repeats nothing over a restart, when the proxy answers with %s',
+    { tags: 'slow' },
     async (how) => {
       const { store, page, open, stop, start, refused } = await visit()
       await store.append(eventsOf('e', 1))
@@ -442,7 +451,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     ])
   })
 
-  test('failing workers come first, a row stays expanded, and an older server is understood', async () => {
+  test('failing workers come first, a row stays expanded, and an older server is understood', {
+    tags: 'slow',
+  }, async () => {
     const { page, open } = await visit({ context: { viewport: { width: 320, height: 640 } } })
     const old = { name: 'old', position: 0, lag: 1, missed: 0, unfinished: 0, parked: 0 }
     const host = 'h'.repeat(60)
@@ -530,7 +541,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await expect.poll(() => page.locator('#session').textContent(), POLLING).toMatch(/^Read-only/)
   })
 
-  test('a node shows its cluster, and its problem above every view', async () => {
+  test('a node shows its cluster, and its problem above every view', { tags: 'slow' }, async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const files = await journalOnFiles()
     const store = await files.open('one')

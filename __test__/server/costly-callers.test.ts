@@ -69,7 +69,9 @@ test('a large event means the same as a small one', async () => {
   expect(stored[2]).toMatchObject({ payload: payloads[2], tags: ['t'], metadata: null })
 })
 
-test('conditions may not make the writer search the log over and over', async () => {
+test('conditions may not make the writer search the log over and over', {
+  tags: 'slow',
+}, async () => {
   const { call, store } = await served()
   await store.append(eventsOf('a', 1000))
   const post = async (match: object, after: number | null = null) => {
@@ -118,7 +120,9 @@ test('callers without a token cannot use up the limits of the others', async () 
   expect((await call('/stats', { headers: bearer(TOKENS.read) })).status).toBe(200)
 })
 
-test('cancelling thousands of calls at once fails no other call of the connection', async () => {
+test('cancelling thousands of calls at once fails no other call of the connection', {
+  tags: 'slow',
+}, async () => {
   const { session, store } = await served()
   const subscribe = async () => {
     const call = session().request(grpcCall('/eventfold.EventStore/SubscribeAll'))
@@ -143,7 +147,7 @@ test('a caller may send megabytes over HTTP/2 in one round trip', async () => {
   expect(session().state.remoteWindowSize).toBeGreaterThanOrEqual(2 ** 20)
 })
 
-test('a request may wait behind another one on a slow line', async () => {
+test('a request may wait behind another one on a slow line', { tags: 'slow' }, async () => {
   const { port } = await served({ limits: { sendMs: 1000, sendBytes: 100 } })
   const relay = (await relayTo(port)).set({ bytesPerSecond: 100_000 }, 'up')
   const session = connect(relay.url)
@@ -173,7 +177,9 @@ function countedTimeout(callback: () => void, ms: number): NodeJS.Timeout {
   return timer
 }
 
-test('a gRPC request and its answer may take any time while bytes move', async () => {
+test('a gRPC request and its answer may take any time while bytes move', {
+  tags: 'slow',
+}, async () => {
   const stallMs = 1500
   vi.mocked(setTimeout).mockImplementation((callback, ms, ...args) =>
     ms === stallMs ? countedTimeout(callback, ms) : globalThis.setTimeout(callback, ms, ...args),

@@ -71,7 +71,9 @@ test.each(['segments', 'state'] as const)(
   },
 )
 
-test('a node with stubs does not follow a pruned journal, but begins a new one, which its clones join', async () => {
+test('a node with stubs does not follow a pruned journal, but begins a new one, which its clones join', {
+  tags: 'slow',
+}, async () => {
   const { open, path, remove } = await cluster('segments')
   remove((n) => n === 1)
   await Store.repair(path('damaged'))

@@ -101,7 +101,9 @@ test('the command line is refused plaintext and searches', async () => {
   expect(stderr).toMatch(/needs the vault/)
 })
 
-test("the writer's own process is refused plaintext before it has read its messages", async () => {
+test("the writer's own process is refused plaintext before it has read its messages", {
+  tags: 'slow',
+}, async () => {
   const path = temporaryFolder()
   const store = await openStore(path, { shared: true })
   const code = `
@@ -173,7 +175,9 @@ test("a tenant's events cannot stop the searches over all tenants", async () => 
   })
 })
 
-test("a condition is refused if the server's schema stores another value", async () => {
+test("a condition is refused if the server's schema stores another value", {
+  tags: 'slow',
+}, async () => {
   const schemas = join(temporaryFolder(), 'schemas.mjs')
   const validate = '({ email }) => ({ value: { email: email.toLowerCase() } })'
   writeFileSync(
@@ -196,7 +200,7 @@ test("a condition is refused if the server's schema stores another value", async
   await client.append(events, { unless: { match: { ...match, payload: { email: 'a@' } } } })
 })
 
-describe.runIf(isBuilt('df73c5cd'))('beside 0.2.0', () => {
+describe.runIf(isBuilt('df73c5cd'))('beside 0.2.0', { tags: 'releases' }, () => {
   const entry = pathToFileURL(join(folderOf('df73c5cd'), 'dist/index.js'))
   const inOlder = async (code: string) =>
     (await promisify(execFile)(process.execPath, program(entry, code))).stdout

@@ -74,6 +74,7 @@ test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'
 
 test.skipIf(!isInstalled('python3'))(
   'the Python program appends, follows over a break, and ends at another log',
+  { tags: 'slow' },
   async () => {
     const program = blocks('guides/other-languages.md', 'python')
     expect(program.trimEnd().split('\n').length).toBeLessThanOrEqual(20)

@@ -1,4 +1,5 @@
 // One token's costly calls delay only that token: its searches, its conditions, its slow readers and the number of its calls.
+// @module-tag slow
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { MemoryBudget, Reservation } from '../../src/base/loop/memory-budget.js'

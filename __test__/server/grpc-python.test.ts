@@ -1,4 +1,5 @@
 // The Python programs of docs/reference/eventfold.md, with the gRPC that is written in C++. TETRALOG_PYTHON names the interpreter.
+// @module-tag slow
 import { execFile, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -129,7 +129,9 @@ test('a CloudEvent is stored once, whatever its mode, and per source', async () 
   expect(objectsIn(text)).toMatchObject([{ specversion: '1.0', subject: 'order:1' }])
 })
 
-test('events go from one server to another as a batch, and in binary mode', async () => {
+test('events go from one server to another as a batch, and in binary mode', {
+  tags: 'slow',
+}, async () => {
   const [from, batched, binary] = [await served(), await served(), await served()]
   const payloads = [{ list: Array(40_000).fill(1) }, 'text ä', Uint8Array.of(0, 255), undefined]
   const events = payloads.map((payload) => ({

@@ -85,7 +85,7 @@ test('a long poll ends when its client leaves, and when the server stops', async
 
 test.skipIf(!isInstalled('python3'))(
   'two Python workers of the manual share the events',
-  { timeout: 120_000 },
+  { tags: 'slow', timeout: 120_000 },
   async () => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
     const program = blocks('reference/http.md', 'python')

@@ -82,6 +82,7 @@ const PROVIDERS: Record<string, { usual: object; claims: object[]; flags?: strin
 
 test.each(Object.entries(PROVIDERS))(
   'the recipe for %s lets in its tokens with the claim, and no others',
+  { tags: 'slow' },
   async (name, provider) => {
     const [, recipe = ''] = new RegExp(`### ${name}\n[^]*?\`\`\`text\n([^\`]*)`).exec(RECIPES) ?? []
     const flags = recipe.trim().split(/\s+/)

@@ -122,7 +122,7 @@ async function unsaved(
   }
 }
 
-test('check sees a deletion that the journal has lost', async () => {
+test('check sees a deletion that the journal has lost', { tags: 'slow' }, async () => {
   const files = await cluster()
   const { check, remove, open, path } = files
   const before = await unsaved(files, (far, nth) => far.delete(`round:${nth}`))
@@ -164,7 +164,9 @@ test('check takes a gap for no damage if a node prunes meanwhile', async () => {
   expect(checked).toMatchObject({ first: large + 1, last: last(), fault: undefined })
 })
 
-test('the commands that check prints recover a journal that has lost its end', async () => {
+test('the commands that check prints recover a journal that has lost its end', {
+  tags: 'slow',
+}, async () => {
   const { check, remove, path, folder, words } = await cluster()
   await tetralog(['clone', path('far'), path('twin')])
   remove((n) => n > 3)

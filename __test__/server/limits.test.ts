@@ -18,7 +18,9 @@ async function fill(store: Store): Promise<number[]> {
 }
 
 describe.each([1, 2] as const)('over HTTP/%i', (http) => {
-  test('a reader that stalls holds no read, and then gets every event once', async () => {
+  test('a reader that stalls holds no read, and then gets every event once', {
+    tags: 'slow',
+  }, async () => {
     const { open, store } = await served({ http })
     const all = await fill(store)
     const subscriptions = vi.spyOn(store, 'subscribe')
@@ -36,7 +38,7 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
     expect(subscriptions.mock.calls.length).toBeGreaterThan(1)
   })
 
-  test('a reader that stalls for too long is cut, and sees that', async () => {
+  test('a reader that stalls for too long is cut, and sees that', { tags: 'slow' }, async () => {
     const { open, store, metric } = await served({ http, limits: { stallMs: 1000 } })
     await fill(store)
     const { body } = await open('/events')
@@ -90,7 +92,7 @@ describe.each([1, 2] as const)('over HTTP/%i', (http) => {
   })
 })
 
-test('a thousand subscribers get an event', async () => {
+test('a thousand subscribers get an event', { tags: 'slow' }, async () => {
   const { open, store, metric } = await served({ http: 2 })
   const streams = Array.from({ length: 1000 }, () => open('/events?limit=1', { headers: FOLLOW }))
   const texts = (await Promise.all(streams)).map(({ body }) => text(body))
@@ -125,7 +127,7 @@ test('a slow body gets 408', async () => {
   socket.destroy()
 })
 
-test('slow headers get 408, and silent connections are closed', async () => {
+test('slow headers get 408, and silent connections are closed', { tags: 'slow' }, async () => {
   const { raw } = await served({ limits: { firstRequestMs: 3000, idleMs: 50 } })
   const [slow, silent, half] = [raw('GET /stats HTTP/1.1\r\nHo'), raw(''), raw('PRI ')]
   const idle = raw('GET /stats HTTP/1.1\r\nHost: localhost\r\n\r\n')

@@ -67,7 +67,7 @@ test('two servers with one journal are a cluster, and commands go to the one tha
   )
 })
 
-test('serve tells of a problem and of its end', async () => {
+test('serve tells of a problem and of its end', { tags: 'slow' }, async () => {
   const { path, words, cut } = await journalOnFiles()
   const { logs, url } = await serve(path('one'), '--create', ...words, '--journal-timeout', '200')
   // With so short a timeout, a busy machine may add outages of its own.

@@ -154,14 +154,14 @@ describe('a function that still returns an expired token', () => {
     return { store, token, handle, consumer: await client.consume('mails', {}, handle) }
   }
 
-  test('is asked again, and its consumer goes on', async () => {
+  test('is asked again, and its consumer goes on', { tags: 'slow' }, async () => {
     const { store, token, handle } = await workerWith(5, 60_000)
     await eventually(() => expect(token).toHaveBeenCalledTimes(5))
     await store.append(PLACED)
     await eventually(() => expect(handle).toHaveBeenCalled())
   })
 
-  test('ends its consumer after the timeout', async () => {
+  test('ends its consumer after the timeout', { tags: 'slow' }, async () => {
     const { consumer } = await workerWith(Number.POSITIVE_INFINITY, 2000)
     expect((await rejected(() => consumer.stopped, 'ERR_FORBIDDEN')).message).toContain('expired')
   })

@@ -84,7 +84,10 @@ test('serve logs refusals, deletions, warnings and requests, without payloads, n
     expect(stderr).not.toContain(secret)
 }, 60_000)
 
-test('serve logs refusals inside a connection or a streaming call, and sums up their flood', async () => {
+test('serve logs refusals inside a connection or a streaming call, and sums up their flood', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const words = [temporaryFolder(), '--create', '--port', '0', '--jwt-secret', fileWith(SECRET)]
   const { started, logs, stop } = startServe(words)
   const { url } = await started()
@@ -130,7 +133,7 @@ test('serve logs refusals inside a connection or a streaming call, and sums up t
   expect(suppressed).toBeGreaterThan(0)
   expect(logs('refused').length + suppressed).toBe(106)
   for (const secret of ['hush', token]) expect(stderr).not.toContain(secret)
-}, 60_000)
+})
 
 test('a flood is summed up, and hides no other kind of line', () => {
   const lines: object[] = []

@@ -264,7 +264,9 @@ test('a server does not start with a bad module', async () => {
   })
 })
 
-test('payloads that make an asynchronous check throw neither stop the server nor reach its log', async () => {
+test('payloads that make an asynchronous check throw neither stop the server nor reach its log', {
+  tags: 'slow',
+}, async () => {
   const flags = ['--create', '--port', '0', '--schemas', fileURLToPath(schemas)]
   const serve = startServe([temporaryFolder(), ...flags])
   const { url, token } = await serve.started()

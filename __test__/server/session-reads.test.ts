@@ -81,7 +81,9 @@ test('reads that wait together share their round trips', async () => {
   expect(catchUp.mock.calls.length).toBeLessThanOrEqual(2)
 })
 
-test('a node that is cut off reads on, but not for a caller that has seen more', async () => {
+test('a node that is cut off reads on, but not for a caller that has seen more', {
+  tags: 'slow',
+}, async () => {
   const { one, two, way, cutOff } = await twoServers()
   const tokenOf = async (path: string, body?: object) => ({
     'tetralog-session': String((await one.call(path, { body })).headers['tetralog-session']),
@@ -124,7 +126,7 @@ test('a node that is cut off reads on, but not for a caller that has seen more',
   expect((await two.call('/events?asOf=2')).json.code).toBe('ERR_POSITION_AHEAD')
 })
 
-test('the same holds for gRPC', async () => {
+test('the same holds for gRPC', { tags: 'slow' }, async () => {
   const { one, two, cutOff, grpc } = await twoServers()
   const stream_id = randomUUID()
   await grpc[0].call('Append', appending(stream_id, [proposed()]))

@@ -1,4 +1,5 @@
 // The page of examples/shop in a real browser.
+// @module-tag slow
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'

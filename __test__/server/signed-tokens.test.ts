@@ -165,7 +165,7 @@ describe('with a secret', () => {
     expect(await statusFor(server, TOKENS.read)).toBe(200)
   })
 
-  test('the command makes a token that the served command accepts', async () => {
+  test('the command makes a token that the served command accepts', { tags: 'slow' }, async () => {
     const secret = ['--jwt-secret', fileWith(`${SECRET}\n`)]
     const key = providerKey()
     const { jwks, issuer, audience } = (await testIssuer(key)).jwt

@@ -298,7 +298,9 @@ describe('a client whose next token has other limits', () => {
   })
 })
 
-test('a gRPC subscription ends with UNAUTHENTICATED when its token expires or is revoked', async () => {
+test('a gRPC subscription ends with UNAUTHENTICATED when its token expires or is revoked', {
+  tags: 'slow',
+}, async () => {
   const tokens = fileWith('')
   const { url } = await served({ tokens, jwt: { secret: fileWith(SECRET) } })
   const subscribe = (claims: object) => bareClient(url, bearer(signed(claims))).subscribe('$all')

@@ -36,7 +36,7 @@ test('a server without a vault says that it cannot tell', async () => {
   expect(await ask(url)).toEqual([200, { erased: null }])
 })
 
-test('the command reads a vault without master keys', async () => {
+test('the command reads a vault without master keys', { tags: 'slow' }, async () => {
   const [path, vaultPath] = [temporaryFolder(), temporaryFolder()]
   const encryption = { keys, vault: await openStore(vaultPath) }
   const store = await openStore(path, { shared: true, encryption })
@@ -71,7 +71,7 @@ test.each<[string, string, () => Promise<Store>]>([
   expect(await statusAt((await store.serve({ port: 0 })).url)).toEqual({ id: vault.id, backup })
 })
 
-test('a connected vault reports the uploads of its server', async () => {
+test('a connected vault reports the uploads of its server', { tags: 'slow' }, async () => {
   const bucket = { url: pathToFileURL(join(temporaryFolder(), 'bucket')) }
   await using own = await Store.open(temporaryFolder(), { bucket })
   const { url, token } = await own.serve({ port: 0 })

@@ -119,7 +119,7 @@ const KINDS: Record<Way, Kind[]> = {
   nodes: [...EVERYWHERE, 'freeze', 'older disk', 'journal out of reach', 'close', 'empty disk'],
 }
 
-/** The deterministic simulation has these hundreds of times in each `npm test`. It cannot run shared directories. */
+/** The deterministic simulation has these hundreds of times in each run of CI. It cannot run shared directories. */
 const COVERED: Record<Way, Kind[]> = {
   embedded: ['close'],
   shared: [],

@@ -1,4 +1,5 @@
 // Every event is applied once whatever `apply` does, with each driver and with the manual's adapters.
+// @module-tag slow
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'

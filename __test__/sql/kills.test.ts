@@ -1,4 +1,5 @@
 // Processes that project into one real database are killed and frozen, and so is PostgreSQL. Every event must be applied once.
+// @module-tag slow
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'

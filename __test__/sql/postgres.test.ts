@@ -69,7 +69,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     })
   })
 
-  test('a higher revision gets in between the batches of a busy process', async () => {
+  test('a higher revision gets in between the batches of a busy process', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_PROJECTION_STOPPED')
     const store = await memoryStore()
     await store.append([...eventsOf('a', 20_000), ...eventsOf('b', 2)])
@@ -127,7 +129,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect([await counts(), lost]).toEqual([{ a: 3 }, 3])
   })
 
-  test('a database that is down is waited for, at the start and in a transaction', async () => {
+  test('a database that is down is waited for, at the start and in a transaction', {
+    tags: 'slow',
+  }, async () => {
     const store = await memoryStore()
     await store.append(eventsOf('a', 2))
     const failures: SqlFailure[] = []
@@ -166,7 +170,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect(await counts()).toEqual({ a: 2 })
   })
 
-  test('a frozen database is waited for, and does not hold up close()', async () => {
+  test('a frozen database is waited for, and does not hold up close()', {
+    tags: 'slow',
+  }, async () => {
     const store = await memoryStore()
     const first = await counting(store, poolOf())
     postgres.primary.freeze()
@@ -188,7 +194,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     await rejectedArgument(() => counting(store, new pg.Client(wrong)), 'database')
   })
 
-  test('on nodes, one works, each reads the writes of the other, and both see its status', async () => {
+  test('on nodes, one works, each reads the writes of the other, and both see its status', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const journal = new MemoryJournal()
     const a = await nodeOf(journal)

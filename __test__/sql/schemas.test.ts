@@ -154,6 +154,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
 
   test.runIf(isBuilt('df73c5cd')).each(['public', 'north'])(
     'tables of df73c5cd in the schema %s continue without a rebuild, beside that release and back in it',
+    { tags: 'releases' },
     async (schema) => {
       const { store, url } = await served()
       const path = `${schema},public`

@@ -116,7 +116,7 @@ describe('the only snapshot of a fold with facts', () => {
   })
 })
 
-test('a deletion names the read models that are lost with it', async () => {
+test('a deletion names the read models that are lost with it', { tags: 'slow' }, async () => {
   const sales = { ...all, name: 'sales' }
   const tills = { ...all, name: 'tills' }
   const total = (fold: Fold<number>) =>

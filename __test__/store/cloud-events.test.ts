@@ -195,7 +195,9 @@ test('the nil UUID is refused as an id', async () => {
 
 const EXPORTED = { ...EVENT, id: UUID, sequence: `${'0'.repeat(16)}:${'a'.repeat(16)}` }
 
-test('further attributes are merged into exported metadata of up to 100,000 members', async () => {
+test('further attributes are merged into exported metadata of up to 100,000 members', {
+  tags: 'slow',
+}, async () => {
   const withMembers = (length: number) => ({
     ...EXPORTED,
     metadata: `{${Array.from({ length }, (_, nth) => `"m${nth}":${nth}`)}}`,

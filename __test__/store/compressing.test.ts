@@ -72,7 +72,9 @@ test('old segments are compressed in the background, and every kind of read stil
   expect(await store.verify()).toMatchObject({ ok: true, events: 3500 })
 })
 
-test('a store without the option reads compressed segments, and purges them', async () => {
+test('a store without the option reads compressed segments, and purges them', {
+  tags: 'slow',
+}, async () => {
   const { folder, store: first } = await compressedStore()
   await first.close()
   const store = await openStore(folder, SMALL)

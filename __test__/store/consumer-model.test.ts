@@ -1,4 +1,5 @@
 // Consumers against a model: random events, and handlers that fail, take long, hang and decide otherwise each time.
+// @module-tag slow
 import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'

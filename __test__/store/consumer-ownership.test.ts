@@ -118,7 +118,9 @@ test('a worker that cannot report its results warns, and reports them later', as
   expect(handler).toHaveBeenCalledOnce()
 })
 
-test('a dead letter whose first save arrives after a compaction is refused', async () => {
+test('a dead letter whose first save arrives after a compaction is refused', {
+  tags: 'slow',
+}, async () => {
   const { folder, store, client } = await withClient()
   await using _ = client
   shrinkTimeouts({ ownerReply: 500 })

@@ -218,7 +218,9 @@ test('a read model whose state without plaintext is lost is not made again from 
   await expect(view.upTo()).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
 })
 
-test('a projection has each event once, however appends and erasures overlap', async () => {
+test('a projection has each event once, however appends and erasures overlap', {
+  tags: 'slow',
+}, async () => {
   const { store } = await encryptingStore()
   const view = store.project(names)
   const expected = []

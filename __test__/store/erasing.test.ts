@@ -102,7 +102,10 @@ test('nothing is left of a person in the log, in snapshots and in what was set a
   expect(await again.stream(PERSON.entity).toArray()).toMatchObject([{ version: 12 }])
 })
 
-test('nothing is left of a person whose event a consumer handles for ever', async () => {
+test('nothing is left of a person whose event a consumer handles for ever', {
+  tags: 'slow',
+  timeout: 30_000,
+}, async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append({ entity: PERSON.entity, fact: 'registered' })
@@ -121,9 +124,11 @@ test('nothing is left of a person whose event a consumer handles for ever', asyn
     void again.consume('mails', {}, ({ fact }) => resolve(fact))
   })
   expect(await next).toBe('back')
-}, 30_000)
+})
 
-test('readers here and in other processes neither keep the files nor lose their place', async () => {
+test('readers here and in other processes neither keep the files nor lose their place', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder, { segmentMaxBytes: 2 ** 20, durability: 'none' })
   await fill(store)

@@ -55,6 +55,7 @@ const READS: Record<string, (store: Store) => Promise<unknown>> = {
 
 test.each(Object.entries(READS))(
   'nothing is decrypted after %s has read the event',
+  { tags: 'slow' },
   async (_, read) => {
     const { store, erase } = await lagging()
     await erase()
@@ -63,14 +64,18 @@ test.each(Object.entries(READS))(
   },
 )
 
-test.each([{}, { fact: 'f' }])('a projection over %j is rebuilt first', async (filter) => {
-  const { store, erase } = await lagging()
-  await using projection = store.project(secrets, filter)
-  expect(await projection.upTo()).toBe(COUNT)
-  await erase()
-  if ('fact' in filter) await store.latest('e')
-  expect(await projection.upTo()).toBe(0)
-})
+test.each([{}, { fact: 'f' }])(
+  'a projection over %j is rebuilt first',
+  { tags: 'slow' },
+  async (filter) => {
+    const { store, erase } = await lagging()
+    await using projection = store.project(secrets, filter)
+    expect(await projection.upTo()).toBe(COUNT)
+    await erase()
+    if ('fact' in filter) await store.latest('e')
+    expect(await projection.upTo()).toBe(0)
+  },
+)
 
 testOfWriter('a node of the vault catches up with its journal', async () => {
   const [journal, path] = [new MemoryJournal(), temporaryFolder()]

@@ -250,7 +250,9 @@ test('a compaction forgets an event that was deleted before its failure was save
 describe('more waiting keys than stay in memory', () => {
   const KEYS = 1500
 
-  test('keep their order and their counts through restarts, and are retried or skipped', async () => {
+  test('keep their order and their counts through restarts, and are retried or skipped', {
+    tags: 'slow',
+  }, async () => {
     const folder = temporaryFolder()
     const handled = new Map<string, number[]>()
     let isMended = false

@@ -1,4 +1,5 @@
 // Random appends, restarts and filters against a plain list of what was appended.
+// @module-tag slow
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, NewEvent, RecordedEvent, Store, Subscription } from '../../index.js'

@@ -300,7 +300,9 @@ onEachBackend((make) => {
 })
 
 describe('one signal', () => {
-  test('may be given to any number of reads at once, which all end with it, without a warning', async () => {
+  test('may be given to any number of reads at once, which all end with it, without a warning', {
+    tags: 'slow',
+  }, async () => {
     const warned = vi.fn()
     process.on('warning', warned)
     const store = await openStore(temporaryFolder(), { durability: 'none' })

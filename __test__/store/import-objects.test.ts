@@ -76,7 +76,9 @@ test.each([
   expect(await store.head()).toBe(0)
 })
 
-test('events that are too many for one append are stored in several', async () => {
+test('events that are too many for one append are stored in several', {
+  tags: 'slow',
+}, async () => {
   const store = await memoryStore()
   const payload = 'x'.repeat(1 << 20)
   const large = Array.from({ length: 100 }, (_, n) => ({

@@ -170,7 +170,9 @@ test('no use of an index reads the records of other values', async () => {
   await expect(store.indexes.create({ name: 'other', on: 'id' })).rejects.toThrow(/damaged/)
 })
 
-test('a read-only store uses the files of its writer while runs merge, and declares nothing', async () => {
+test('a read-only store uses the files of its writer while runs merge, and declares nothing', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const writer = await openStore(folder, { durability: 'none' })
   const reader = await openStore(folder, { readOnly: true })

@@ -58,7 +58,7 @@ test('a slow handler that fails after the compaction gets its message erased', a
   expect(await messagesOf(store)).toEqual([expect.stringContaining('erased')])
 })
 
-test('so does a worker whose lease has outlasted its writer', async () => {
+test('so does a worker whose lease has outlasted its writer', { tags: 'slow' }, async () => {
   const folder = temporaryFolder()
   const writer = await openStore(folder, { shared: true })
   const store = await openStore(folder, { shared: true })
@@ -111,7 +111,9 @@ test('so does a SQL projection', async () => {
   expect(filesWith(folder, EMAIL)).toEqual([])
 })
 
-test('an owner that shares the directory, and has not read since the deletion, erases its dead letter', async () => {
+test('an owner that shares the directory, and has not read since the deletion, erases its dead letter', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const writer = await openStore(folder, { shared: true })
   const store = await openStore(folder, { shared: true })
@@ -203,7 +205,7 @@ test('a consumer that is starting when the compaction asks it repeats no event',
   expect(handler).toHaveBeenCalledOnce()
 })
 
-test('the consumers of a frozen process are asked at the same time', async () => {
+test('the consumers of a frozen process are asked at the same time', { tags: 'slow' }, async () => {
   const store = await openStore(temporaryFolder())
   await using client = await Store.connect((await store.serve({ port: 0, host: '127.0.0.1' })).url)
   shrinkTimeouts({ ownerReply: 500 })

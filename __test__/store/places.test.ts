@@ -245,21 +245,20 @@ async function follow(steps: readonly (typeof step extends fc.Arbitrary<infer S>
   for (const { got } of followers) expect(got).toEqual(all)
 }
 
-test(
-  'nothing is skipped or comes twice, however followers are closed while events come',
-  async () => {
-    await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
-        vi.restoreAllMocks()
-        let random = seed
-        pauseIf(() => {
-          random = (random * 48_271 + 11) % 0x7fff_ffff
-          return random % 3 === 0
-        })
-        return follow(steps)
-      }),
-      cases(20),
-    )
-  },
-  120_000 * SCALE,
-)
+test('nothing is skipped or comes twice, however followers are closed while events come', {
+  tags: 'slow',
+  timeout: 120_000 * SCALE,
+}, async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
+      vi.restoreAllMocks()
+      let random = seed
+      pauseIf(() => {
+        random = (random * 48_271 + 11) % 0x7fff_ffff
+        return random % 3 === 0
+      })
+      return follow(steps)
+    }),
+    cases(20),
+  )
+})

@@ -284,7 +284,7 @@ test('an aborted receiver keeps no lease, and closing the store ends a wait', as
   await closed
 })
 
-test('too many waiting receivers are refused', async () => {
+test('too many waiting receivers are refused', { tags: 'slow' }, async () => {
   const { consumers } = await pulled('')
   const controller = new AbortController()
   const options = { waitMs: 60_000, signal: controller.signal }

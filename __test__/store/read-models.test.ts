@@ -95,7 +95,9 @@ describe('before a rule hides events', () => {
     expect(await store.project(count).upTo()).toEqual({ events: 4 })
   })
 
-  test('a state of several parts is saved, and goes with the read model', async () => {
+  test('a state of several parts is saved, and goes with the read model', {
+    tags: 'slow',
+  }, async () => {
     const large: Fold<string[]> = {
       name: 'large',
       initial: () => [],
@@ -158,7 +160,9 @@ describe('a rule waits, and a warning says why,', () => {
   })
 })
 
-test('a rule waits a week for a read model that does not run, which is told what it lacks', async () => {
+test('a rule waits a week for a read model that does not run, which is told what it lacks', {
+  tags: 'slow',
+}, async () => {
   const time = manualTime(new Date('2026-01-01'))
   const aging = await Store.memory({ time })
   await aging.append(eventsOf('a', 4))
@@ -224,7 +228,9 @@ test('another revision begins anew while rules have hidden nothing of the state'
   expect(await store.project(next, { entity: 'b' }).upTo()).toEqual({ events: 2 })
 })
 
-test('of states over queries that change with each call, a few are kept', async () => {
+test('of states over queries that change with each call, a few are kept', {
+  tags: 'slow',
+}, async () => {
   const often = { ...count, snapshotEvery: 1 }
   const since = (ms: number) => store.query().since(new Date(ms))
   const saved = async () => {

@@ -44,7 +44,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   test.each([
     ['a plain event', JOB],
     ["another person's event", secretOf('bob', 1, 'job')],
-  ])('at %s is destroyed with the person whom it quotes', async (_, job) => {
+  ])('at %s is destroyed with the person whom it quotes', { tags: 'slow' }, async (_, job) => {
     allowWarnings('TETRALOG_SUBJECT')
     const { store, path, vault } = await encryptingStore()
     await store.append([secretOf('ada', ADA), job])
@@ -145,35 +145,39 @@ describe.each([
   ['handlers', false],
   ['workers', true],
 ])('concurrent %s', (_, distribute) => {
-  test.each(Object.entries(SOURCES))('are told apart when they use %s', async (_, prepare) => {
-    const { store: first, open } = await encryptingStore()
-    for (const person of ['ada', 'bob']) {
-      await first.append(Array(60).fill(secretOf(person, `${person}@`, person)))
-      await first.load(address, person)
-    }
-    await first.close()
-    const store = await open()
-    const [ada, bob] = [await prepare(store, 'ada'), await prepare(store, 'bob')]
-    const jobs: Record<string, (() => unknown)[]> = { a: [ada], b: [bob], c: [ada, bob] }
-    await store.append(Object.keys(jobs).map((entity) => ({ entity, fact: 'job' })))
-    const [started, read] = [barrier(3), barrier(3)]
-    const handler = async ({ entity }: RecordedEvent) => {
-      await started()
-      const quotes = await Promise.all(jobs[entity]?.map((get) => get()) ?? [])
-      await read()
-      throw new PermanentError(quotes.join())
-    }
-    const warnings = await warningsOf(FAILED, async () =>
-      (await store.consume('c', { fact: 'job' }, handler, { distribute, concurrency: 3 })).upTo(),
-    )
-    expect(warnings).toEqual([expect.stringMatching(/is withheld/)])
-    const errors = async () =>
-      (await store.consumers.parked('c').toArray()).map(({ error }) => error)
-    expect(await errors()).toEqual(['ada@', 'bob@', 'ada@,bob@'])
-    await store.erase('ada')
-    const erased = expect.stringMatching(/was erased/)
-    expect(await errors()).toEqual([erased, 'bob@', erased])
-  })
+  test.each(Object.entries(SOURCES))(
+    'are told apart when they use %s',
+    { tags: 'slow' },
+    async (_, prepare) => {
+      const { store: first, open } = await encryptingStore()
+      for (const person of ['ada', 'bob']) {
+        await first.append(Array(60).fill(secretOf(person, `${person}@`, person)))
+        await first.load(address, person)
+      }
+      await first.close()
+      const store = await open()
+      const [ada, bob] = [await prepare(store, 'ada'), await prepare(store, 'bob')]
+      const jobs: Record<string, (() => unknown)[]> = { a: [ada], b: [bob], c: [ada, bob] }
+      await store.append(Object.keys(jobs).map((entity) => ({ entity, fact: 'job' })))
+      const [started, read] = [barrier(3), barrier(3)]
+      const handler = async ({ entity }: RecordedEvent) => {
+        await started()
+        const quotes = await Promise.all(jobs[entity]?.map((get) => get()) ?? [])
+        await read()
+        throw new PermanentError(quotes.join())
+      }
+      const warnings = await warningsOf(FAILED, async () =>
+        (await store.consume('c', { fact: 'job' }, handler, { distribute, concurrency: 3 })).upTo(),
+      )
+      expect(warnings).toEqual([expect.stringMatching(/is withheld/)])
+      const errors = async () =>
+        (await store.consumers.parked('c').toArray()).map(({ error }) => error)
+      expect(await errors()).toEqual(['ada@', 'bob@', 'ada@,bob@'])
+      await store.erase('ada')
+      const erased = expect.stringMatching(/was erased/)
+      expect(await errors()).toEqual([erased, 'bob@', erased])
+    },
+  )
 })
 
 test('only a store with encryption enables an AsyncLocalStorage', async () => {
@@ -239,7 +243,9 @@ test.each([
   },
 )
 
-test('erase() warns of a plaintext message for an event of its subject, until that is skipped', async () => {
+test('erase() warns of a plaintext message for an event of its subject, until that is skipped', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_SUBJECT')
   const { store: first, path, open } = await encryptingStore()
   await first.append(secretOf('ada', ADA, 'job'))

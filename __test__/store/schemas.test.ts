@@ -228,7 +228,7 @@ describe('a schema that answers with a promise', () => {
     expect(payloads).toEqual([1, { total: 3, currency: 'EUR' }, undefined])
   })
 
-  test('refuses what does not fit, in an append of any size', async () => {
+  test('refuses what does not fit, in an append of any size', { tags: 'slow' }, async () => {
     await using store: Store = await Store.memory({ schemas: later })
     const paid = Array.from({ length: 5000 }, () => ({ ...placed, fact: 'paid' }))
     await rejectedArgument(

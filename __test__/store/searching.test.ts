@@ -189,42 +189,41 @@ describe('a condition on a searchable field', () => {
     }
   })
 
-  test(
-    'agrees with a model under random registrations, commands and erasures',
-    async () => {
-      const random = randomNumbers(SEED)
-      const { store } = await declaringStore()
-      const claim = (entity: string, email: string) =>
-        random(2) === 0
-          ? register(store, entity, email).then(
-              () => true,
-              (error) => (error.code === TAKEN.code ? false : Promise.reject(error)),
+  test('agrees with a model under random registrations, commands and erasures', {
+    tags: 'slow',
+    timeout: 120_000 * SCALE,
+  }, async () => {
+    const random = randomNumbers(SEED)
+    const { store } = await declaringStore()
+    const claim = (entity: string, email: string) =>
+      random(2) === 0
+        ? register(store, entity, email).then(
+            () => true,
+            (error) => (error.code === TAKEN.code ? false : Promise.reject(error)),
+          )
+        : store
+            .execute(owners, [withEmail(email)], (taken) =>
+              taken ? [] : registered(entity, email),
             )
-          : store
-              .execute(owners, [withEmail(email)], (taken) =>
-                taken ? [] : registered(entity, email),
-              )
-              .then(({ receipt }) => receipt !== undefined)
-      const model = new Map<string, string>()
-      for (let round = 0; round < 25 * SCALE; round++) {
-        const claims = Array.from(
-          { length: 6 },
-          (_, nth) => [`u${round}-${nth}`, `m${random(5)}`] as const,
-        )
-        const won = await Promise.all(claims.map(([entity, email]) => claim(entity, email)))
-        for (const [entity, email] of claims.filter((_, nth) => won[nth])) {
-          expect(model.get(email)).toBeUndefined()
-          model.set(email, entity)
-        }
-        for (const [, email] of claims)
-          expect(await entitiesOf(store.query(withEmail(email)))).toBe(model.get(email))
-        const freed = [...model].filter(() => random(2) === 0)
-        await store.erase(freed.map(([, entity]) => entity))
-        for (const [email] of freed) model.delete(email)
+            .then(({ receipt }) => receipt !== undefined)
+    const model = new Map<string, string>()
+    for (let round = 0; round < 25 * SCALE; round++) {
+      const claims = Array.from(
+        { length: 6 },
+        (_, nth) => [`u${round}-${nth}`, `m${random(5)}`] as const,
+      )
+      const won = await Promise.all(claims.map(([entity, email]) => claim(entity, email)))
+      for (const [entity, email] of claims.filter((_, nth) => won[nth])) {
+        expect(model.get(email)).toBeUndefined()
+        model.set(email, entity)
       }
-    },
-    120_000 * SCALE,
-  )
+      for (const [, email] of claims)
+        expect(await entitiesOf(store.query(withEmail(email)))).toBe(model.get(email))
+      const freed = [...model].filter(() => random(2) === 0)
+      await store.erase(freed.map(([, entity]) => entity))
+      for (const [email] of freed) model.delete(email)
+    }
+  })
 })
 
 describe('a search that could be wrong is refused', () => {

@@ -163,7 +163,7 @@ test('a reset that throws is rolled back, and rejects the call', async () => {
   expect(countsIn(database)).toEqual({ a: 2, b: 2 })
 })
 
-test('a database that was restored or emptied is filled again', async () => {
+test('a database that was restored or emptied is filled again', { tags: 'slow' }, async () => {
   const { store, database } = await filled()
   const projection = await counting(store, database)
   await projection.upTo()

@@ -66,30 +66,29 @@ const event = fc
   .map((parts) => Object.assign({}, ...parts))
 
 describe.each(FORMATS)('in %s', (format) => {
-  test(
-    'every event comes back as it was, and a second import adds none',
-    async () => {
-      await fc.assert(
-        fc.asyncProperty(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
-          const [from, to] = [await memoryStore(), await memoryStore()]
-          await from.append(events)
-          const exported = await exportText(from, { format })
-          expect(exported.split('\n')).toHaveLength(events.length + 1)
-          const again = { events: 0, skipped: events.length }
-          expect(await to.import(stream(exported), { format })).toEqual({
-            events: events.length,
-            skipped: 0,
-          })
-          expect(await to.import(stream(exported), { format })).toEqual(again)
-          expect(await from.import(stream(exported), { format })).toEqual(again)
-          expect(await all(to)).toEqual(await all(from))
-          await Promise.all([from.close(), to.close()])
-        }),
-        cases(40),
-      )
-    },
-    120_000 * SCALE,
-  )
+  test('every event comes back as it was, and a second import adds none', {
+    tags: 'slow',
+    timeout: 120_000 * SCALE,
+  }, async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
+        const [from, to] = [await memoryStore(), await memoryStore()]
+        await from.append(events)
+        const exported = await exportText(from, { format })
+        expect(exported.split('\n')).toHaveLength(events.length + 1)
+        const again = { events: 0, skipped: events.length }
+        expect(await to.import(stream(exported), { format })).toEqual({
+          events: events.length,
+          skipped: 0,
+        })
+        expect(await to.import(stream(exported), { format })).toEqual(again)
+        expect(await from.import(stream(exported), { format })).toEqual(again)
+        expect(await all(to)).toEqual(await all(from))
+        await Promise.all([from.close(), to.close()])
+      }),
+      cases(40),
+    )
+  })
 
   test('a number keeps all its digits', async () => {
     const [from, to] = [await memoryStore(), await memoryStore()]

@@ -43,7 +43,9 @@ test('while that is impossible, the rule spares its events and says why', async 
   expect([await visible(store), await countAfterCrash(store)]).toEqual([10, 10])
 })
 
-test('the record is stored as soon as there is room, and a long wait for that warns', async () => {
+test('the record is stored as soon as there is room, and a long wait for that warns', {
+  tags: 'slow',
+}, async () => {
   shrinkTimeouts({ longWait: 0 })
   const warnings = await warningsOf('TETRALOG_WAITING', async () => {
     const { records, freeSpace } = await startedOnFullDisk()

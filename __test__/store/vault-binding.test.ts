@@ -395,7 +395,7 @@ test('a caller without the permission admin erases and rewraps nothing', async (
   expect(await served.head()).toBe(0)
 })
 
-test('an erasure destroys the key even if the store is unreachable', async () => {
+test('an erasure destroys the key even if the store is unreachable', { tags: 'slow' }, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const [server, vault] = [await (await memoryVault()).serve({ port: 0 }), await memoryVault()]
   const options = { token: server.token, timeoutMs: 1000, connectTimeoutMs: 20_000 }
@@ -406,7 +406,9 @@ test('an erasure destroys the key even if the store is unreachable', async () =>
   expect(await vault.query({ fact: 'key' }).count()).toBe(0)
 })
 
-test('a node of the vault that has lost its journal decrypts nothing until it is back', async () => {
+test('a node of the vault that has lost its journal decrypts nothing until it is back', {
+  tags: 'slow',
+}, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const [journal, path] = [new MemoryJournal(), temporaryFolder()]
   const [near, far] = [await nodeOf(journal), await nodeOf(journal, { journalTimeoutMs: 500 })]

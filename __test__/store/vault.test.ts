@@ -335,7 +335,9 @@ test('no cached key is used while the vault is cut off, so an erasure is not mis
   expect(await reading).toMatchObject({ erased: true, payload: undefined })
 })
 
-test('a deletion that waits for an unreachable vault does not fail the appends after it', async () => {
+test('a deletion that waits for an unreachable vault does not fail the appends after it', {
+  tags: 'slow',
+}, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const server = await (await memoryVault()).serve({ port: 0 })
   const options = { token: server.token, timeoutMs: 1500, connectTimeoutMs: 20_000 }
@@ -373,7 +375,9 @@ test('a client stops when its vault is restored, and puts back a key in use once
   expect((await other.event(2))?.payload).toBe(3)
 })
 
-test('a subscription and a projection outlast an outage of the vault', async () => {
+test('a subscription and a projection outlast an outage of the vault', {
+  tags: 'slow',
+}, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const served = await memoryVault()
   const port = Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)

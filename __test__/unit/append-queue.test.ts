@@ -144,7 +144,7 @@ describe('appends', () => {
     expect(native.log.at(-1)).toBe('unref')
   })
 
-  test('by the hundred thousand settle, each with its own', async () => {
+  test('by the hundred thousand settle, each with its own', { tags: 'slow' }, async () => {
     native.submit = () => {}
     const promises: Promise<unknown>[] = []
     for (let i = 0; i < 100_000; i++) promises.push(queue.append(event('e'), undefined))

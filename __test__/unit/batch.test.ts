@@ -229,7 +229,7 @@ describe('strings', () => {
     expect(asked.length).toBe(2)
   })
 
-  test('displace one another, and long ones are not kept', () => {
+  test('displace one another, and long ones are not kept', { tags: 'slow' }, () => {
     const { read, asked } = cache()
     const keys = Array.from({ length: 200_000 }, (_, i) => i + 1)
     for (let round = 0; round < 2; round++) {

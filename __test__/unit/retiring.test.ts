@@ -30,11 +30,14 @@ test('a batch that could not be copied is detached by a later attempt', async ()
   expect(delivered.copies?.size).toBe(1)
 })
 
-test('a follower whose read outlasts the first ten seconds is still asked to detach its events', async () => {
+test('a follower whose read outlasts the first ten seconds is still asked to detach its events', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const source = { retire: vi.fn() }
   const follower = { releaseFiles() {}, detachEvents: vi.fn(async () => true) }
   for (let attempt = 0; attempt < 4; attempt++) follower.detachEvents.mockResolvedValueOnce(false)
   await retire(source as unknown as SharedSource, [new WeakRef(follower)])
   await vi.waitFor(() => expect(follower.detachEvents).toHaveBeenCalledTimes(5), 50_000)
   expect(source.retire).toHaveBeenCalledOnce()
-}, 60_000)
+})

@@ -1,4 +1,5 @@
 // Buckets, handlers' appends and clients between this release and df73c5cd.
+// @module-tag releases
 import { randomUUID } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'

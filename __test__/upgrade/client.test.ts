@@ -1,4 +1,5 @@
 // The HTTP clients of this release and of df73c5cd, each on a server of the other.
+// @module-tag releases
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'

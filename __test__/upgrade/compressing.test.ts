@@ -1,4 +1,5 @@
 // The last release without compression beside a store with compressed segments.
+// @module-tag releases
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { beforeEach, expect, test, vi } from 'vitest'

@@ -1,4 +1,5 @@
 // A node of df73c5cd changes snapshots without telling the nodes that keep states in memory.
+// @module-tag releases
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

@@ -1,4 +1,5 @@
 // Encrypted events and snapshots that c4ead1f1 has written. Its rules spare nothing for such snapshots.
+// @module-tag releases
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'

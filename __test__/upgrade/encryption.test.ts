@@ -1,4 +1,5 @@
 // Encrypted stores and their vaults between this release and c4ead1f1, which knows neither declarations nor bindings.
+// @module-tag releases
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'

@@ -1,4 +1,5 @@
 // An earlier release on a store with declared indexes, which it does not know.
+// @module-tag releases
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'

@@ -1,4 +1,5 @@
 // Pull consumers of this release on a server of df73c5cd, which refuses options that it does not know.
+// @module-tag releases
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'

@@ -1,4 +1,5 @@
 // Rules, saved states and backups between this release and c4ead1f1, which writes no anchors.
+// @module-tag releases
 import { execFile } from 'node:child_process'
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,5 @@
-// A rolling upgrade from real builds of earlier releases. `node scripts/build-release.mjs` makes them, and so does `npm test`.
+// A rolling upgrade from real builds of earlier releases. `node scripts/build-release.mjs` makes them, and so does `npm run test:all`.
+// @module-tag releases
 
 import { execFile, fork } from 'node:child_process'
 import { once } from 'node:events'

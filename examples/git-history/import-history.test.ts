@@ -65,7 +65,7 @@ describe('importing a history', () => {
     expect(await told(store)).toEqual(['a: added a', 'b: added b', 'rewritten: added b'])
   })
 
-  test('goes on where an interrupted one stopped', async () => {
+  test('goes on where an interrupted one stopped', { tags: 'slow' }, async () => {
     using repository = new TemporaryRepository()
     for (let index = 0; index < 20; index += 1) {
       repository.write(`file-${index}`, String(index))
@@ -83,7 +83,7 @@ describe('importing a history', () => {
     expect(new Set(await told(store)).size).toBe(20)
   })
 
-  test('stores a commit of many files in several appends, once', async () => {
+  test('stores a commit of many files in several appends, once', { tags: 'slow' }, async () => {
     using repository = new TemporaryRepository()
     for (let index = 0; index < 2500; index += 1) repository.write(`d/${index}`, `${index}\n`)
     repository.commit('large')
@@ -115,7 +115,9 @@ describe('importing a history', () => {
     expect(await store.head()).toBe(-1)
   })
 
-  test('refuses a store that was filled from a shallow clone with more history now', async () => {
+  test('refuses a store that was filled from a shallow clone with more history now', {
+    tags: 'slow',
+  }, async () => {
     using repository = new TemporaryRepository()
     using place = new TemporaryRepository()
     for (const name of ['a', 'b', 'c']) {

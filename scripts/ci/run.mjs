@@ -9,7 +9,8 @@ import { allOf, partsOf, runSteps, step, stepWithTotals } from '../steps.mjs'
 import { runChecks, runPrograms } from './checks.mjs'
 import { installPrograms } from './programs.mjs'
 
-const parts = partsOf('.ci/run')
+const words = process.argv.slice(2)
+const parts = partsOf('.ci/run', words)
 
 function clean() {
   const made = /^(dist|node_modules|\.tetralog|.*\.node|.*\.tsbuildinfo)$/
@@ -29,10 +30,16 @@ function dependencyInputs() {
 /** @param {string} folder */
 const installTools = (folder) => step(`npm ci in ${folder}`, ['npm', 'ci', '--prefix', folder])
 
-const test = () =>
-  stepWithTotals('npm test', ['npm', 'test', '--silent', '--', ...process.argv.slice(2)], {
-    showsOnlyFailure: false,
-  })
+async function test() {
+  const options = { showsOnlyFailure: false }
+  const quick = await stepWithTotals(
+    'npm test',
+    ['npm', 'test', '--silent', '--', ...words],
+    options,
+  )
+  const rest = ['node', 'scripts/test.mjs', 'rest', ...words]
+  return (await stepWithTotals('The other tests', rest, options)) && quick
+}
 
 await runSteps(async () => {
   if (!(await step('Toolchain', ['node', 'scripts/toolchain.mjs']))) return

@@ -4,7 +4,7 @@
 const WINDOWS = ['win32-x64-msvc']
 
 /** @type {readonly { test: string, systems: readonly string[], reason: string }[]} `test` is a part of the name. */
-export const LEFT_OUT = [
+const LEFT_OUT = [
   {
     test: 'names the process that holds the lock, not the last writer',
     systems: ['portable', ...WINDOWS],
@@ -41,3 +41,15 @@ export const LEFT_OUT = [
     reason: 'Events need no file on Windows, so they stay readable.',
   },
 ]
+
+/**
+ * Prints which tests are left out on a system, and returns the arguments with which vitest leaves them out.
+ *
+ * @param {string} system
+ */
+export function exclusionsOn(system) {
+  const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(system))
+  for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
+  const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
+  return names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []
+}

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { root } from '../run.mjs'
 import { Totals } from '../totals.mjs'
 import { npmPackage, workFolder } from './fetch.mjs'
-import { LEFT_OUT } from './left-out.mjs'
+import { exclusionsOn } from './left-out.mjs'
 import { start } from './start.mjs'
 
 /** The other tests of buckets need an S3 server or a loop device, or use no files. */
@@ -30,23 +30,6 @@ async function compilerFor(platform) {
 }
 
 /**
- * Returns the arguments with which Node.js runs test files on a system, and prints the tests that are excluded there.
- *
- * @param {string} systemName
- * @param {readonly string[]} files Parts of the paths of test files.
- */
-export function vitestArguments(systemName, files) {
-  const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(systemName))
-  for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
-  const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
-  return [
-    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=isolated'],
-    ...files,
-    ...(names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []),
-  ]
-}
-
-/**
  * @param {import('./list.mjs').System} system
  * @param {import('./list.mjs').Node} node Its environment selects the addon.
  * @param {readonly string[]} files Parts of the paths of test files.
@@ -56,7 +39,9 @@ export async function runTests(system, node, files) {
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const args = [
-    ...vitestArguments(system.name, files),
+    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=isolated'],
+    ...files,
+    ...exclusionsOn(system.name),
     ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
   ]
   const env = {

@@ -317,7 +317,9 @@ test('an import checks the certificate, sends the password, and never shows it',
   expect(await from(TOKENS.read, `?tlsCAFile=${tls.cert}`)).toBe('1 event is new\n')
 })
 
-test('--follow outlives its source, and after a kill the import goes on', async () => {
+test('--follow outlives its source, and after a kill the import goes on', {
+  tags: 'slow',
+}, async () => {
   const first = await served({ host: '127.0.0.1' })
   const { store } = first
   const relay = await relayTo(first.port)

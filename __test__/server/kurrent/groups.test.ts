@@ -73,7 +73,9 @@ test('events are retried first, parked after the last retry, and replayed', asyn
   )
 })
 
-test('an event without an answer comes again after the timeout, and a late ack still counts', async () => {
+test('an event without an answer comes again after the timeout, and a late ack still counts', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const { client } = await withClient()
   await client.appendToStream('s', events())
@@ -190,7 +192,7 @@ test('a server that stops gives its events back without counting an attempt', as
   await join((await withClient({ store })).client, 's').next('0@s 0')
 })
 
-test('readers at two nodes share a group', async () => {
+test('readers at two nodes share a group', { tags: 'slow' }, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const journal = new MemoryJournal()
   const { client: a } = await withClient({ store: (await servedNode(journal)).store })

@@ -1,4 +1,5 @@
 // Servers and nodes that fail under the official client.
+// @module-tag slow
 import { join } from 'node:path'
 import type { KurrentDBClient } from '@kurrent/kurrentdb-client'
 import { expect, test, vi } from 'vitest'

@@ -69,7 +69,7 @@ test.each([
   expect(await client.append('order-acme-1')).toBe(DENIED)
 })
 
-test('every other method is narrowed, denied, or shows no events', async () => {
+test('every other method is narrowed, denied, or shows no events', { tags: 'slow' }, async () => {
   const { client, store } = await tenants({ right: 'append', entity: 'order-acme-*' })
   const statusOf = async (path: string, body: Buffer = EMPTY) =>
     (await client.call(path, body)).status

@@ -20,7 +20,7 @@ test.each([
   ['an embedded', {}],
   ['a shared', { shared: true }],
   ['a protected', SIGNING],
-])('clients and %s store read each other’s events', async (_, options) => {
+])('clients and %s store read each other’s events', { tags: 'slow' }, async (_, options) => {
   const store = await openStore(temporaryFolder(), options)
   const { url } = await store.serve({ host: '127.0.0.1', port: 0 })
   const client = clientAt(addressOf(url).replace('://', '+discover://'))
@@ -99,7 +99,9 @@ describe.each([
   })
 })
 
-test('appends that nobody awaits keep their order, also with metadata', async () => {
+test('appends that nobody awaits keep their order, also with metadata', {
+  tags: 'slow',
+}, async () => {
   const { client } = await withClient()
   await client.setStreamMetadata('s', { maxCount: 2 })
   await Promise.all(

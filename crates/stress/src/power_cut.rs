@@ -130,7 +130,7 @@ pub struct Budget {
 pub const LONG: Budget =
     Budget { effort: Effort { states: 2048, exhaustive: true }, again_percent: 5, depth: 2 };
 
-/// The budget of `npm test`, which samples every kind of state.
+/// The budget of `npm run test:all`, which samples every kind of state.
 pub const SHORT: Budget =
     Budget { effort: Effort { states: 8, exhaustive: true }, again_percent: 4, depth: 1 };
 

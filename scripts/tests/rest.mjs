@@ -1,0 +1,90 @@
+// @ts-check
+// The tests that `npm run test:all` adds to those of `npm test`.
+import { execFileSync } from 'node:child_process'
+import { root } from '../run.mjs'
+import { allOf, step, stepWithTotals } from '../steps.mjs'
+import { ENGINE, PROJECTS } from './selection.mjs'
+import { compileRust, testProgram, testRust, testTypeScript, workspace } from './suites.mjs'
+
+const node = process.execPath
+const isLinux = process.platform === 'linux'
+
+/** This program has no timeouts, so it can run while others take the processor. */
+const SIMULATED = 'simulated'
+
+/** The names of all test programs. The bindings have their tests in TypeScript. */
+function testPrograms() {
+  const words = ['metadata', '--no-deps', '--format-version', '1']
+  /** @type {{ packages: { targets: { name: string, kind: string[] }[] }[] }} */
+  const { packages } = JSON.parse(execFileSync('cargo', words, { cwd: root, encoding: 'utf8' }))
+  return packages
+    .flatMap(({ targets }) => targets)
+    .filter(({ kind }) => kind.includes('test'))
+    .map(({ name }) => name)
+}
+
+/** Builds earlier releases, and an addon with injectable disk errors, whose path it passes to the tests. */
+async function buildVariants() {
+  // This comes first, because it copies Cargo's folder.
+  const releases = [node, 'scripts/build-release.mjs']
+  if (!(await step('Build earlier releases', releases, { showsOnlyFailure: false }))) return false
+  return step('Build the addon with faults', [node, 'scripts/build-faults.mjs'], {
+    onLine(path) {
+      process.env.TETRALOG_FAULTS_ADDON = path
+    },
+  })
+}
+
+async function simulate() {
+  /** @type {(title: string, ...args: string[]) => Promise<boolean>} */
+  const run = (title, ...args) => stepWithTotals(title, [node, 'scripts/simulate.mjs', ...args])
+  await testTypeScript('Simulation with real processes', { projects: PROJECTS.simulation })
+  await run('Deterministic simulation', '--seeds', '1-300')
+  await run('Deterministic simulation: seeds repeat', '--seeds', '301-320', '--twice')
+}
+
+async function testPackage() {
+  await testTypeScript('TypeScript tests with tags', { projects: PROJECTS.main, tagged: true })
+  await testTypeScript('TypeScript tests over RPC', { projects: PROJECTS.overRpc })
+  // The server depends on node:http and node:http2, which change between versions.
+  const newest = process.env.TETRALOG_NEWEST_NODE
+  if (newest)
+    await testTypeScript('Server tests on the newest Node.js', {
+      projects: PROJECTS.main,
+      files: ['__test__/server'],
+      node: newest,
+    })
+  if (isLinux) await simulate()
+}
+
+/**
+ * Compiles in the time in which the TypeScript tests wait. Tests with timeouts run only after those.
+ *
+ * @param {Promise<unknown> | false} packageTests
+ */
+async function testEngine(packageTests) {
+  const programs = testPrograms().filter((name) => name !== ENGINE)
+  if (!(await compileRust('the other Rust test programs', testProgram(...programs)))) return
+  const background = { isInBackground: true }
+  const simulated = testRust(`Rust tests: ${SIMULATED}`, testProgram(SIMULATED), background)
+  await packageTests
+  await allOf([
+    simulated,
+    ...programs
+      .filter((name) => name !== SIMULATED)
+      .map((name) => testRust(`Rust tests: ${name}`, testProgram(name))),
+    testRust('Rust tests: documentation', [...workspace(), '--doc']),
+  ])
+}
+
+/** @param {import('../steps.mjs').Parts} parts */
+export async function runOtherTests(parts) {
+  if (!isLinux)
+    console.log(
+      'Left out: earlier releases, the simulations and the other Rust tests, which need Linux.',
+    )
+  // Cargo does one build at a time, and the TypeScript tests wait for these.
+  const isReady = parts.package && (!isLinux || (await buildVariants()))
+  const packageTests = isReady && testPackage()
+  await allOf([packageTests, parts.engine && isLinux && testEngine(packageTests)])
+}

@@ -1,0 +1,19 @@
+// @ts-check
+// Divides the tests between `npm test` and the rest. What one leaves out, the other runs, so no test is in neither.
+
+/** A TypeScript test with one of these tags is not in `npm test`. */
+export const TAGS = [
+  { name: 'slow', description: 'takes seconds, and a quicker test covers its feature' },
+  { name: 'releases', description: 'needs the builds of earlier releases' },
+  { name: 'faults', description: 'needs the addon with faults' },
+]
+
+/** The projects of vitest.config.ts. The main ones run each test once, and the others are not in `npm test`. */
+export const PROJECTS = {
+  main: ['default', 'isolated'],
+  overRpc: ['shared', 'connected'],
+  simulation: ['simulation'],
+}
+
+/** The Rust test program that `npm test` runs, beside the unit tests. */
+export const ENGINE = 'engine'

@@ -1,0 +1,120 @@
+// @ts-check
+// The project's test suites, as steps. Each function resolves with whether its suite has passed.
+import { existsSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
+import { delimiter, dirname, join } from 'node:path'
+import { ownPlatform } from '../platforms/list.mjs'
+import { localCommand, root } from '../run.mjs'
+import { scratch, step, stepWithTotals } from '../steps.mjs'
+import { exclusionsOn } from '../systems/left-out.mjs'
+import { hostTarget } from '../toolchain.mjs'
+import { leftOutOf, slowestOf, withTests } from '../totals.mjs'
+import { TAGS } from './selection.mjs'
+
+const quickProfile = () => ['--profile', 'quick', '--target', hostTarget()]
+
+/**
+ * With these arguments, test programs use the engine that was compiled for the addon. Another selection of packages
+ * changes the features of dependencies, and compiles it again.
+ */
+export const workspace = () => [...quickProfile(), '--workspace']
+
+/** @param {string[]} names */
+export const testProgram = (...names) => [
+  ...workspace(),
+  ...names.flatMap((name) => ['--test', name]),
+]
+
+/** For tests that compile the engine a second time, and run for seconds. Optimising them would take minutes. */
+export const unoptimised = () => [
+  ...[...quickProfile(), '-p', 'tetralog-core'],
+  ...['--config', 'profile.quick.package.tetralog-core.opt-level=0'],
+]
+export const unitTests = () => [...unoptimised(), '--lib']
+
+/** @type {(what: string, args: readonly string[]) => Promise<boolean>} */
+export const compileRust = (what, args) =>
+  step(`Compile ${what}`, ['cargo', 'test', ...args, '--no-run'], { isInBackground: true })
+
+/**
+ * @param {string} title
+ * @param {readonly string[]} args
+ */
+export function testRust(title, args, { isInBackground = false } = {}) {
+  /** @type {Map<string | undefined, NodeJS.Timeout>} */
+  const slow = new Map()
+  // Many tests wait for the disk or for other threads.
+  const threads = availableParallelism() * (isInBackground ? 1 : 2)
+  return step(title, ['cargo', 'test', '--no-fail-fast', ...args], {
+    countLine(totals, line) {
+      totals.addCargoLine(line)
+      const [, name] = line.split(' ')
+      clearTimeout(slow.get(name))
+      // Cargo's warning identifies a hanging test. A background test may just be slow, so its warning waits ten minutes.
+      if (line.includes('has been running for over'))
+        slow.set(name, setTimeout(console.log, isInBackground ? 600_000 : 0, line).unref())
+    },
+    isInBackground,
+    env: { RUST_TEST_THREADS: process.env.RUST_TEST_THREADS ?? `${threads}` },
+  })
+}
+
+/**
+ * @typedef {object} Selection
+ * @property {readonly string[]} projects
+ * @property {readonly string[]} [files] Parts of the paths of test files.
+ * @property {boolean} [tagged] Selects only the tests with a tag, or only those without one.
+ * @property {string} [node] The Node.js that runs them.
+ */
+
+/**
+ * Runs vitest on dist/, which must be up to date, and names the tests that cannot run on this machine.
+ *
+ * @param {string} title
+ * @param {Selection} selection
+ */
+export function testTypeScript(title, { projects, files = [], tagged, node = process.execPath }) {
+  const path = join(mkdtempSync(join(scratch, 'vitest-')), 'report.json')
+  const anyTag = `(${TAGS.map(({ name }) => name).join(' or ')})`
+  const args = [
+    ...files,
+    ...projects.map((name) => `--project=${name}`),
+    ...(tagged === undefined ? [] : [`--tags-filter=${tagged ? anyTag : `not ${anyTag}`}`]),
+    // The system 'portable' is the engine's macOS code on Linux, so the same tests are excluded on a Mac.
+    ...exclusionsOn(process.platform === 'darwin' ? 'portable' : ownPlatform()),
+    ...['--reporter=minimal', '--reporter=json', `--outputFile.json=${path}`],
+  ]
+  /** @param {{ tags: string[] }} test */
+  const isSelected = ({ tags }) => tagged === undefined || tagged === tags.length > 0
+  return step(title, [node, 'node_modules/vitest/vitest.mjs', 'run', ...args], {
+    env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}`, TETRALOG_TEST_DIST: '1' },
+    showsOnlyFailure: false,
+    count(totals) {
+      if (!existsSync(path)) return
+      // vitest reports the tests of the other selection as skipped.
+      const report = withTests(JSON.parse(readFileSync(path, 'utf8')), isSelected)
+      totals.addVitestReport(report)
+      const lines = ['The slowest files:', ...slowestOf(report, root), ...leftOutOf(report, root)]
+      console.log(lines.join('\n'))
+    },
+  })
+}
+
+export const checkPlatform = () =>
+  stepWithTotals('Platform check', [process.execPath, 'drill/main.mjs'])
+
+/** Checks the types of all tests. A file of type tests passes if the compiler reports no error in it. */
+export function testTypes() {
+  const complaints = new Set()
+  const args = ['-p', '__test__/tsconfig.json', '--pretty', 'false']
+  return step('Type tests', [localCommand('tsc'), ...args], {
+    onLine: (line) => complaints.add(line.split('(')[0]),
+    count(totals) {
+      for (const name of readdirSync(`${root}__test__`, { recursive: true }).map(String)) {
+        if (!name.endsWith('.test-d.ts') || name.includes('node_modules')) continue
+        if (complaints.has(`__test__/${name.replaceAll('\\', '/')}`)) totals.failed += 1
+        else totals.passed += 1
+      }
+    },
+  })
+}
