@@ -2,13 +2,15 @@
 import {
   cpSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
   statfsSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { folders } from '../helpers/cleanup.js'
@@ -72,6 +74,65 @@ test('a server logs the bytes that recovery has cut off', async () => {
 })
 
 const TMPFS = '/dev/shm'
+
+describe('in a build folder', () => {
+  /** Runs a program in a new folder with some empty files, and gives its warnings. */
+  async function warningsIn(files: string[], program: string, folder = temporaryFolder()) {
+    for (const file of files) {
+      mkdirSync(dirname(join(folder, file)), { recursive: true })
+      writeFileSync(join(folder, file), '')
+    }
+    const { stdout, code, stderr } = await run(
+      `process.chdir(process.argv[1])
+      process.on('warning', ({ code, message }) => console.log(code, message))
+      const open = async (path, options) => (await Store.open(path, options)).close()
+      ${program}`,
+      [folder],
+    )
+    expect(code, stderr).toBe(0)
+    return stdout.split('\n').filter(Boolean)
+  }
+  const deleted = (what: string, tool: string) =>
+    expect.stringMatching(`^TETRALOG_EPHEMERAL The ${what} in .* which ${tool} deletes`)
+
+  test.each([
+    ['Next.js', ['.next/standalone/a'], "process.chdir('.next/standalone'); await open('data')"],
+    ['Next.js', ['out/required-server-files.json'], "await open('out/a', { shared: true })"],
+    ['Nuxt', [], "await open('.nuxt/a'); await open('.nuxt/b')"],
+    ['Nitro or Nuxt', ['.output/nitro.json'], "await open('.output/server/data')"],
+  ])('of %s, a store warns once (%j)', async (tool, files, program) => {
+    expect(await warningsIn(files, program)).toEqual([deleted('store', tool)])
+  })
+
+  test('a backup and a bucket warn too', async () => {
+    const program = `const store = await Store.open('data', { bucket: { url: 'file:.next/bucket' } })
+      await store.backup('.next/backup')
+      await store.close()`
+    expect(await warningsIn(['.next/a'], program)).toEqual([
+      deleted('bucket', 'Next.js'),
+      deleted('backup', 'Next.js'),
+    ])
+  })
+
+  test('nothing warns unless the only copy is certain to be deleted', async () => {
+    const program = `for (const folder of ['dist', 'build', '.output', 'a.next', '.next/cache'])
+        await open(folder + '/data')
+      await open('.next/a', { durability: 'none' })
+      await open('.next/a', { readOnly: true })
+      await open('.next/b', { bucket: { url: 'file:bucket' } })`
+    expect(await warningsIn(['nitro.json'], program)).toEqual([])
+  })
+
+  test("a link's target counts, and not its name", async () => {
+    const folder = temporaryFolder()
+    for (const name of ['.next/inside', 'outside'])
+      mkdirSync(join(folder, name), { recursive: true })
+    symlinkSync(join(folder, 'outside'), join(folder, '.next/out'), 'junction')
+    symlinkSync(join(folder, '.next/inside'), join(folder, 'in'), 'junction')
+    expect(await warningsIn([], "await open('.next/out')", folder)).toEqual([])
+    expect(await warningsIn([], "await open('in')", folder)).toEqual([deleted('store', 'Next.js')])
+  })
+})
 
 describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on tmpfs', () => {
   function folder(): string {

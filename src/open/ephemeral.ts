@@ -1,7 +1,8 @@
-// Warns of a store in production whose only copy disappears with its container or at the next reboot.
+// Warns of a store whose only copy disappears with the next build, with its container or at the next reboot.
 
 import { statfsSync } from 'node:fs'
 import process from 'node:process'
+import { warnIfInBuildFolder } from '../base/build-folders.js'
 import { isFirstWarning, warn } from '../base/warnings.js'
 import { DURABILITY } from '../native/layouts.js'
 import type { OpenOptions } from './options.js'
@@ -13,15 +14,17 @@ const EPHEMERAL = new Map([
 ])
 
 /**
- * Tests and development use such file systems on purpose. So a store counts as in production only if `NODE_ENV` says
- * so, or if it `servesNetwork`.
+ * Tests and development use such file systems on purpose. So they are reported only in production: if `NODE_ENV`
+ * says so, or if the store `servesNetwork`.
  */
 export function warnIfEphemeral(
   directory: string,
   { readOnly, bucket, node, durability }: Omit<OpenOptions, 'shared'>,
   servesNetwork = false,
 ): void {
+  if (bucket?.location.kind === 'folder') warnIfInBuildFolder('bucket', bucket.location.path)
   if (readOnly || bucket || node || durability === DURABILITY.none) return
+  warnIfInBuildFolder('store', directory)
   let place: string | undefined
   try {
     if (servesNetwork || process.env.NODE_ENV === 'production')

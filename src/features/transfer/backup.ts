@@ -1,5 +1,6 @@
 // Implements `store.backup()`, which copies the files of a store while it is in use.
 
+import { warnIfInBuildFolder } from '../../base/build-folders.js'
 import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
@@ -23,6 +24,7 @@ export async function backUpAndWarn(
     backUp(context, target, options),
     lacksKeys(context).catch(() => false),
   ])
+  warnIfInBuildFolder('backup', target)
   if (isUnchecked) {
     warn(
       'TETRALOG_UNCHECKED',

@@ -1,0 +1,38 @@
+// Warns of data in a folder that a build tool deletes. A folder counts only if its name or a file in it is proof of the
+// tool, because a `dist` or `build` may be anybody's.
+import { existsSync, realpathSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import { isFirstWarning, warn } from './warnings.js'
+
+/** The entries of its folder that `next build` keeps. */
+const KEPT_BY_NEXT = ['cache', 'dev', 'diagnostics']
+
+/** Returns the tool that deletes `path` when it empties the parent folder. */
+function toolThatDeletes(path: string): string | undefined {
+  const folder = dirname(path)
+  const name = basename(folder)
+  const has = (file: string): boolean => existsSync(join(folder, file))
+  // The option `distDir` gives the folder another name.
+  if (name === '.next' || has('required-server-files.json'))
+    return KEPT_BY_NEXT.includes(basename(path)) ? undefined : 'Next.js'
+  if (name === '.nuxt') return 'Nuxt'
+  return name === '.output' && has('nitro.json') ? 'Nitro or Nuxt' : undefined
+}
+
+export function warnIfInBuildFolder(what: 'store' | 'backup' | 'bucket', directory: string): void {
+  try {
+    // The tools delete a symbolic link, but not its target.
+    const real = realpathSync.native(directory)
+    for (let path = real; path !== dirname(path); path = dirname(path)) {
+      const tool = toolThatDeletes(path)
+      // A process may open a store for each tenant.
+      if (tool === undefined || !isFirstWarning('build folder', what)) continue
+      warn(
+        'TETRALOG_EPHEMERAL',
+        `The ${what} in ${real} is inside ${dirname(path)}, which ${tool} deletes in its next build. Move it out of that folder, and use an absolute path.`,
+      )
+    }
+  } catch {
+    // A sandbox may deny access.
+  }
+}
