@@ -21,7 +21,7 @@ import { acceptVault } from './features/encryption/accept-vault.js'
 import { stopEncrypting } from './features/encryption/declaring.js'
 import { erase, rewrap } from './features/encryption/erase.js'
 import { projectInto } from './features/external-projections/projection.js'
-import { executeOn } from './features/folds/commands/execute.js'
+import { execute } from './features/folds/commands/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
@@ -157,6 +157,11 @@ import type {
 // The constructor requires this symbol, so that it is private at run time too.
 const INTERNAL = Symbol('internal')
 
+/** Defines a method as a class does: replaceable, but not enumerable. */
+function defineMethod(target: object, name: string, value: (...args: unknown[]) => unknown): void {
+  Object.defineProperty(target, name, { value, writable: true, configurable: true })
+}
+
 /** Wraps a context in a `Store`, for commands and threads that assemble the context themselves. */
 export let storeOf: (context: StoreContext) => Store
 /** Returns a store's context, for the server and the commands. If `store` is not a store, the error names `method`. */
@@ -202,12 +207,20 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /** The saved states of entities. */
   readonly snapshots: Snapshots
   readonly #context: StoreContext
+  #indexes: Indexes | undefined
+  #consumers: Consumers | undefined
   #retention: Retention | undefined
   #closing: Promise<void> | undefined
 
   static {
     contextOf = Store.#contextOf
     storeOf = (context) => new Store(INTERNAL, context)
+    strictMethods(Store)
+    strictMethods(Store.prototype)
+    // It is not written as a method, because it shares its overloads with a handler's and the client's `execute`.
+    defineMethod(Store.prototype, 'execute', function (this: Store, ...args) {
+      return Store.#runAsync(this, 'execute', (context) => execute(context, args))
+    })
     Object.defineProperty(Store.prototype, DECRYPTS, {
       value(this: Store) {
         return Store.#findContext(this)?.session.keys !== undefined
@@ -227,6 +240,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     this.#context = context
     this.meta = strictMethods(metaOf(context))
     this.snapshots = strictMethods(snapshotsOf(context))
+    // This one also works when it is detached. It looks the method up in each call, because a test may replace it.
+    defineMethod(this, 'execute', (...args) =>
+      Object.getPrototypeOf(this).execute.apply(this, args),
+    )
   }
 
   /**
@@ -758,7 +775,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /** The secondary indexes, which speed up filters on `payload`, `metadata` and `id`. */
   get indexes(): Indexes<Events> {
-    return strictMethods(indexesOf(Store.#contextOf(this, 'indexes')))
+    const context = Store.#contextOf(this, 'indexes')
+    this.#indexes ??= strictMethods(indexesOf(context))
+    return this.#indexes
   }
 
   /**
@@ -1089,9 +1108,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(state) // 1
    * ```
    */
-  get execute(): Execute<Events> {
-    return executeOn(Store.#contextOf(this, 'execute'))
-  }
+  declare execute: Execute<Events>
 
   /**
    * Starts a projection (read model): a state in this process's memory that is updated as matching events arrive. If
@@ -1227,7 +1244,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /** The status, checkpoints and dead letters of all consumers, and the methods of pull consumers. */
   get consumers(): Consumers<Events> {
-    return strictMethods(consumersOf(Store.#contextOf(this, 'consumers')))
+    const context = Store.#contextOf(this, 'consumers')
+    this.#consumers ??= strictMethods(consumersOf(context))
+    return this.#consumers
   }
 
   /**
@@ -1620,7 +1639,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   static #runAsync<T>(
     store: unknown,
-    method: 'append' | 'latest' | 'event' | 'version' | 'head',
+    method: 'append' | 'latest' | 'event' | 'version' | 'head' | 'execute',
     run: (context: StoreContext) => Promise<T>,
   ): Promise<T> {
     try {
@@ -1630,6 +1649,3 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     }
   }
 }
-
-strictMethods(Store)
-strictMethods(Store.prototype)

@@ -191,7 +191,7 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
    * If you pass an `id`, a repeated command is recognised even if another client or a `Store` executed it, provided
    * that their tokens have the same limits.
    */
-  readonly execute: Execute<Events>
+  execute: Execute<Events>
 
   /**
    * Creates pull consumers, receives and settles their events, and reads their status. A consumer's name becomes part

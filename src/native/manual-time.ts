@@ -180,16 +180,14 @@ export function manualTime(...args: [Date?]): ManualTime {
   const [start] = args
   const startMs = start === undefined ? dateNow() : msOf(start)
   const simulated = new SimulatedTime(startMs)
-  const time: ManualTime = Object.freeze(
-    strictMethods({
-      get now() {
-        return new Date(simulated.shown)
-      },
-      advance(ms: number) {
-        return simulated.advance(integer(ms, 'ms', 0, MAX_MS - simulated.target))
-      },
-    }),
-  )
+  const time: ManualTime = strictMethods({
+    get now() {
+      return new Date(simulated.shown)
+    },
+    advance(ms: number) {
+      return simulated.advance(integer(ms, 'ms', 0, MAX_MS - simulated.target))
+    },
+  })
   simulatedTimes.set(time, simulated)
   return time
 }

@@ -40,7 +40,7 @@ export interface Delivery<Events extends EventType = AnyEvents> {
    * again, nothing more is stored, and the original receipt is returned. If a handler runs several commands on one
    * entity, pass a different `id` to each.
    */
-  readonly execute: Execute<Events>
+  execute: Execute<Events>
 }
 
 /** A failed attempt to handle an event. */

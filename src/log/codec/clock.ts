@@ -44,47 +44,45 @@ function nsOf(value: unknown): bigint {
  * console.log(clock.toDate(justAfter).toISOString()) // 2026-11-21T08:00:00.000Z
  * ```
  */
-export const clock = Object.freeze(
-  strictMethods({
-    fromDate(date: Date): Bytes {
-      if (!isDateValue(date)) {
-        throw invalidArgument('date', `must be a Date, not ${describe(date)}`)
-      }
-      return clockBytes(date, 'date')
-    },
+export const clock = strictMethods({
+  fromDate(date: Date): Bytes {
+    if (!isDateValue(date)) {
+      throw invalidArgument('date', `must be a Date, not ${describe(date)}`)
+    }
+    return clockBytes(date, 'date')
+  },
 
-    fromMs(ms: number): Bytes {
-      if (typeof ms !== 'number') {
-        throw invalidArgument('ms', `must be a number, not ${describe(ms)}`)
-      }
-      return clockOfNs(nsOfMs(ms, 'ms', 'number'))
-    },
+  fromMs(ms: number): Bytes {
+    if (typeof ms !== 'number') {
+      throw invalidArgument('ms', `must be a number, not ${describe(ms)}`)
+    }
+    return clockOfNs(nsOfMs(ms, 'ms', 'number'))
+  },
 
-    fromNs(ns: bigint): Bytes {
-      if (typeof ns !== 'bigint') {
-        throw invalidArgument('ns', `must be a bigint, not ${describe(ns)}`)
-      }
-      if (ns < 0n || ns > MAX_NS) {
-        throw invalidArgument('ns', `must be from 0n to 2n ** 64n - 1n, not ${ns}n`)
-      }
-      return clockOfNs(ns)
-    },
+  fromNs(ns: bigint): Bytes {
+    if (typeof ns !== 'bigint') {
+      throw invalidArgument('ns', `must be a bigint, not ${describe(ns)}`)
+    }
+    if (ns < 0n || ns > MAX_NS) {
+      throw invalidArgument('ns', `must be from 0n to 2n ** 64n - 1n, not ${ns}n`)
+    }
+    return clockOfNs(ns)
+  },
 
-    toDate(clock: Uint8Array): Date {
-      return new Date(Number(nsOf(clock) / NS_PER_MS))
-    },
+  toDate(clock: Uint8Array): Date {
+    return new Date(Number(nsOf(clock) / NS_PER_MS))
+  },
 
-    toNs(clock: Uint8Array): bigint {
-      return nsOf(clock)
-    },
+  toNs(clock: Uint8Array): bigint {
+    return nsOf(clock)
+  },
 
-    compare(a: Uint8Array, b: Uint8Array): number {
-      if (!isBytes(a, 'a')) throw invalidArgument('a', `must be a Uint8Array, not ${describe(a)}`)
-      if (!isBytes(b, 'b')) throw invalidArgument('b', `must be a Uint8Array, not ${describe(b)}`)
-      return Buffer.compare(a, b)
-    },
-  }),
-) as {
+  compare(a: Uint8Array, b: Uint8Array): number {
+    if (!isBytes(a, 'a')) throw invalidArgument('a', `must be a Uint8Array, not ${describe(a)}`)
+    if (!isBytes(b, 'b')) throw invalidArgument('b', `must be a Uint8Array, not ${describe(b)}`)
+    return Buffer.compare(a, b)
+  },
+}) as {
   /**
    * Creates the clock for a date.
    *

@@ -14,8 +14,8 @@ import { appendOnce } from '../../../log/append/idempotency.js'
 import { asStored, keyOfEvent } from '../../../log/read/event.js'
 import { type InspectArguments, shown } from '../../../log/read/inspection.js'
 import { Attempt } from '../../../log/read/key-use.js'
-import type { Delivery, Execute, Fold, RecordedEvent } from '../../../types/index.js'
-import { executeOn } from '../../folds/commands/execute.js'
+import type { Delivery, Execute, RecordedEvent } from '../../../types/index.js'
+import { execute } from '../../folds/commands/execute.js'
 import { asEffects } from '../../lineage/members.js'
 import { type StepOwner, withStepKey } from '../step-keys.js'
 
@@ -118,47 +118,37 @@ export class EventDelivery implements Delivery {
     this.#controller?.abort(reason)
   }
 
-  // `append` and `execute` are getters, so that handlers can destructure them.
-  get append(): Delivery['append'] {
-    return async (...args) => {
-      refuseExtraArguments('append', args, 2)
-      const [events, options] = args
-      if (options != null && !isRecord(options)) {
-        throw invalidArgument('options', `must be a plain object, not ${describe(options)}`)
-      }
-      const { step = '', ...rest } = options ?? {}
-      refuseUnknownKeys(rest, 'options', ['step', ...APPEND_OPTIONS])
-      if (typeof step !== 'string') {
-        throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
-      }
-      return this.#runStep('options.step', step, (idempotencyKey) =>
-        appendOnce(this.#origin.context, idempotencyKey, this.#effects(events), rest),
-      )
+  // `append` and `execute` are fields, so that handlers can destructure them, and tests can replace them.
+  append: Delivery['append'] = async (...args) => {
+    refuseExtraArguments('append', args, 2)
+    const [events, options] = args
+    if (options != null && !isRecord(options)) {
+      throw invalidArgument('options', `must be a plain object, not ${describe(options)}`)
     }
+    const { step = '', ...rest } = options ?? {}
+    refuseUnknownKeys(rest, 'options', ['step', ...APPEND_OPTIONS])
+    if (typeof step !== 'string') {
+      throw invalidArgument('options.step', `must be a string, not ${describe(step)}`)
+    }
+    return this.#runStep('options.step', step, (idempotencyKey) =>
+      appendOnce(this.#origin.context, idempotencyKey, this.#effects(events), rest),
+    )
   }
 
-  get execute(): Execute {
-    const call = (
-      fold: Fold<unknown>,
-      over: unknown,
-      decide: unknown,
-      options?: { readonly id?: unknown },
-      ...extra: unknown[]
-    ): Promise<unknown> => {
-      // The entity is part of the step, so commands on different entities need no `id`.
-      const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
-      return this.#runStep('options.id', step, (idempotencyKey) =>
-        (executeOn(this.#origin.context, () => idempotencyKey) as typeof call)(
-          fold,
-          over,
-          this.#deciding(decide),
-          options,
-          ...extra,
-        ),
-      )
-    }
-    return call as Execute
-  }
+  execute = ((
+    fold: unknown,
+    over: unknown,
+    decide: unknown,
+    options?: { readonly id?: unknown },
+    ...extra: unknown[]
+  ): Promise<unknown> => {
+    // The entity is part of the step, so commands on different entities need no `id`.
+    const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
+    const args = [fold, over, this.#deciding(decide), options, ...extra]
+    return this.#runStep('options.id', step, (idempotencyKey) =>
+      execute(this.#origin.context, args, () => idempotencyKey),
+    )
+  }) as Execute
 
   #effects(events: unknown): unknown {
     return this.#origin.lineage ? asEffects(events, this.#event) : events

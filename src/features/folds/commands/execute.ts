@@ -1,10 +1,10 @@
 import { invalidArgument } from '../../../base/errors.js'
 import { stringifyJson } from '../../../base/platform.js'
-import { extraArgumentError } from '../../../base/validate/arity.js'
+import { refuseExtraArguments } from '../../../base/validate/arity.js'
 import { boolean, integer, optionalSignal, readFields } from '../../../base/validate/options.js'
 import { readUuid, writeUuid } from '../../../log/codec/uuid.js'
 import type { StoreContext } from '../../../log/context.js'
-import type { EventType, Execute, Fold } from '../../../types/index.js'
+import type { Fold } from '../../../types/index.js'
 import { checkFold, checkFunction } from '../fold.js'
 import { inputOf } from '../input.js'
 import { Command } from './command.js'
@@ -15,34 +15,24 @@ const DEFAULT_ATTEMPTS = 10
 /** Derives a command's idempotency key from the option `id` and its entity, if it has one. */
 export type IdempotencyKeyOf = (id: unknown, entity: string | undefined) => Uint8Array | undefined
 
-/** Returns a store's `execute` function, which also works when it is detached from the store. */
-export function executeOn<Events extends EventType>(
+/** Runs a command. `args` are the arguments of a call of `execute()`, not yet validated. */
+export function execute(
   context: StoreContext,
+  args: readonly unknown[],
   idempotencyKeyOf: IdempotencyKeyOf = idempotencyKeyOfCommand,
-): Execute<Events> {
-  const call: unknown = (
-    fold: Fold<unknown>,
-    over: unknown,
-    decide: Decide<unknown>,
-    options: unknown,
-    ...extra: unknown[]
-  ): Promise<unknown> => {
-    try {
-      const error =
-        extra.length > 0 &&
-        extraArgumentError('execute', [fold, over, decide, options, ...extra], 4)
-      if (error) throw error
-      const checked = checkFold(fold)
-      const input = inputOf(context, over, checked, 'execute')
-      checkFunction(decide, 'decide')
-      const given = executeOptions(options, input.entity, idempotencyKeyOf)
-      const command = new Command(context, checked, input, decide, given)
-      return context.durability.appliesToAppend(given.append) ? runToBucket(command) : command.run()
-    } catch (error) {
-      return Promise.reject(error)
-    }
+): Promise<unknown> {
+  try {
+    refuseExtraArguments('execute', args, 4)
+    const [fold, over, decide, options] = args as [Fold<unknown>, unknown, Decide<unknown>, unknown]
+    const checked = checkFold(fold)
+    const input = inputOf(context, over, checked, 'execute')
+    checkFunction(decide, 'decide')
+    const given = executeOptions(options, input.entity, idempotencyKeyOf)
+    const command = new Command(context, checked, input, decide, given)
+    return context.durability.appliesToAppend(given.append) ? runToBucket(command) : command.run()
+  } catch (error) {
+    return Promise.reject(error)
   }
-  return call as Execute<Events>
 }
 
 /** Waits for the bucket outside the command's turn, so that the commands on one entity share uploads. */
