@@ -36,6 +36,10 @@ export class RawJson {
 export const listOf = <T>(given: T | readonly T[]): readonly T[] =>
   Array.isArray(given) ? given : [given as T]
 
+/** `instanceof` alone would miss the dates of another realm, and real ones under some fake timers. */
+const isDate = (value: unknown): value is Date =>
+  value instanceof Date || Object.prototype.toString.call(value) === '[object Date]'
+
 const isBytes = (value: unknown): value is Uint8Array =>
   ArrayBuffer.isView(value) && Object(value)[Symbol.toStringTag] === 'Uint8Array'
 
@@ -66,7 +70,6 @@ function base64Of(bytes: Uint8Array): { base64: string } {
  * dates nor undefined.
  */
 export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0): string {
-  const isDate = given instanceof Date
   const converts =
     !isFilter && !ArrayBuffer.isView(given) && typeof Object(given).toJSON === 'function'
   const value: unknown = converts ? Object(given).toJSON() : given
@@ -78,7 +81,7 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
   if (
     ['string', 'boolean'].includes(typeof value) ||
     Number.isFinite(value) ||
-    (value === null && !isDate)
+    (value === null && !isDate(given))
   )
     return JSON.stringify(value)
   if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
@@ -95,7 +98,7 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
 /** Copies an argument that is used after its call, when the caller may have changed it. */
 export function copyOf<T>(value: T): T {
   if (Array.isArray(value)) return Array.from(value, copyOf) as T
-  if (value instanceof Date) return new Date(value) as T
+  if (isDate(value)) return new Date(value) as T
   if (isBytes(value)) return new Uint8Array(value) as T
   if (!isRecord(value) || Object(JSON).isRawJSON?.(value)) return value
   return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, copyOf(one)])) as T
@@ -103,13 +106,13 @@ export function copyOf<T>(value: T): T {
 
 /** Converts a `Date` to ISO 8601, and returns any other value unchanged. */
 export function timeOf(value: unknown, argument: string): unknown {
-  if (!(value instanceof Date)) return value
+  if (!isDate(value)) return value
   if (Number.isNaN(+value)) throw invalidArgument(argument, 'is an invalid Date')
   return new Date(Math.max(Math.min(+value, LAST_MS), -1)).toISOString()
 }
 
 function clockOf(value: unknown, argument: string): unknown {
-  if (value instanceof Date) return timeOf(value, argument)
+  if (isDate(value)) return timeOf(value, argument)
   if (isBytes(value)) return hexOf(value)
   throw invalidArgument(argument, `must be a Date or a Uint8Array, not ${describe(value)}`)
 }

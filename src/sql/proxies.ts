@@ -1,4 +1,5 @@
 // Wraps a connection, and the statements and query builders that come from it, so that every call passes a guard.
+import { isDateValue } from '../base/validate/clock.js'
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
 import { controlIn, misuse } from './transaction-control.js'
 
@@ -45,7 +46,7 @@ function isHandle(value: unknown): value is object {
   return !(
     Array.isArray(value) ||
     ArrayBuffer.isView(value) ||
-    value instanceof Date ||
+    isDateValue(value) ||
     isPlainPromise(value)
   )
 }

@@ -1,7 +1,7 @@
 // The entry 'tetralog/testing': given-when-then tests without mocks, a database or real waiting. A scenario only
 // collects its steps. Its last step runs them on a new store in memory, with a manual clock.
 
-import { type AssertPredicate, deepStrictEqual, fail, rejects } from 'node:assert'
+import { type AssertPredicate, fail, rejects } from 'node:assert'
 import { isDeepStrictEqual } from 'node:util'
 import { isDate } from 'node:util/types'
 import { manualTime, Store } from '../../index.js'
@@ -21,6 +21,7 @@ import type {
   StoreEvents,
   StoreFold,
 } from '../types/index.js'
+import { assertEqual } from './equality.js'
 import { WatchedConsumers } from './watched-consumers.js'
 
 /** A function that calls the code under test. It receives the scenario's store and its manual clock, and is awaited. */
@@ -155,7 +156,7 @@ function scenarioOf(plan: Plan): Scenario {
         const expected: object[] = []
         for (const [index, one] of given.flat().entries())
           expected.push(comparable(await withStoredValues(one, events[index], plan.setup)))
-        deepStrictEqual(
+        assertEqual(
           events.map((event, index) => fieldsOf(event, expected[index])),
           expected,
         )
@@ -170,7 +171,7 @@ function scenarioOf(plan: Plan): Scenario {
     },
     folds: (fold, over, state) =>
       execute(plan, async (store) =>
-        deepStrictEqual((await store.load(fold, over as string)).state, state),
+        assertEqual((await store.load(fold, over as string)).state, state),
       ),
   }
   // Awaiting is allowed until the first `when()`, so that an async helper can return the beginning of a scenario.

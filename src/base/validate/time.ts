@@ -89,6 +89,11 @@ export class PreciseDate extends Date {
     this.firstNs = firstNs
     this.lastNs = lastNs
   }
+
+  /** If fake timers were installed first, this class extends theirs, with which `instanceof` accepts all dates or none. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    return 'firstNs' in Object(value)
+  }
 }
 
 /** Converts a parsed timestamp to a Date. At the end of a range, a date without a time means its last millisecond. */

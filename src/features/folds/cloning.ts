@@ -1,6 +1,7 @@
 // Copies the states in the cache. For a small state, this is about ten times as fast as `structuredClone()`. Shared and
 // cyclic references are preserved.
 import { types } from 'node:util'
+import { isPlainDate } from '../../base/plain-date.js'
 import { flawOf, isBuiltIn, isPlain } from './copying.js'
 
 /** The estimated size of the largest state that is copied. */
@@ -93,8 +94,8 @@ class Cloner {
       if (this.bytes > MAX_BYTES) throw REFUSED
       return this.#remember(value, Uint8Array.prototype.slice.call(value))
     }
+    if (isPlainDate(value)) return this.#remember(value, new Date(value.getTime()))
     if (!isBuiltIn(prototype) || Object.keys(value).length > 0) throw REFUSED
-    if (types.isDate(value)) return this.#remember(value, new Date(value.getTime()))
     if (types.isMap(value)) {
       const copy = this.#remember(value, new Map())
       for (const [key, item] of value) copy.set(this.clone(key, depth), this.clone(item, depth))

@@ -2,6 +2,7 @@
 // also scanned for anything that would not survive. The scan takes about as long as the serialisation.
 import { isDeepStrictEqual, types } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
+import { isPlainDate } from '../../base/plain-date.js'
 
 const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, keys } = Object
 
@@ -53,8 +54,8 @@ function flawIn(value: unknown, scan: Scan, levels: number): string | undefined 
       return flawInItems(value.keys(), scan, below) ?? flawInItems(value.values(), scan, below)
     }
     if (types.isSet(value) && keys(value).length === 0) return flawInItems(value, scan, below)
-    if (types.isDate(value) && keys(value).length === 0) return undefined
   }
+  if (isPlainDate(value)) return undefined
   // Other objects, such as buffers and errors, are rare or have few members, so comparing them with a copy is cheap
   // enough.
   return isDeepStrictEqual(deserialize(serialize(value)), value)

@@ -1,0 +1,33 @@
+import { deepStrictEqual } from 'node:assert'
+import { isDeepStrictEqual } from 'node:util'
+import { isMap, isSet } from 'node:util/types'
+import { isRecord } from '../base/describe.js'
+import { isPlainDate } from '../base/plain-date.js'
+
+/** Like `deepStrictEqual()`, except that a date of fake timers equals a real one with the same time. */
+export function assertEqual(actual: unknown, expected: unknown): void {
+  if (isDeepStrictEqual(actual, expected)) return
+  deepStrictEqual(withNewDates(actual, new Map()), withNewDates(expected, new Map()))
+}
+
+/** Copies a value, so that all its dates are of one class. `copies` has the objects that were already visited. */
+function withNewDates(value: unknown, copies: Map<object, object>): unknown {
+  if (typeof value !== 'object' || value === null) return value
+  if (isPlainDate(value)) return new Date(value.getTime())
+  if (copies.has(value)) return copies.get(value)
+  const copy = emptyLike(value)
+  if (copy === undefined) return value
+  copies.set(value, copy)
+  const inner = (one: unknown): unknown => withNewDates(one, copies)
+  if (isMap(value) && isMap(copy)) for (const [key, one] of value) copy.set(inner(key), inner(one))
+  if (isSet(value) && isSet(copy)) for (const one of value) copy.add(inner(one))
+  for (const [key, one] of Object.entries(value)) Reflect.set(copy, key, inner(one))
+  return Object.setPrototypeOf(copy, Object.getPrototypeOf(value))
+}
+
+function emptyLike(value: object): object | undefined {
+  if (Array.isArray(value)) return value.slice()
+  if (isMap(value)) return new Map()
+  if (isSet(value)) return new Set()
+  return isRecord(value) ? { ...value } : undefined
+}
