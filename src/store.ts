@@ -157,9 +157,10 @@ import type {
 // The constructor requires this symbol, so that it is private at run time too.
 const INTERNAL = Symbol('internal')
 
-/** Defines a method as a class does: replaceable, but not enumerable. */
-function defineMethod(target: object, name: string, value: (...args: unknown[]) => unknown): void {
-  Object.defineProperty(target, name, { value, writable: true, configurable: true })
+/** Defines `execute` as a class defines a method: replaceable, not enumerable, and with its number of parameters. */
+function defineExecute(target: object, value: (...args: unknown[]) => unknown): void {
+  Object.defineProperty(value, 'length', { value: 4 })
+  Object.defineProperty(target, 'execute', { value, writable: true, configurable: true })
 }
 
 /** Wraps a context in a `Store`, for commands and threads that assemble the context themselves. */
@@ -218,7 +219,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     strictMethods(Store)
     strictMethods(Store.prototype)
     // It is not written as a method, because it shares its overloads with a handler's and the client's `execute`.
-    defineMethod(Store.prototype, 'execute', function (this: Store, ...args) {
+    defineExecute(Store.prototype, function (this: Store, ...args) {
       return Store.#runAsync(this, 'execute', (context) => execute(context, args))
     })
     Object.defineProperty(Store.prototype, DECRYPTS, {
@@ -241,9 +242,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     this.meta = strictMethods(metaOf(context))
     this.snapshots = strictMethods(snapshotsOf(context))
     // This one also works when it is detached. It looks the method up in each call, because a test may replace it.
-    defineMethod(this, 'execute', (...args) =>
-      Object.getPrototypeOf(this).execute.apply(this, args),
-    )
+    defineExecute(this, (...args) => Object.getPrototypeOf(this).execute.apply(this, args))
   }
 
   /**
