@@ -7,6 +7,7 @@ import { isDate } from 'node:util/types'
 export function isPlainDate(value: object): value is Date {
   if (!isDate(value) || Object.keys(value).length > 0) return false
   let prototype: object | null = Object.getPrototypeOf(value)
+  if (prototype === Date.prototype) return true
   while (prototype !== null && isOfFakeTimers(prototype))
     prototype = Object.getPrototypeOf(prototype)
   // Only the built-in prototype is a direct child of `Object.prototype`.
@@ -15,14 +16,8 @@ export function isPlainDate(value: object): value is Date {
 }
 
 /**
- * Fake timers replace `Date` with a subclass that adds no members to its instances. Its dates outlive the test that
- * installed it, and the class is then recognised by its own `now()`.
+ * Fake timers replace `Date` with a subclass that has its own `now()`, and adds no members to its instances. Its dates
+ * may outlive it.
  */
-function isOfFakeTimers(prototype: object): boolean {
-  return (
-    // The built-in prototype has many keys, which would be slow to list.
-    !Object.hasOwn(prototype, 'getTime') &&
-    Reflect.ownKeys(prototype).length === 1 &&
-    (prototype === Date.prototype || Object.hasOwn(prototype.constructor, 'now'))
-  )
-}
+const isOfFakeTimers = (prototype: object): boolean =>
+  Reflect.ownKeys(prototype).length === 1 && Object.hasOwn(prototype.constructor, 'now')
