@@ -67,10 +67,10 @@ const BUILDERS = {
       `drizzle-orm/${isPostgres ? 'pg' : 'sqlite'}-core`,
     )
     const lines = (pgTable ?? sqliteTable)('lines', { n: integer() })
-    const txOf = (given) => (given.insert ? given : drizzle(given))
+    const txOf = (given) => (given.insert ? given : drizzle({ client: given }))
     const send = isPostgres ? 'execute' : 'run'
     return {
-      database: adapterSource ? adapterOf(drizzle(native), sql) : native,
+      database: adapterSource ? adapterOf(drizzle({ client: native }), sql) : native,
       run: (tx, text) => txOf(tx)[send](sql.raw(text)),
       prepare(given, n) {
         const tx = txOf(given)

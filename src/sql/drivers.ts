@@ -55,7 +55,7 @@ export function driverFor(database: unknown): () => Driver<unknown> {
   if (has('transaction') && typeof Object(database).$client?.prepare === 'function')
     throw invalidArgument(
       'database',
-      "is a Drizzle database for SQLite: pass the driver's database, db.$client, and use drizzle(sql) in reset and apply, as docs/guides/sql.md shows",
+      "is a Drizzle database for SQLite: pass the driver's database, db.$client, and use drizzle({ client: sql }) in reset and apply, as docs/guides/sql.md shows",
     )
   const given = has('connect', 'query') ? 'a single client' : describe(database)
   throw invalidArgument(

@@ -10,6 +10,7 @@ const CONTROL =
 /** The start of a body that has semicolons, and lasts until an `END`. */
 const BODY = /\b(?:trigger|function|procedure)\b[\s\S]*\bbegin\b/i
 const SAVEPOINT = 'SAVEPOINT tetralog_nested'
+const DRIZZLE_KIND = Symbol.for('drizzle:entityKind')
 
 export const misuse = (problem: string): Error =>
   coded('ERR_INVALID_ARGUMENT', `The projection's reset or apply ${problem}.`, {
@@ -25,8 +26,9 @@ export const controlIn = (statement: unknown): string | undefined =>
 function builtText({ sql, queryChunks }: Record<string, unknown>): string {
   if (typeof sql === 'string') return sql
   if (!Array.isArray(queryChunks)) return ''
+  // The text of a chunk is a string in Drizzle 1.0, and a list of strings in earlier versions.
   const textOf = (chunk: Record<string, unknown>): string =>
-    Array.isArray(chunk.value) && !chunk.encoder ? chunk.value.join('') : '?'
+    Object(chunk.constructor)[DRIZZLE_KIND] === 'StringChunk' ? [chunk.value].flat().join('') : '?'
   return queryChunks.map((chunk) => textOf(Object(chunk))).join('')
 }
 
