@@ -261,7 +261,7 @@ test('npm installs the folder', async () => {
   expect(await run(folder, process.execPath, 'example.mjs')).toBe(printed)
 })
 
-test('npm installs from git, and builds what is missing', async () => {
+test('npm 12 installs from git, and builds what is missing', async () => {
   const folder = project()
   const git = (...args: string[]) =>
     run(root, 'git', `--git-dir=${folder}/source.git`, `--work-tree=${root}`, ...args)
@@ -273,6 +273,10 @@ test('npm installs from git, and builds what is missing', async () => {
   if (process.env.TETRALOG_PACKAGE !== 'full') await git('add', '--force', ...addons)
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
   await git(...author, 'commit', '--quiet', '-m', 'All')
-  await run(folder, 'npm', 'install', `git+file://${folder}/source.git`)
+  const npm = [await tool('npm', '12', 'bin/npm-cli.js'), 'install']
+  const install = async (...flags: string[]) =>
+    run(folder, await nodeOf('24'), ...npm, ...flags, `git+file://${folder}/source.git`)
+  await expect(install()).rejects.toThrow('EALLOWGIT')
+  await install('--allow-git=root')
   expect(await run(folder, process.execPath, 'example.mjs')).toBe(printed)
 }, 1_800_000)
