@@ -1,8 +1,8 @@
 // Projects like those of users, each in a folder of its own, with the package installed.
 import { spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { cached } from '../../scripts/cache.mjs'
 
@@ -18,7 +18,7 @@ export const example = firstBlock('js')
 export const printed = firstBlock('text')
 
 /** The environment of a new terminal, without the variables that npm and vitest have set. Telemetry is switched off. */
-const environment = {
+export const environment = {
   ...Object.fromEntries(
     Object.entries(process.env).filter(
       ([name]) => !/^(npm_|vitest|node_env|node_options)/i.test(name),
@@ -62,6 +62,27 @@ export function project(manifest: object = {}): string {
   writeFileSync(join(folder, 'package.json'), JSON.stringify(described))
   writeFileSync(join(folder, 'example.mjs'), example)
   return folder
+}
+
+/** Makes a project that has installed the package `file` and tools, and has further files. */
+export async function projectWith(
+  file: string,
+  tools: string[],
+  files: Record<string, string> = {},
+  manifest = {},
+): Promise<string> {
+  const folder = project(manifest)
+  await run(folder, 'npm', 'install', '--ignore-scripts', file, ...tools)
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true })
+    writeFileSync(join(folder, name), text)
+  }
+  return folder
+}
+
+/** Runs a command that a project has installed. */
+export function bin(folder: string, command: string, ...args: string[]): Promise<string> {
+  return run(folder, join(folder, 'node_modules/.bin', command), ...args)
 }
 
 export function removeProjects() {

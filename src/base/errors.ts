@@ -393,7 +393,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
   OpenForWriting: 'open it without readOnly',
   FindOrCreate:
     'check the path: a store is created only without readOnly and without create: false',
-  ShareOrRead: 'share that Store, or open another one with readOnly',
+  ShareOrRead:
+    'share that Store, or open another one with readOnly. If a framework or a hot reload runs this code twice, open it once with await (globalThis.opening ??= Store.open(…))',
   WaitOrRead:
     'close it there, wait with lockTimeoutMs, or open it with readOnly, or everywhere with shared',
   ReadOrUpgrade: 'open the store with readOnly, or with that version',

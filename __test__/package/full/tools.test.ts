@@ -1,9 +1,9 @@
 // The package with bundlers and test runners. Their settings are in docs/reference/platforms.md.
 
-import { copyFileSync, cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { copyFileSync, cpSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { pack, printed, project, removeProjects, run } from '../projects.js'
+import { bin, pack, printed, project, projectWith, removeProjects, run } from '../projects.js'
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 180_000 })
 
@@ -13,23 +13,8 @@ beforeAll(async () => {
 })
 afterAll(removeProjects)
 
-/** Makes a project with the package, tools and files. */
-async function projectWith(tools: string[], files: Record<string, string> = {}, manifest = {}) {
-  const folder = project(manifest)
-  await run(folder, 'npm', 'install', '--ignore-scripts', file, ...tools)
-  for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true })
-    writeFileSync(join(folder, name), text)
-  }
-  return folder
-}
-
-function bin(folder: string, command: string, ...args: string[]) {
-  return run(folder, join(folder, 'node_modules/.bin', command), ...args)
-}
-
 test('a CommonJS program requires it', async () => {
-  const folder = await projectWith([])
+  const folder = await projectWith(file, [])
   const program = `const { Store } = require('tetralog')
     Store.memory()
       .then((store) => store.append({ entity: 'a', fact: 'b' }))
@@ -57,7 +42,7 @@ const bundlers: [tools: string, command: string, output: string][] = [
 ]
 
 test.each(bundlers)('%s bundles a program', async (tools, command, output) => {
-  const folder = await projectWith(tools.split(' '), {
+  const folder = await projectWith(file, tools.split(' '), {
     // Without it, vite leaves packages out of the bundle.
     'vite.config.mjs': 'export default { ssr: { noExternal: true } }',
   })
@@ -75,7 +60,7 @@ test.each(bundlers)('%s bundles a program', async (tools, command, output) => {
 })
 
 test('vite leaves the package out of a bundle by default', async () => {
-  const folder = await projectWith(['vite@8'])
+  const folder = await projectWith(file, ['vite@8'])
   await bin(folder, 'vite', 'build', '--ssr', 'example.mjs', '--outDir', 'out')
   expect(await run(folder, process.execPath, 'out/example.mjs')).toBe(printed)
 })
@@ -89,32 +74,13 @@ const testProgram = `
   })`
 
 test('Jest runs tests with it', async () => {
-  const folder = await projectWith(['jest@30'], { 'a.test.mjs': testProgram })
+  const folder = await projectWith(file, ['jest@30'], { 'a.test.mjs': testProgram })
   const jest = join(folder, 'node_modules/jest/bin/jest.js')
   const options = ['--testMatch', '**/*.test.mjs']
   await run(folder, process.execPath, '--experimental-vm-modules', jest, ...options)
 })
 
 test('vitest runs tests with it', async () => {
-  const folder = await projectWith(['vitest@4'], { 'a.test.mjs': testProgram })
+  const folder = await projectWith(file, ['vitest@4'], { 'a.test.mjs': testProgram })
   await bin(folder, 'vitest', 'run', '--globals')
-})
-
-test('Next.js renders a page with it', async () => {
-  const files = {
-    'next.config.mjs': "export default { serverExternalPackages: ['tetralog'] }",
-    'app/layout.jsx': 'export default ({ children }) => <html><body>{children}</body></html>',
-    'app/page.jsx': `import { Store } from 'tetralog'
-      export default async function Page() {
-        const store = await Store.memory()
-        const { version } = await store.append({ entity: 'a', fact: 'b' })
-        return <p>{'version ' + version}</p>
-      }`,
-  }
-  // The settings that create-next-app makes.
-  const manifest = { type: undefined }
-  const folder = await projectWith(['next@16', 'react@19', 'react-dom@19'], files, manifest)
-  await bin(folder, 'next', 'build')
-  const page = join(folder, '.next/server/app/index.html')
-  expect(await run(folder, 'cat', page)).toMatch('version 0')
 })

@@ -57,7 +57,7 @@ function warnOfOtherDue(consumer: string): void {
 function warnOfOwnProcess(consumer: string): void {
   warn(
     'TETRALOG_CONSUMER_TWICE',
-    `The consumer '${consumer}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, close the earlier consumer or its store first.`,
+    `The consumer '${consumer}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, reuse the earlier Store, and close its consumer first.`,
   )
 }
 
