@@ -21,7 +21,7 @@ import { acceptVault } from './features/encryption/accept-vault.js'
 import { stopEncrypting } from './features/encryption/declaring.js'
 import { erase, rewrap } from './features/encryption/erase.js'
 import { projectInto } from './features/external-projections/projection.js'
-import { executeOn } from './features/folds/commands/execute.js'
+import { execute } from './features/folds/commands/execute.js'
 import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
@@ -157,6 +157,12 @@ import type {
 // The constructor requires this symbol, so that it is private at run time too.
 const INTERNAL = Symbol('internal')
 
+/** Defines `execute` as a class defines a method: replaceable, not enumerable, and with its number of parameters. */
+function defineExecute(target: object, value: (...args: unknown[]) => unknown): void {
+  Object.defineProperty(value, 'length', { value: 4 })
+  Object.defineProperty(target, 'execute', { value, writable: true, configurable: true })
+}
+
 /** Wraps a context in a `Store`, for commands and threads that assemble the context themselves. */
 export let storeOf: (context: StoreContext) => Store
 /** Returns a store's context, for the server and the commands. If `store` is not a store, the error names `method`. */
@@ -202,12 +208,20 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /** The saved states of entities. */
   readonly snapshots: Snapshots
   readonly #context: StoreContext
+  #indexes: Indexes | undefined
+  #consumers: Consumers | undefined
   #retention: Retention | undefined
   #closing: Promise<void> | undefined
 
   static {
     contextOf = Store.#contextOf
     storeOf = (context) => new Store(INTERNAL, context)
+    strictMethods(Store)
+    strictMethods(Store.prototype)
+    // It is not written as a method, because it shares its overloads with a handler's and the client's `execute`.
+    defineExecute(Store.prototype, function (this: Store, ...args) {
+      return Store.#runAsync(this, 'execute', (context) => execute(context, args))
+    })
     Object.defineProperty(Store.prototype, DECRYPTS, {
       value(this: Store) {
         return Store.#findContext(this)?.session.keys !== undefined
@@ -227,6 +241,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     this.#context = context
     this.meta = strictMethods(metaOf(context))
     this.snapshots = strictMethods(snapshotsOf(context))
+    // This one also works when it is detached. It looks the method up in each call, because a test may replace it.
+    defineExecute(this, (...args) => Object.getPrototypeOf(this).execute.apply(this, args))
   }
 
   /**
@@ -758,7 +774,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /** The secondary indexes, which speed up filters on `payload`, `metadata` and `id`. */
   get indexes(): Indexes<Events> {
-    return strictMethods(indexesOf(Store.#contextOf(this, 'indexes')))
+    const context = Store.#contextOf(this, 'indexes')
+    this.#indexes ??= strictMethods(indexesOf(context))
+    return this.#indexes
   }
 
   /**
@@ -1089,9 +1107,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * console.log(state) // 1
    * ```
    */
-  get execute(): Execute<Events> {
-    return executeOn(Store.#contextOf(this, 'execute'))
-  }
+  declare execute: Execute<Events>
 
   /**
    * Starts a projection (read model): a state in this process's memory that is updated as matching events arrive. If
@@ -1227,7 +1243,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
 
   /** The status, checkpoints and dead letters of all consumers, and the methods of pull consumers. */
   get consumers(): Consumers<Events> {
-    return strictMethods(consumersOf(Store.#contextOf(this, 'consumers')))
+    const context = Store.#contextOf(this, 'consumers')
+    this.#consumers ??= strictMethods(consumersOf(context))
+    return this.#consumers
   }
 
   /**
@@ -1620,7 +1638,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   static #runAsync<T>(
     store: unknown,
-    method: 'append' | 'latest' | 'event' | 'version' | 'head',
+    method: 'append' | 'latest' | 'event' | 'version' | 'head' | 'execute',
     run: (context: StoreContext) => Promise<T>,
   ): Promise<T> {
     try {
@@ -1630,6 +1648,3 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     }
   }
 }
-
-strictMethods(Store)
-strictMethods(Store.prototype)
