@@ -66,7 +66,7 @@ jobs:
           # These versions match rust-version in Cargo.toml, and engines in package.json.
           - { name: Oldest Rust and Node.js, runner: ubuntu-24.04, rust: 1.89.0, node: 20.19.0 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 180
     env:
       RUSTUP_TOOLCHAIN: ${{ matrix.rust }}
     steps:
@@ -76,17 +76,8 @@ jobs:
           node-version: ${{ matrix.node }}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - uses: Swatinem/rust-cache@v2
-      - name: Install and build
-        id: build
-        run: npm ci
-      - name: Platform check
-        run: node drill/main.mjs
-      - name: Store tests
-        if: ${{ !cancelled() && steps.build.outcome == 'success' }}
-        run: npm run test:store
-      - name: Engine tests
-        if: ${{ !cancelled() && steps.build.outcome == 'success' }}
-        run: cargo test --locked -p tetralog-core --no-fail-fast
+      - run: npm ci
+      - run: npm run test:all
 
   dependencies:
     name: Advisories and licences

@@ -81,7 +81,10 @@ test('offloading continues after one failure, without waiting for a long interva
   await eventually(async () => expect((await store.stats()).bucket?.problem).toBeUndefined())
 })
 
-test('a compaction of cold segments rejects if the thread that offloads has stopped', async () => {
+test('a compaction of cold segments rejects if the thread that offloads has stopped', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
   const signal = join(temporaryFolder(), 'stop')
   const url = moduleWith(`import { existsSync } from 'node:fs'
@@ -104,7 +107,7 @@ test('a compaction of cold segments rejects if the thread that offloads has stop
   const stopped = { code: 'ERR_BUCKET', message: expect.stringContaining('stopped') }
   await expect(store.upload()).rejects.toMatchObject(stopped)
   await expect(store.compact()).rejects.toMatchObject(stopped)
-}, 60_000)
+})
 
 describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
   test('deletions, redactions and retention rules reach cold segments and their objects', {
@@ -131,7 +134,10 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     expect((await store.verify()).ok).toBe(true)
   })
 
-  test('a purge reaches the bucket while offloading fails', async () => {
+  test('a purge reaches the bucket while offloading fails', {
+    tags: 'slow',
+    timeout: 60_000,
+  }, async () => {
     const bucket = new WatchedBucket()
     const url = moduleWith(`import backend from ${JSON.stringify(pathToFileURL(bucket.url))}
       const refusal = Object.assign(new Error('denied'), { retryable: false })
@@ -141,7 +147,7 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     await store.delete('order:1')
     await store.compact().catch((error) => expect(error.code).toBe('ERR_BUCKET'))
     await eventually(() => expect(bucket.files.objectsWith('note of order:1')).toEqual([]))
-  }, 60_000)
+  })
 })
 
 test('an erasure makes cold events unreadable, without a read of them', {
@@ -166,7 +172,9 @@ test('an erasure makes cold events unreadable, without a read of them', {
   expect(await again.event(0)).toMatchObject({ erased: true })
 })
 
-test('a new machine downloads no cold segment, not even for a declared index', async () => {
+test('a new machine downloads no cold segment, not even for a declared index', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   const { options, open } = await coldStore(bucket, {}, (store) =>
     store.indexes.create({ name: 'number', on: 'payload.number' }),
@@ -222,7 +230,7 @@ test('a cold node cannot be cloned, and a new one starts from a copy of its pref
   expect(coldFiles(second.folder).length).toBeGreaterThanOrEqual(3)
 })
 
-test('a lost object is no damage, and its events return with it', async () => {
+test('a lost object is no damage, and its events return with it', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)
   const path = objectOf(bucket, folder)
@@ -237,7 +245,7 @@ test('a lost object is no damage, and its events return with it', async () => {
   expect([(await store.event(0))?.position, (await store.verify()).ok]).toEqual([0, true])
 })
 
-test('a lost object is announced as a problem, and not as a lag', async () => {
+test('a lost object is announced as a problem, and not as a lag', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)
   rmSync(objectOf(bucket, folder))
@@ -324,7 +332,7 @@ describe('the bucket of format 1 with cold segments', () => {
     expect([coldFiles(folder).length, (await store.verify()).ok]).toEqual([2, true])
   })
 
-  test('is read by the reader in Python', async ({ skip }) => {
+  test('is read by the reader in Python', { tags: 'slow' }, async ({ skip }) => {
     const python = process.env.TETRALOG_PYTHON
     if (python === undefined) return skip()
     const [bucket, folder] = [new FolderBucket(objectsOfFixture('cold-1')), temporaryFolder()]

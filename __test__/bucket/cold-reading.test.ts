@@ -96,7 +96,9 @@ test('a client counts and explains a query that has to fetch its events', {
   }
 })
 
-test('a cold node reads like a local one, and applies its appends without the bucket', async () => {
+test('a cold node reads like a local one, and applies its appends without the bucket', {
+  tags: 'slow',
+}, async () => {
   const [journal, bucket] = [new MemoryJournal(), new FolderBucket()]
   const [cold, local] = [await nodeOf(journal, coldIn(bucket)), await nodeOf(journal, SMALL)]
   await fillSegments(local.store)
@@ -111,7 +113,9 @@ test('a cold node reads like a local one, and applies its appends without the bu
   expect(await textOf(cold.store)).toBe(await textOf(local.store))
 })
 
-test('opening, stats(), ordinary appends and previousLink fetch nothing', async () => {
+test('opening, stats(), ordinary appends and previousLink fetch nothing', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   let link: string | undefined
   const { open } = await coldStore(bucket, {}, async (store) => {
@@ -131,7 +135,9 @@ test('opening, stats(), ordinary appends and previousLink fetch nothing', async 
   expect(bucket.reads).toBe(before)
 })
 
-test('reads that wait for the bucket hold up neither the event loop nor local reads and appends', async () => {
+test('reads that wait for the bucket hold up neither the event loop nor local reads and appends', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   const store = await (await coldStore(bucket)).open()
   const release = bucket.hold()
@@ -151,7 +157,9 @@ test('reads that wait for the bucket hold up neither the event loop nor local re
   expect((await Promise.all(waiting)).flat()).toHaveLength(50 + 50 * 350)
 })
 
-test('close() does not wait for the bucket, and ends the reads that do', async () => {
+test('close() does not wait for the bucket, and ends the reads that do', {
+  tags: 'slow',
+}, async () => {
   const bucket = new WatchedBucket()
   const store = await (await coldStore(bucket)).open()
   bucket.hold()
@@ -240,14 +248,18 @@ test('followers that wait for cold events say why, in stats() and in one warning
   expect(await problem()).toBeUndefined()
 })
 
-test('a store that is opened without its bucket says so at a cold read', async () => {
+test('a store that is opened without its bucket says so at a cold read', {
+  tags: 'slow',
+}, async () => {
   const { open } = await coldStore(new FolderBucket())
   const store = await open({ bucket: undefined })
   await store.append(EVENT)
   expect((await failsAs('unconfigured', () => store.event(0))).message).toContain('--bucket')
 })
 
-test('localBytes keeps the newest segments, and removing it downloads nothing', async () => {
+test('localBytes keeps the newest segments, and removing it downloads nothing', {
+  tags: 'slow',
+}, async () => {
   const [bucket, folder] = [new WatchedBucket(), temporaryFolder()]
   const open = (localBytes?: number) =>
     openStore(folder, { ...SMALL, bucket: { url: bucket.url, localBytes } })
@@ -284,7 +296,7 @@ test('the events that a subscription has given stay whole after a compaction, an
   expect([JSON.stringify(given), bucket.reads]).toEqual([expected, before])
 })
 
-test('a backwards read yields its local events without the bucket', async () => {
+test('a backwards read yields its local events without the bucket', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open()
   await store.append({ entity: 'order:1', fact: 'paid' })
@@ -303,7 +315,7 @@ test('a backwards read yields its local events without the bucket', async () => 
   bringBack()
 })
 
-test('appends go on while an index waits for cold segments', async () => {
+test('appends go on while an index waits for cold segments', { tags: 'slow' }, async () => {
   const bucket = new WatchedBucket()
   const store = await (await coldStore(bucket)).open()
   const release = bucket.hold()
@@ -315,7 +327,9 @@ test('appends go on while an index waits for cold segments', async () => {
   expect(await store.query({ payload: { number: 77 } }).count()).toBe(4)
 })
 
-test('after an outage, a repeated retention.set() applies its rule, and upTo() of a table resolves', async () => {
+test('after an outage, a repeated retention.set() applies its rule, and upTo() of a table resolves', {
+  tags: 'slow',
+}, async () => {
   // The rule may also run in the background during the outage.
   allowWarnings('TETRALOG_RETENTION_FAILED')
   const bucket = new FolderBucket()
@@ -463,7 +477,10 @@ async function laggingReader() {
   return { reader, bucket, position }
 }
 
-test('a reader that has fallen behind the offloading reads recent events without the bucket', async () => {
+test('a reader that has fallen behind the offloading reads recent events without the bucket', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const { reader, bucket, position } = await laggingReader()
   const reads = bucket.reads
   const heads = await Promise.all(Array.from({ length: 8 }, () => reader.head()))
@@ -471,12 +488,15 @@ test('a reader that has fallen behind the offloading reads recent events without
   expect(await reader.latest(EVENT.entity)).toMatchObject({ position })
   expect(bucket.reads).toBe(reads)
   expect(await reader.stream('order:1').toArray()).toHaveLength(350)
-}, 60_000)
+})
 
-test("backups by a reader that has fallen behind the offloading leave Node's pool to the bucket", async () => {
+test("backups by a reader that has fallen behind the offloading leave Node's pool to the bucket", {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const { reader, position } = await laggingReader()
   const targets = Array.from({ length: 4 }, () => temporaryFolder())
   await Promise.all(targets.map((target) => reader.backup(target)))
   const copy = await openStore(targets[0] as string)
   expect(await copy.verify()).toMatchObject({ ok: true, events: position + 1 })
-}, 60_000)
+})

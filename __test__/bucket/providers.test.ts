@@ -95,7 +95,7 @@ test('offloading goes on while garbage is deleted, and its manifests do not pile
   await eventually(() => expect(keys('manifests/')).toHaveLength(2))
 })
 
-test("a node's heartbeats cause no upload, but its values do", async () => {
+test("a node's heartbeats cause no upload, but its values do", { tags: 'slow' }, async () => {
   const { bucket, keys } = await startProvider()
   const { store } = await nodeOf(new MemoryJournal(), { bucket: { ...bucket, intervalMs: 20 } })
   await store.upload()

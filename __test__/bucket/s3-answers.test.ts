@@ -78,7 +78,9 @@ test('a server that keeps failing is unreachable, although it takes every upload
     expect(message).toContain('the server answered 503 SlowDown (It failed)')
 })
 
-test('a slow answer counts, although a second attempt has started beside it', async () => {
+test('a slow answer counts, although a second attempt has started beside it', {
+  tags: 'slow',
+}, async () => {
   const responses: ServerResponse[] = []
   const { bucket } = await scripted((response) => {
     if (responses.push(response) === 2) responses[0]?.end('first')
@@ -86,7 +88,9 @@ test('a slow answer counts, although a second attempt has started beside it', as
   expect(`${await bucket.get('key', Infinity)}`).toBe('first')
 })
 
-test('a large body is sent to a server that ignores Expect, and not to one that refuses it', async () => {
+test('a large body is sent to a server that ignores Expect, and not to one that refuses it', {
+  tags: 'slow',
+}, async () => {
   const { server, bucket, requests } = await scripted((response) => response.end())
   const body = patterned(1 << 20)
   server.once('checkContinue', (request, response) => server.emit('request', request, response))

@@ -151,7 +151,9 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       expect(await direct.list('')).toEqual(['whole'])
     })
 
-    test('connections that a firewall has forgotten are replaced within the call', async () => {
+    test('connections that a firewall has forgotten are replaced within the call', {
+      tags: 'slow',
+    }, async () => {
       const { relay, bucket } = await behindRelay(LONG_MS)
       await Promise.all(everyCall(bucket).map((call) => call()))
       for (const passage of relay.passages) passage.silence()
@@ -159,7 +161,9 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       expect(await bucket.get('key', Infinity)).toEqual(body)
     })
 
-    test('a download that stalls midway is repeated on another connection', async () => {
+    test('a download that stalls midway is repeated on another connection', {
+      tags: 'slow',
+    }, async () => {
       const { relay, direct, bucket } = await behindRelay(LONG_MS)
       const large = patterned(1_000_000)
       await direct.put('large', large)
@@ -199,7 +203,7 @@ describe.skipIf(!hasSeaweed)('a bucket in SeaweedFS (needs weed)', () => {
       await expect.poll(() => relay.passages.map(({ isOpen }) => isOpen)).toEqual([false])
     })
 
-    test('slow but steady transfers take as long as they need', async () => {
+    test('slow but steady transfers take as long as they need', { tags: 'slow' }, async () => {
       const { relay, direct, bucket } = await behindRelay(LONG_MS / 2)
       const large = patterned(3_000_000)
       await direct.put('down', large)

@@ -61,7 +61,7 @@ describe('a store with a bucket', () => {
     expect(await (await bucket.restored()).head()).toBe(1)
   })
 
-  test('uploads a file once, however often it is opened', async () => {
+  test('uploads a file once, however often it is opened', { tags: 'slow' }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const session = async (events: number): Promise<string[]> => {
       const store = await bucket.open({}, folder)
@@ -74,7 +74,9 @@ describe('a store with a bucket', () => {
     expect(await (await bucket.restored()).head()).toBe(2501)
   })
 
-  test('works through a module, shared between processes, and connected', async () => {
+  test('works through a module, shared between processes, and connected', {
+    tags: 'slow',
+  }, async () => {
     const url = moduleWith(`${IN_MEMORY}\nexport default backend`)
     const folder = temporaryFolder()
     const open = () => openStore(folder, { shared: true, bucket: { url } })
@@ -88,7 +90,7 @@ describe('a store with a bucket', () => {
     }
   })
 
-  test('checks the MACs of a protected store when it is restored', async () => {
+  test('checks the MACs of a protected store when it is restored', { tags: 'slow' }, async () => {
     const [bucket, integrity] = [new FolderBucket(), { keys: generateKey() }]
     const store = await bucket.open({ integrity })
     await appendOrders(store, 1500)
@@ -172,7 +174,7 @@ describe('a bucket that fails', () => {
     expect(await (await openStore(folder)).head()).toBe(0)
   })
 
-  test('gets everything again if it was emptied', async () => {
+  test('gets everything again if it was emptied', { tags: 'slow' }, async () => {
     const bucket = new FolderBucket()
     const store = await bucket.open()
     await appendOrders(store, 1500)
@@ -212,7 +214,9 @@ describe('a prefix has one writer', () => {
     expect(await (await openStore(lacksEvent)).head()).toBe(0)
   })
 
-  test('a complete backup goes on with the prefix, although it numbers its state log anew', async () => {
+  test('a complete backup goes on with the prefix, although it numbers its state log anew', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open()
     for (const value of [1, 2]) await store.meta.set('value', value)
@@ -228,7 +232,9 @@ describe('a prefix has one writer', () => {
     expect(await (await bucket.open({}, folder)).meta.get('value')).toBe(2)
   })
 
-  test('a copy that has set other values, or lacks a compaction, is refused', async () => {
+  test('a copy that has set other values, or lacks a compaction, is refused', {
+    tags: 'slow',
+  }, async () => {
     for (const change of [(one: Store) => one.meta.set('paid', 1), (one: Store) => one.compact()]) {
       const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
       const store = await bucket.open()
@@ -245,7 +251,9 @@ describe('a prefix has one writer', () => {
     }
   })
 
-  test("a bucket inside the store's directory, and the vault's prefix, are refused", async () => {
+  test("a bucket inside the store's directory, and the vault's prefix, are refused", {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const inside = { url: pathToFileURL(join(folder, 'backup')).href }
     await rejected(() => Store.open(folder, { bucket: inside }), 'ERR_INVALID_ARGUMENT')
@@ -253,7 +261,7 @@ describe('a prefix has one writer', () => {
     await rejected(() => bucket.open({ encryption }, folder), 'ERR_INVALID_ARGUMENT')
   })
 
-  test('a copy that lacks values of the bucket is refused', async () => {
+  test('a copy that lacks values of the bucket is refused', { tags: 'slow' }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     for (const where of [folder, temporaryFolder()]) {
       const store = await bucket.open({}, where)
@@ -263,7 +271,9 @@ describe('a prefix has one writer', () => {
     await failsAs('diverged', () => bucket.open({}, folder))
   })
 
-  test('new uploads are the ones that count after the leases were deleted', async () => {
+  test('new uploads are the ones that count after the leases were deleted', {
+    tags: 'slow',
+  }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     for (const _ of [1, 2]) await (await bucket.open({}, folder)).close()
     for (const key of bucket.keys('leases/')) rmSync(join(bucket.path, key))
@@ -273,7 +283,9 @@ describe('a prefix has one writer', () => {
     expect(await (await bucket.restored()).head()).toBe(0)
   })
 
-  test('a writer that closes after a takeover warns that its last writes are not uploaded', async () => {
+  test('a writer that closes after a takeover warns that its last writes are not uploaded', {
+    tags: 'slow',
+  }, async () => {
     const bucket = new FolderBucket()
     const first = await bucket.open()
     await first.upload()
@@ -285,7 +297,9 @@ describe('a prefix has one writer', () => {
     )
   })
 
-  test('a writer that was cut off stops writing when it sees the new lease', async () => {
+  test('a writer that was cut off stops writing when it sees the new lease', {
+    tags: 'slow',
+  }, async () => {
     const bucket = new FolderBucket()
     const first = await bucket.open()
     await first.append(EVENT)

@@ -57,7 +57,9 @@ test('appends and commands whose answers are lost are stored once', async () => 
   expect(relay.cuts.down).toBeGreaterThan(10)
 })
 
-test('reads and folds resume where they were cut, and end at the head that they began with', async () => {
+test('reads and folds resume where they were cut, and end at the head that they began with', {
+  tags: 'slow',
+}, async () => {
   const { store, relay, client } = await withCuts(40_000)
   await store.append(eventsOf('a', 300))
   const seen: number[] = []
@@ -74,7 +76,9 @@ test('reads and folds resume where they were cut, and end at the head that they 
   expect(relay.cuts.down).toBeGreaterThan(10)
 })
 
-test('a subscription resumes without a gap or a duplicate, and splits no append', async () => {
+test('a subscription resumes without a gap or a duplicate, and splits no append', {
+  tags: 'slow',
+}, async () => {
   const { store, relay, client } = await withCuts(60_000)
   for (const _ of upTo(100)) await store.append(eventsOf('a', 7))
   const seen: number[] = []

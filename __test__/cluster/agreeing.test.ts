@@ -134,7 +134,7 @@ describe('a node with a stale copy', () => {
     expect(await stale.snapshots.delete('e')).toBe(1)
   })
 
-  test('waits in upTo() for a position of another node', async () => {
+  test('waits in upTo() for a position of another node', { tags: 'slow' }, async () => {
     const { store, stale } = await withStale()
     const [projection, consumer] = [stale.project(count), await stale.consume('c', {}, () => {})]
     expect(await projection.upTo((await store.append(EVENT)).position)).toBe(1)
@@ -216,7 +216,9 @@ test('a node compacts while another node deletes', { tags: 'slow', timeout: 120_
 })
 
 describe('after a compaction on one node', () => {
-  test('what was erased leaves the files of all, also of one that was closed and of a new one', async () => {
+  test('what was erased leaves the files of all, also of one that was closed and of a new one', {
+    tags: 'slow',
+  }, async () => {
     const { journal, a, b } = await twoNodes()
     const c = await nodeOf(journal)
     await a.store.append(
@@ -261,7 +263,7 @@ describe('after a compaction on one node', () => {
 describe('a rule of one node', () => {
   const last = { name: 'last', match: { entity: 'e' }, maxCount: 1 }
 
-  test('hides nothing that a read model on another has not had', async () => {
+  test('hides nothing that a read model on another has not had', { tags: 'slow' }, async () => {
     const { journal, a, b } = await twoNodes()
     const projection = b.store.project(count)
     await projection.upTo()
@@ -347,7 +349,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
     expect(await a.store.all().count()).toBe(3)
   })
 
-  test('a node whose clock is ahead fires no timer early', async () => {
+  test('a node whose clock is ahead fires no timer early', { tags: 'slow' }, async () => {
     allowWarnings('TETRALOG_CLOCK_OFF')
     const { journal, a, b } = await twoNodes()
     const child = await childNode(journal.way(), { env: clockAhead(60 * DAY_S) })

@@ -71,7 +71,9 @@ test('it does so too if that node saves it after the rule has looked', {
   await expectKept(b.store)
 })
 
-test('it does so too if the snapshot gets into the journal just before the tombstone', async () => {
+test('it does so too if the snapshot gets into the journal just before the tombstone', {
+  tags: 'slow',
+}, async () => {
   const { a, b } = await withEvents()
   const held = holdRule(b.store)
   const setting = b.store.retention.set(FEW)

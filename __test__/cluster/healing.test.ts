@@ -84,7 +84,7 @@ test('a clone that was killed between its renames starts over, and other files a
   await expectEqual(store, (await nodeOf(journal, { link, folder })).store)
 })
 
-test('opening says why no peer was cloned, and can be aborted', async () => {
+test('opening says why no peer was cloned, and can be aborted', { tags: 'slow' }, async () => {
   const { journal, store, link } = await prunedCluster()
   const folder = temporaryFolder()
   const refusal = async (options: NodeOptions) => {

@@ -1,4 +1,5 @@
 // A node whose journal is away, answers badly, or has lost items.
+// @module-tag slow
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -39,17 +39,21 @@ const fail = (): never => {
   throw new Error('no hints')
 }
 
-test.each([false, true])('a watch() that fails does no harm (shared: %s)', async (shared) => {
-  const journal = new MemoryJournal()
-  for (const watch of [fail, async () => fail(), async () => fail, () => fail, () => ({})]) {
-    const { store } = await nodeOf(journal, {
-      shared,
-      way: Object.assign(journal.way(), { watch }),
-    })
-    await store.append(EVENT)
-    await store.close()
-  }
-})
+test.each([false, true])(
+  'a watch() that fails does no harm (shared: %s)',
+  { tags: 'slow' },
+  async (shared) => {
+    const journal = new MemoryJournal()
+    for (const watch of [fail, async () => fail(), async () => fail, () => fail, () => ({})]) {
+      const { store } = await nodeOf(journal, {
+        shared,
+        way: Object.assign(journal.way(), { watch }),
+      })
+      await store.append(EVENT)
+      await store.close()
+    }
+  },
+)
 
 test('a label has to be a string', async () => {
   const journal = Object.assign(new MemoryJournal().way(), { label: fail })

@@ -217,6 +217,7 @@ export function contract({ open, server, empty, remove }: Subject): void {
 
   test.each(['killed', 'frozen'])(
     'calls reject while the server is %s, and all works again later',
+    { tags: 'slow' },
     async (how) => {
       const name = newName()
       const journal = await fill(open(name), 2)

@@ -79,46 +79,50 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     )
   }
 
-  describe.skipIf(!hasPooler)('through a pooler in transaction mode (needs pgbouncer)', () => {
-    let pooler: Pooler
-    beforeAll(async () => {
-      await postgres.query(
-        "ALTER DATABASE postgres SET default_transaction_isolation = 'serializable'",
-      )
-      pooler = await startPooler(postgres, 3)
-    }, 90_000)
-    afterAll(async () => {
-      await pooler?.server.stop()
-      await postgres.query('ALTER DATABASE postgres RESET ALL')
-    }, 60_000)
+  describe.skipIf(!hasPooler)(
+    'through a pooler in transaction mode (needs pgbouncer)',
+    { tags: 'slow' },
+    () => {
+      let pooler: Pooler
+      beforeAll(async () => {
+        await postgres.query(
+          "ALTER DATABASE postgres SET default_transaction_isolation = 'serializable'",
+        )
+        pooler = await startPooler(postgres, 3)
+      }, 90_000)
+      afterAll(async () => {
+        await pooler?.server.stop()
+        await postgres.query('ALTER DATABASE postgres RESET ALL')
+      }, 60_000)
 
-    const through = ({ connectionString }: Pooler, name: string, password = PASSWORD) =>
-      kept(
-        postgresJournal({ connectionString: connectionString.replace(PASSWORD, password), name }),
-      )
+      const through = ({ connectionString }: Pooler, name: string, password = PASSWORD) =>
+        kept(
+          postgresJournal({ connectionString: connectionString.replace(PASSWORD, password), name }),
+        )
 
-    contract({
-      open: (name, password) => through(pooler, name, password),
-      server: () => pooler.server,
-      empty: () => postgres.query('TRUNCATE tetralog_journal'),
-      remove: () => postgres.query('DROP TABLE tetralog_journal'),
-    })
+      contract({
+        open: (name, password) => through(pooler, name, password),
+        server: () => pooler.server,
+        empty: () => postgres.query('TRUNCATE tetralog_journal'),
+        remove: () => postgres.query('DROP TABLE tetralog_journal'),
+      })
 
-    test('nothing stays on the connection that other clients get', async () => {
-      const single = await startPooler(postgres, 1)
-      onTestFinished(() => single.server.stop(), 60_000)
-      const state = () =>
-        single.query(`
+      test('nothing stays on the connection that other clients get', async () => {
+        const single = await startPooler(postgres, 1)
+        onTestFinished(() => single.server.stop(), 60_000)
+        const state = () =>
+          single.query(`
           SELECT pg_backend_pid(), (SELECT json_object_agg(name, setting) FROM pg_settings) AS settings,
             (SELECT count(*) FROM pg_prepared_statements) AS statements, (SELECT count(*) FROM pg_listening_channels()) AS channels`)
-      const before = await state()
-      const journal = through(single, newName())
-      journal.watch?.(() => {})
-      await (await fill(journal, 3)).prune(2)
-      expect([await journal.last(), await numbers(journal)]).toEqual([3, [2, 3]])
-      expect(await state()).toEqual(before)
-    })
-  })
+        const before = await state()
+        const journal = through(single, newName())
+        journal.watch?.(() => {})
+        await (await fill(journal, 3)).prune(2)
+        expect([await journal.last(), await numbers(journal)]).toEqual([3, [2, 3]])
+        expect(await state()).toEqual(before)
+      })
+    },
+  )
 
   test('a put does not wait for the lock that commits with a notification take', async () => {
     const journal = await fill(open(newName()), 1)

@@ -10,7 +10,9 @@ test('a process ends by itself with such a store open', async () => {
   expect(ended).toMatchObject({ code: 0, stdout: '-1\n', stderr: '' })
 })
 
-test('such a store is collected when it is abandoned, and gives up its lock', async () => {
+test('such a store is collected when it is abandoned, and gives up its lock', {
+  tags: 'slow',
+}, async () => {
   const program = `
     await (async () => void (await ${OPEN}))()
     await new Promise((resolve) => setTimeout(resolve, 1200))

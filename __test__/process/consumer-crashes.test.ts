@@ -92,11 +92,14 @@ describe.skipIf(process.platform === 'win32')('a consumer whose process is kille
     expect(parked.map(({ key }) => key)).toEqual(['e4000'])
   })
 
-  test('parks nothing when each kill hits another event', async () => {
+  test('parks nothing when each kill hits another event', {
+    tags: 'slow',
+    timeout: 120_000,
+  }, async () => {
     const handler = `({ position }) => { if (deaths < 4 && position === deaths) ${KILL} }`
     expect(await supervised(await folderWith(5), handler, { attempts: 1 }, 4)).toEqual({
       deaths: 4,
       parked: [],
     })
-  }, 120_000)
+  })
 })

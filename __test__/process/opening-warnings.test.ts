@@ -104,7 +104,7 @@ describe('in a build folder', () => {
     expect(await warningsIn(files, program)).toEqual([deleted('store', tool)])
   })
 
-  test('a backup and a bucket warn too', async () => {
+  test('a backup and a bucket warn too', { tags: 'slow' }, async () => {
     const program = `const store = await Store.open('data', { bucket: { url: 'file:.next/bucket' } })
       await store.backup('.next/backup')
       await store.close()`

@@ -92,29 +92,34 @@ test('calls time out as the option says, and say whether they were sent', async 
 test.each([
   ['an append', 0],
   ['a value', 1],
-])('calls of both kinds that wait behind %s time out with it', async (_, first) => {
-  const { server, relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 20_000 })
-  relay.partition()
-  const large = Array.from({ length: 20_000 }, () => PLACED)
-  const calls = Array.from({ length: 200 }, (_, n) =>
-    failureOf(
-      (n + first) % 2 === 0 ? client.append(n > 197 ? large : PLACED) : client.meta.set('a', n),
-    ),
-  )
-  expect(await calls[0]).toMatchObject({ code: 'ERR_UNREACHABLE', written: 'unknown' })
-  // A call with a timeout of its own would succeed now.
-  relay.heal()
-  for (const failure of await Promise.all(calls.slice(1)))
-    expect(failure).toMatchObject({ code: 'ERR_UNREACHABLE', written: false })
-  await vi.waitFor(() => expect(client.connection?.state).toBe('connected'), 30_000)
-  const { position } = await client.append(PLACED)
-  await client.meta.set('a', 'last')
-  expect(position).toBeLessThanOrEqual(1 - first)
-  expect(await server.store.meta.get('a')).toBe('last')
-})
+])(
+  'calls of both kinds that wait behind %s time out with it',
+  { tags: 'slow' },
+  async (_, first) => {
+    const { server, relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 20_000 })
+    relay.partition()
+    const large = Array.from({ length: 20_000 }, () => PLACED)
+    const calls = Array.from({ length: 200 }, (_, n) =>
+      failureOf(
+        (n + first) % 2 === 0 ? client.append(n > 197 ? large : PLACED) : client.meta.set('a', n),
+      ),
+    )
+    expect(await calls[0]).toMatchObject({ code: 'ERR_UNREACHABLE', written: 'unknown' })
+    // A call with a timeout of its own would succeed now.
+    relay.heal()
+    for (const failure of await Promise.all(calls.slice(1)))
+      expect(failure).toMatchObject({ code: 'ERR_UNREACHABLE', written: false })
+    await vi.waitFor(() => expect(client.connection?.state).toBe('connected'), 30_000)
+    const { position } = await client.append(PLACED)
+    await client.meta.set('a', 'last')
+    expect(position).toBeLessThanOrEqual(1 - first)
+    expect(await server.store.meta.get('a')).toBe('last')
+  },
+)
 
 test.each(['goes silent', 'is cut'])(
   'a call times out if every connection %s in the middle of it',
+  { tags: 'slow' },
   async (how) => {
     const { relay, client, passage } = await relayed({ timeoutMs: 600, connectTimeoutMs: 20_000 })
     relay.onPassage = (one) => {
@@ -305,7 +310,7 @@ test('TLS takes an authority in PEM or DER, and an address without it is told so
   expect(message).toContain('https://')
 })
 
-test('a process ends after close(), although its server is silent', async () => {
+test('a process ends after close(), although its server is silent', { tags: 'slow' }, async () => {
   const relay = await relayTo((await served()).port, (passage) => {
     passage.onBytes = (_, bytes) => bytes.includes('"head"') && passage.hold('up') && undefined
   })
@@ -378,7 +383,9 @@ describe('all clients together hold a bounded amount of memory', () => {
     await eventually(async () => expect(await server.metric('reserved_memory_bytes')).toBe(0))
   })
 
-  test('a large answer is refused while others have not taken theirs, and a follower waits', async () => {
+  test('a large answer is refused while others have not taken theirs, and a follower waits', {
+    tags: 'slow',
+  }, async () => {
     const store = await memoryStore()
     await store.append({ ...PLACED, payload: new Uint8Array(15 * MIB) })
     const { server, relay, client } = await relayed(

@@ -205,7 +205,7 @@ describe.each(CASES)(
       expect([await read(a.store), await read(b.store)]).toEqual([due, due])
     })
 
-    test('if its node has decided on it, and stalls until then', async () => {
+    test('if its node has decided on it, and stalls until then', { tags: 'slow' }, async () => {
       const { a, b, relay, client } = await clientOfNodes()
       await client.append(added(1))
       const [stalled, resumed] = [gate(), gate()]

@@ -67,7 +67,7 @@ describe('the batches that are read ahead', () => {
     await vi.waitFor(() => expect(held.size).toBe(0), 20_000)
   })
 
-  test('of stalled clients make room for those of others', async () => {
+  test('of stalled clients make room for those of others', { tags: 'slow' }, async () => {
     const { held } = stalled(8, 1 << 20)
     await vi.waitFor(() => expect(stalled(1, 1 << 20).held.size).toBe(2), { timeout: 10_000 })
     await vi.waitFor(() => expect(held.size).toBeLessThanOrEqual(14), 20_000)

@@ -155,21 +155,25 @@ test.each(Object.entries(WAYS).slice(0, 2))(
 test.each([
   ['a server', () => openStore(temporaryFolder(), { durability: 'none' })],
   ['a node', nodes()],
-])('a slow client of %s queues again after a cut connection took its lock', async (_, open) => {
-  const { url } = await (await open()).serve({ host: '127.0.0.1', port: 0 })
-  const relay = await Relay.to(Number(new URL(url).port))
-  onTestFinished(() => relay.close())
-  const [own, rivals] = [await connected(relay.url), await three(() => connected(url))]
-  let isDone = false
-  const fast = rivals.map(async (store) => {
-    while (!isDone) await store.execute(count, HOT, counted)
-  })
-  let decisions = 0
-  const slow = own.execute(count, HOT, (n) => {
-    // By the second decision, it has the lock.
-    if (++decisions === 2) relay.reset()
-    return sleep(200, counted(n))
-  })
-  await expect(slow.finally(() => (isDone = true))).resolves.toHaveProperty('receipt.count', 1)
-  await Promise.all(fast)
-})
+])(
+  'a slow client of %s queues again after a cut connection took its lock',
+  { tags: 'slow' },
+  async (_, open) => {
+    const { url } = await (await open()).serve({ host: '127.0.0.1', port: 0 })
+    const relay = await Relay.to(Number(new URL(url).port))
+    onTestFinished(() => relay.close())
+    const [own, rivals] = [await connected(relay.url), await three(() => connected(url))]
+    let isDone = false
+    const fast = rivals.map(async (store) => {
+      while (!isDone) await store.execute(count, HOT, counted)
+    })
+    let decisions = 0
+    const slow = own.execute(count, HOT, (n) => {
+      // By the second decision, it has the lock.
+      if (++decisions === 2) relay.reset()
+      return sleep(200, counted(n))
+    })
+    await expect(slow.finally(() => (isDone = true))).resolves.toHaveProperty('receipt.count', 1)
+    await Promise.all(fast)
+  },
+)

@@ -190,7 +190,9 @@ test.each([{}, { entity: 'acme/*' }])(
   },
 )
 
-test('a client stops guessing while others write its entity, and begins again', async () => {
+test('a client stops guessing while others write its entity, and begins again', {
+  tags: 'slow',
+}, async () => {
   const store = await plainStore()
   const client = await setUp(store)
   const decide = vi.fn(() => ITEM)

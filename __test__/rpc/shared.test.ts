@@ -159,7 +159,9 @@ describe('a process that does not write itself', () => {
     expect(await store.all().count()).toBe(40)
   })
 
-  test('keeps its order when appendSync() follows appends that are under way', async () => {
+  test('keeps its order when appendSync() follows appends that are under way', {
+    tags: 'slow',
+  }, async () => {
     const { store } = await beside()
     const events = eventsOf('e', 6)
     const receipts = events.map((event, n) =>

@@ -46,7 +46,9 @@ test('an older writer serves the calls that it has, and gives up the lock for on
   expect(await store.all().toArray()).toMatchObject([{ entity: 'older' }])
 })
 
-test('an older server says which call it lacks, and goes on with the others', async () => {
+test('an older server says which call it lacks, and goes on with the others', {
+  tags: 'slow',
+}, async () => {
   const opening = { folder: temporaryFolder(), main: olderPackage('compact') }
   const { port } = await server(opening, tokensFile())
   const url = `http://127.0.0.1:${port}`

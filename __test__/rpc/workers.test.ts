@@ -62,7 +62,9 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
     expect([...first.seen, ...second.seen].sort()).toEqual([0, 1, 2, 3])
   })
 
-  test('timers go to the workers, whose definition the other side cannot replace', async () => {
+  test('timers go to the workers, whose definition the other side cannot replace', {
+    tags: 'slow',
+  }, async () => {
     const [a, b] = await pair()
     const { seen, consumer } = await worker(a, undefined, JOB, { ...WORKER, due: { afterMs: 300 } })
     await rejected(() => b.consumers.create('c', JOB), 'ERR_CONSUMER_RUNNING')
@@ -201,7 +203,9 @@ test.each([
   await eventually(() => expect([old.seen, next.seen]).toEqual([[0], [1]]))
 })
 
-test('a worker does not begin an event whose lease has expired on the way', async () => {
+test('a worker does not begin an event whose lease has expired on the way', {
+  tags: 'slow',
+}, async () => {
   const { store, port, token } = await served({ host: '127.0.0.1' })
   const relay = await relayTo(port)
   const { seen, consumer } = await worker(await connected(relay.url, { token }), undefined, JOB, {
@@ -219,7 +223,9 @@ test('a worker does not begin an event whose lease has expired on the way', asyn
   expect(new Set(seen)).toEqual(new Set([1]))
 })
 
-test('a worker keeps the metadata, and a standby does not create a deleted consumer again', async () => {
+test('a worker keeps the metadata, and a standby does not create a deleted consumer again', {
+  tags: 'slow',
+}, async () => {
   const [a, b] = await PAIRS.connected()
   await a.consumers.create('c', JOB, { metadata: 'kept' })
   const active = (await worker(a)).consumer

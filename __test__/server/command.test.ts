@@ -39,7 +39,9 @@ test('serve can keep its token out of a log', async () => {
   expect(await eventually(() => Object.keys(JSON.parse(got())))).toEqual(['url'])
 })
 
-test('a server whose thread ends comes back with its port and token', async () => {
+test('a server whose thread ends comes back with its port and token', {
+  tags: 'slow',
+}, async () => {
   const { stdout, stderr } = await run(`
     const thread = new Promise((resolve) => process.once('worker', resolve))
     const store = await Store.memory()

@@ -79,7 +79,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await page.getByRole('img', { name: /^Events ever appended: 1 at .*, 3 at/ }).waitFor()
   })
 
-  test('a protected store says so, marks encrypted events, and offers their proofs', async () => {
+  test('a protected store says so, marks encrypted events, and offers their proofs', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit({ store: await Store.memory(SIGNING) })
     const subject = Buffer.from('persön:7')
     const envelope = Buffer.concat([Buffer.of(1, subject.length), subject, Buffer.alloc(40)])
@@ -108,7 +110,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(verifyEvent(proof, verifier).event?.fact).toBe('partly')
   })
 
-  test('events of an erased subject are marked, and none is decrypted', async () => {
+  test('events of an erased subject are marked, and none is decrypted', {
+    tags: 'slow',
+  }, async () => {
     await using vault = await Store.memory()
     await using store = await Store.memory({ encryption: { keys, vault } })
     await store.append(Array.from({ length: 14 }, (_, nth) => secretOf(`s ${nth}`, 'Lovelace')))
@@ -165,7 +169,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'ERR_INVALID_ARGUMENT')
   })
 
-  test("what users wrote is text in every view, and none is wider than a phone's", async () => {
+  test("what users wrote is text in every view, and none is wider than a phone's", {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit({
       name: `<b id="made">${'n'.repeat(40)}`,
       context: { viewport: { width: 320, height: 640 } },
@@ -196,7 +202,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(await page.evaluate(cut)).toBe(0)
   })
 
-  test('an event shows every digit of its numbers, and gives its bytes as they are', async () => {
+  test('an event shows every digit of its numbers, and gives its bytes as they are', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     const json = Buffer.from('{"2":12345678901234567890,"1":["\\"}",{}]}')
     const bytes = Buffer.from([0, 255, 65, 10])
@@ -264,7 +272,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'must be JSON')
   })
 
-  test('a view as of a time stays in the past when it leads to an entity, but not to the live tail', async () => {
+  test('a view as of a time stays in the past when it leads to an entity, but not to the live tail', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     await store.append(eventsOf('e', 2))
     const time = new Date(JSON.parse(JSON.stringify(await store.event(1))).recordedAt)
@@ -282,7 +292,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await sees(page, 'An entity at version 2')
   })
 
-  test('an event does not wait for its causes and effects, which may have cycles or be many', async () => {
+  test('an event does not wait for its causes and effects, which may have cycles or be many', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     const causes = [-1, 0, 0, 1, 5, 4, ...Array<number>(50).fill(0), 55]
     const ids = causes.map(() => randomUUID())
@@ -311,7 +323,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(await below(55)).toEqual(['56'])
   })
 
-  test('the store has its name, lists have versions and whole names, and a parked event says so', async () => {
+  test('the store has its name, lists have versions and whole names, and a parked event says so', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit({ name: 'staging' })
     const entity = 'customer:6f9088fc-7dab-48c4-be2a-91748ae31281'
     const event = { entity, fact: 'delivery-address-corrected', payload: 'x'.repeat(500) }
@@ -403,7 +417,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     },
   )
 
-  test('an admin takes up one parked event and skips another', async () => {
+  test('an admin takes up one parked event and skips another', { tags: 'slow' }, async () => {
     const { store, page, open, token } = await visit()
     await store.append(['a', 'fine', 'b', 'fine'].flatMap((entity) => eventsOf(entity, 1)))
     const failing = new Set(['a', 'b'])
@@ -484,7 +498,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect(await page.locator('td.state').textContent()).toBe('Unknown')
   })
 
-  test('of many parked events only the first are fetched, and all are counted', async () => {
+  test('of many parked events only the first are fetched, and all are counted', {
+    tags: 'slow',
+  }, async () => {
     const { store, page, open } = await visit()
     await store.append(eventsOf('a', 501))
     const options = { due: { at: 'payload.no' }, onParked() {} }
@@ -504,7 +520,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     expect([...queries]).toEqual(['?limit=50', '?limit=500'])
   })
 
-  test('an admin redacts and deletes one event, and undoes that', async () => {
+  test('an admin redacts and deletes one event, and undoes that', { tags: 'slow' }, async () => {
     const { store, page, open, token } = await visit()
     const [id, payload, tags] = [randomUUID(), { name: 'Ada', cents: 3 }, ['email:ada', 'vip']]
     await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'placed', id, payload, tags })))
@@ -533,7 +549,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await expect.poll(() => store.exists('a'), POLLING).toBe(true)
   })
 
-  test('a read-only server does not claim that its reader may append', async () => {
+  test('a read-only server does not claim that its reader may append', {
+    tags: 'slow',
+  }, async () => {
     const folder = temporaryFolder()
     await (await Store.open(folder)).close()
     const { page, open } = await visit({ store: await Store.open(folder, { readOnly: true }) })
@@ -559,7 +577,9 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await page.getByText('This node cannot write').waitFor({ state: 'detached' })
   })
 
-  test('a link leads to its view after signing in, and signing out ends that', async () => {
+  test('a link leads to its view after signing in, and signing out ends that', {
+    tags: 'slow',
+  }, async () => {
     const tokens = join(temporaryFolder(), 'tokens')
     const token = 'a-token-that-may-only-read-events'
     writeFileSync(tokens, `read ${token} colleague\n`)

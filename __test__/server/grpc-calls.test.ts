@@ -57,7 +57,7 @@ describe('Append', () => {
     expect(stored[0]?.metadata).toEqual(JSON.parse(metadata.toString()))
   })
 
-  test('payload and metadata keep their bytes, whatever they are', async () => {
+  test('payload and metadata keep their bytes, whatever they are', { tags: 'slow' }, async () => {
     const { call } = await served()
     const space = fc.constantFrom('', ' ', '\r\n\t', '\ufeff')
     const json = fc
@@ -251,7 +251,7 @@ describe('reads', () => {
     expect(again.first_stream_version).toBe(2)
   })
 
-  test('a long stream comes whole or not at all', async () => {
+  test('a long stream comes whole or not at all', { tags: 'slow' }, async () => {
     const { url, call, store } = await served({ answerBytes: 20 << 20 })
     const large = { entity: A, fact: 'large', payload: Buffer.alloc(12 << 20, 7) }
     await store.append([...eventsOf(A, 2000), large])

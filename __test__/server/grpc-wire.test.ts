@@ -117,7 +117,9 @@ describe('bytes of strangers', () => {
     expect(() => plainRequest(Buffer.from(hex, 'hex'), 'name', 'from')).toThrow(GrpcError)
   })
 
-  test('every call ends with a status, and none with a fault of the server', async () => {
+  test('every call ends with a status, and none with a fault of the server', {
+    tags: 'slow',
+  }, async () => {
     const { send, streams } = await served()
     const names = fc.constantFrom<Name>(
       'Append',

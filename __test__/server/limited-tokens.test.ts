@@ -239,7 +239,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     expect(await rival.call('turn', OTHER)).toMatchObject({ kind: KIND.callback })
   })
 
-  test('every HTTP route is narrowed or denied', async () => {
+  test('every HTTP route is narrowed or denied', { tags: 'slow' }, async () => {
     const { http, token } = await tenants(await open())
     const rows = Object.entries(HTTP).flatMap(([status, routes]) =>
       routes.split(/,\s+/).map((route) => `${route} ${status}`),
@@ -276,7 +276,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     expect(positionsIn((await stream).text)).toEqual([0, 2, 6, 7])
   })
 
-  test('every gRPC method is narrowed', async () => {
+  test('every gRPC method is narrowed', { tags: 'slow' }, async () => {
     const { url, token } = await tenants(await open())
     const { call, follow } = clientOf(url, { headers: bearer(token) })
     const sees = (expected: unknown[], ...args: Parameters<typeof follow>) => {
@@ -309,7 +309,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     for (const check of Object.values(methods)) await check()
   })
 
-  test('a program appends and decides within its limits', async () => {
+  test('a program appends and decides within its limits', { tags: 'slow' }, async () => {
     const {
       url,
       token,
@@ -344,7 +344,9 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
   })
 })
 
-test('each restriction reads what the whole store has for the same filter', async () => {
+test('each restriction reads what the whole store has for the same filter', {
+  tags: 'slow',
+}, async () => {
   const whole = await openStore(temporaryFolder(), { durability: 'none', segmentMaxBytes: 1 << 20 })
   for (let n = 0; n < 3000; ) {
     await whole.append(

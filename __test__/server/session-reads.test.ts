@@ -158,7 +158,9 @@ test('a store that is no node has no sessions', async () => {
   expect([status, headers['tetralog-session']]).toEqual([200, undefined])
 })
 
-test('a stream ends at a node that stays cut off, so that its client can try another', async () => {
+test('a stream ends at a node that stays cut off, so that its client can try another', {
+  tags: 'slow',
+}, async () => {
   const { one, two, way, cutOff } = await twoServers()
   await one.store.append(PLACED)
   const { body } = await two.open('/events', { headers: FOLLOW })

@@ -230,7 +230,9 @@ describe('deletions', () => {
     expect(await load()).toBe(0)
   })
 
-  test('are not counted in the session token of a node, which still never goes back', async () => {
+  test('are not counted in the session token of a node, which still never goes back', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const { store, way } = await nodeOf(new MemoryJournal())
     const { get } = await serverOf(store)

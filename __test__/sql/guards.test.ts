@@ -36,6 +36,22 @@ test.each([
   expect(() => new TransactionControl(false).checked(text)).toThrow('reset or apply'),
 )
 
+/** A part of a Drizzle statement. Its text is a string in Drizzle 1.0, and a list of strings in earlier versions. */
+const chunkOf = (kind: string, value: unknown) => ({
+  constructor: { [Symbol.for('drizzle:entityKind')]: kind },
+  value,
+})
+
+test.each([['COMMIT'], [['COMMIT']]])(
+  '%j is refused as text from Drizzle, but not as a parameter',
+  (value) => {
+    const check = (kind: string) => () =>
+      new TransactionControl(false).checked({ queryChunks: [chunkOf(kind, value)] })
+    expect(check('StringChunk')).toThrow('reset or apply')
+    expect(check('Param')).not.toThrow()
+  },
+)
+
 test.each([
   ['query_wait_timeout', true],
   ['no more connections allowed (max_client_conn)', true],

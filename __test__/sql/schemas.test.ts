@@ -133,7 +133,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect([warnings.length, await counts()]).toEqual([1, {}])
   })
 
-  test('a reset that waits for a lock gives way to readers', async () => {
+  test('a reset that waits for a lock gives way to readers', { tags: 'slow' }, async () => {
     const store = await memoryStore()
     await (await counting(store, poolOf())).close()
     const dump = await poolOf().connect()

@@ -335,7 +335,7 @@ onEachBackend((make) => {
       })
     })
 
-    test('of an append: 64 MiB', async () => {
+    test('of an append: 64 MiB', { tags: 'slow' }, async () => {
       const store = await make()
       const payload = new Uint8Array(15 * MIB)
       const five = Array.from({ length: 5 }, () => ({ entity: 'e', fact: 'f', payload }))

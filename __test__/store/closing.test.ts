@@ -43,7 +43,10 @@ test('a store that closes ends consumers first, then projections, which save wha
 
 const turn = () => new Promise(setImmediate)
 
-test('each command and append that waits when a store closes gets its receipt, or an error that is right about it', async () => {
+test('each command and append that waits when a store closes gets its receipt, or an error that is right about it', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
   const count = { initial: () => 0, apply: (count: number) => count + 1 }
   const uuid = (nth: number) => `0197a3b0-0000-7000-8000-${String(nth).padStart(12, '0')}`
   const ways: ((store: Store, entity: string, nth: number) => Promise<unknown>)[] = [
@@ -80,4 +83,4 @@ test('each command and append that waits when a store closes gets its receipt, o
   }
   // Otherwise nothing was tried.
   expect(seen.has('0 true') && seen.has('0 false')).toBe(true)
-}, 60_000)
+})

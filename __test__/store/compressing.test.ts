@@ -92,7 +92,9 @@ test('a store without the option reads compressed segments, and purges them', {
   expect((await store.verify()).ok).toBe(true)
 })
 
-test('encrypted events of a protected store are compressed, read and erased', async () => {
+test('encrypted events of a protected store are compressed, read and erased', {
+  tags: 'slow',
+}, async () => {
   const [folder, vault] = [temporaryFolder(), await Store.memory()]
   const options = { integrity: { keys: generateKey() }, encryption: { keys: generateKey(), vault } }
   const store = await openStore(folder, { ...COMPRESSING, ...options })
@@ -107,7 +109,7 @@ test('encrypted events of a protected store are compressed, read and erased', as
   await vault.close()
 })
 
-testOfWriter('a store without the option stays plain', async () => {
+testOfWriter('a store without the option stays plain', { tags: 'slow' }, async () => {
   const [plain, other] = [temporaryFolder(), temporaryFolder()]
   const store = await openStore(plain, SMALL)
   const distant = await openStore(other, { ...SMALL, compressAfterBytes: 1e9 })
@@ -118,7 +120,7 @@ testOfWriter('a store without the option stays plain', async () => {
   expect(diskBytes).toBe(bytes)
 })
 
-testWithFiles('a reader follows the writer, and a backup is plain', async () => {
+testWithFiles('a reader follows the writer, and a backup is plain', { tags: 'slow' }, async () => {
   const [folder, backup] = [temporaryFolder(), temporaryFolder()]
   const store = await openStore(folder, COMPRESSING)
   const reader = await openStore(folder, { readOnly: true, cacheBytes: 1 << 20 })
@@ -130,39 +132,47 @@ testWithFiles('a reader follows the writer, and a backup is plain', async () => 
   expect(await numbersOf((await openStore(backup)).all())).toEqual(counting(3500))
 })
 
-testWithFiles('a damaged segment is reported once, and the others are compressed', async () => {
-  const folder = temporaryFolder()
-  const first = await openStore(folder, SMALL)
-  await fillSegments(first)
-  await first.close()
-  overwrite(folder, '"number":17,')
-  const warnings = await warningsOf('TETRALOG_COMPRESSION', async () => {
-    await openStore(folder, COMPRESSING)
-    await compression(folder, 2)
-  })
-  expect(warnings).toEqual([expect.stringContaining('could not be compressed')])
-})
+testWithFiles(
+  'a damaged segment is reported once, and the others are compressed',
+  { tags: 'slow' },
+  async () => {
+    const folder = temporaryFolder()
+    const first = await openStore(folder, SMALL)
+    await fillSegments(first)
+    await first.close()
+    overwrite(folder, '"number":17,')
+    const warnings = await warningsOf('TETRALOG_COMPRESSION', async () => {
+      await openStore(folder, COMPRESSING)
+      await compression(folder, 2)
+    })
+    expect(warnings).toEqual([expect.stringContaining('could not be compressed')])
+  },
+)
 
-testOfWriter('a repair replaces the events of a damaged block by stubs', async () => {
-  const { folder, store } = await compressedStore()
-  await store.close()
-  const path = compressedFiles(folder).sort()[1] as string
-  const bytes = readFileSync(path)
-  const frame = bytes.indexOf(Buffer.from('28b52ffd', 'hex'), bytes.length / 2)
-  writeFileSync(path, bytes.fill(0, frame, frame + 1))
-  const damaged = await openStore(folder)
-  const error = await rejected(() => damaged.all().toArray(), 'ERR_CORRUPT')
-  expect(error.message).toContain('compressed block')
-  await damaged.close()
-  const { lost } = await Store.repair(folder)
-  expect(lost.events).toBeGreaterThan(10)
-  expect(lost.events).toBeLessThan(20)
-  const repaired = await openStore(folder, COMPRESSING)
-  await compression(folder)
-  expect(await repaired.all().count()).toBe(3500 - lost.events)
-})
+testOfWriter(
+  'a repair replaces the events of a damaged block by stubs',
+  { tags: 'slow' },
+  async () => {
+    const { folder, store } = await compressedStore()
+    await store.close()
+    const path = compressedFiles(folder).sort()[1] as string
+    const bytes = readFileSync(path)
+    const frame = bytes.indexOf(Buffer.from('28b52ffd', 'hex'), bytes.length / 2)
+    writeFileSync(path, bytes.fill(0, frame, frame + 1))
+    const damaged = await openStore(folder)
+    const error = await rejected(() => damaged.all().toArray(), 'ERR_CORRUPT')
+    expect(error.message).toContain('compressed block')
+    await damaged.close()
+    const { lost } = await Store.repair(folder)
+    expect(lost.events).toBeGreaterThan(10)
+    expect(lost.events).toBeLessThan(20)
+    const repaired = await openStore(folder, COMPRESSING)
+    await compression(folder)
+    expect(await repaired.all().count()).toBe(3500 - lost.events)
+  },
+)
 
-testOfWriter('info shows the size on disk', async () => {
+testOfWriter('info shows the size on disk', { tags: 'slow' }, async () => {
   const { folder, store } = await compressedStore()
   await store.close()
   const { bytes, diskBytes } = JSON.parse((await tetralog(['info', folder])).stdout)
@@ -188,15 +198,19 @@ testOfWriter('the options are refused where they have no meaning', async () => {
   }
 })
 
-testOfWriter('the command zstd restores a segment that the store can use', async ({ skip }) => {
-  skip(!hasZstd)
-  const { folder, store } = await compressedStore()
-  await store.close()
-  for (const path of compressedFiles(folder)) writeFileSync(path.slice(0, -4), zstd(['-d', path]))
-  const plain = await openStore(folder)
-  expect(compressedFiles(folder)).toEqual([])
-  expect(await plain.verify()).toMatchObject({ ok: true, events: 3500 })
-})
+testOfWriter(
+  'the command zstd restores a segment that the store can use',
+  { tags: 'slow' },
+  async ({ skip }) => {
+    skip(!hasZstd)
+    const { folder, store } = await compressedStore()
+    await store.close()
+    for (const path of compressedFiles(folder)) writeFileSync(path.slice(0, -4), zstd(['-d', path]))
+    const plain = await openStore(folder)
+    expect(compressedFiles(folder)).toEqual([])
+    expect(await plain.verify()).toMatchObject({ ok: true, events: 3500 })
+  },
+)
 
 testOfWriter('the reader in Python reads compressed segments', ({ skip }) => {
   const python = process.env.TETRALOG_PYTHON

@@ -222,7 +222,9 @@ test('expired events are missed once if a save and a retry count them at the sam
   expect(await store.consumers.get('mails')).toMatchObject({ missed: 3 })
 })
 
-test('an event that is parked while retry() counts thousands of others leaves the count right', async () => {
+test('an event that is parked while retry() counts thousands of others leaves the count right', {
+  tags: 'slow',
+}, async () => {
   const store = await memoryStore()
   let isDown = true
   const handle = ({ entity }: RecordedEvent): void => {

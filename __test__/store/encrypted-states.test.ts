@@ -165,6 +165,7 @@ test('retention rules rely only on the state without plaintext, so an erasure lo
 
 testOfWriter(
   'a large encrypted read model is saved in parts, which a compaction keeps',
+  { tags: 'slow' },
   async () => {
     const { store, open } = await encryptingStore()
     const large: Fold<{ bytes: Uint8Array }> = {

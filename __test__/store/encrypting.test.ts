@@ -371,7 +371,9 @@ describe('an append', () => {
     expect(await store.export(new PassThrough().resume())).toMatchObject({ events: 2 })
   })
 
-  test('of any size and mix is stored whole and in order, or refused whole', async () => {
+  test('of any size and mix is stored whole and in order, or refused whole', {
+    tags: 'slow',
+  }, async () => {
     allowWarnings('TETRALOG_SUBJECT')
     const random = randomNumbers(SEED)
     for (let round = 0; round < 2 * SCALE; round++) {

@@ -118,7 +118,9 @@ test('200 callers who decide on one entity at once take turns, so hardly anybody
   expect(decisions).toBeLessThan(300)
 })
 
-test('a caller who decides for ever does not keep others from deciding', async () => {
+test('a caller who decides for ever does not keep others from deciding', {
+  tags: 'slow',
+}, async () => {
   const controller = new AbortController()
   const stuck = store.execute(count, 'a', () => new Promise<undefined>(() => {}), {
     signal: controller.signal,
@@ -137,7 +139,9 @@ test('a decision that is made after the store has closed is refused', async () =
 })
 
 describe('within a decision, another one on the same entity', () => {
-  test('is refused when it outdates the first one again, also by way of another entity', async () => {
+  test('is refused when it outdates the first one again, also by way of another entity', {
+    tags: 'slow',
+  }, async () => {
     const decideOn = (entity: string) => store.execute(count, entity, () => event)
     const direct = () =>
       store.execute(count, 'a', async () => {

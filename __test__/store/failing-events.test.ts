@@ -113,6 +113,7 @@ test('RetryLater refuses what is no time, and its delay outlasts a restart', asy
 
 testOfWriter(
   'an outage that returns after a short recovery parks nothing, and gets few retries',
+  { tags: 'slow' },
   async () => {
     const time = manualTime()
     await using store = await Store.memory({ time })
@@ -146,6 +147,7 @@ testOfWriter(
 
 testOfWriter(
   'an event that was postponed comes on time, although thousands of retries are overdue',
+  { tags: 'slow' },
   async () => {
     const time = manualTime()
     await using store = await Store.memory({ time })
@@ -165,6 +167,7 @@ testOfWriter(
 
 testOfWriter(
   'good events that failed in a short outage do not wait long behind bad ones',
+  { tags: 'slow' },
   async () => {
     const time = manualTime(new Date(0))
     await using store = await Store.memory({ time })
@@ -291,6 +294,7 @@ describe('more waiting keys than stay in memory', () => {
 
   testOfWriter.each([false, true])(
     'continue after a failed event that was deleted (compacted: %s)',
+    { tags: 'slow' },
     async (compacts) => {
       const time = manualTime()
       await using store = await Store.memory({ time })

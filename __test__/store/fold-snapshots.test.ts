@@ -143,7 +143,7 @@ test('asOf a position before the snapshot, the events are applied again', async 
   expect(applied).toBe(0)
 })
 
-test('with and without snapshots, every state is the same', async () => {
+test('with and without snapshots, every state is the same', { tags: 'slow' }, async () => {
   const entity = fc.constantFrom('a', 'b')
   const fold: Fold<number[]> = {
     name: 'seen',

@@ -69,7 +69,9 @@ test.each(Object.entries(happenings))('followers say so when %s', async (_, happ
   expect(await ended).toMatchObject([stale, stale])
 })
 
-test('followers and reads go on when HEAD is removed and a writer makes another one', async () => {
+test('followers and reads go on when HEAD is removed and a writer makes another one', {
+  tags: 'slow',
+}, async () => {
   const path = temporaryFolder()
   const writer = await openStore(path)
   await writer.append(event)

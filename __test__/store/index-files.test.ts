@@ -72,7 +72,7 @@ describe.each([
     await expectIndexed(store, 1)
   })
 
-  test('a restored backup builds its files unasked', async () => {
+  test('a restored backup builds its files unasked', { tags: 'slow' }, async () => {
     const [store, backup] = [
       await openStore(await indexedFolder(options), options),
       temporaryFolder(),

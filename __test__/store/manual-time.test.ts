@@ -139,7 +139,9 @@ describe('one long step does all that falls due', () => {
   }, 30_000)
 })
 
-test('callers that decide within a decision on the same entity go on although the time stands still', async () => {
+test('callers that decide within a decision on the same entity go on although the time stands still', {
+  tags: 'slow',
+}, async () => {
   await using store = await Store.memory({ time: manualTime(START) })
   const sum = { initial: () => 0, apply: (count: number) => count + 1 }
   const { state } = await store.execute(sum, 'e', async (outer) => {

@@ -84,7 +84,9 @@ test('a proof has every field of its event', async () => {
   await store.close()
 })
 
-test('a proof with any changed character, or a longer or shorter line, is refused', async () => {
+test('a proof with any changed character, or a longer or shorter line, is refused', {
+  tags: 'slow',
+}, async () => {
   const store = await open()
   await store.append([...eventsOf('a', 2), { entity: 'a', fact: 'f', payload: 'x', metadata: 1 }])
   const proof = await store.proveEvent(2)

@@ -156,6 +156,7 @@ testOfWriter('a lease expires unless it is renewed, and a late success counts', 
 
 testOfWriter(
   'thousands of slow leases hold back neither the checkpoint nor later events',
+  { tags: 'slow' },
   async () => {
     const time = manualTime()
     await using store = await Store.memory({ time })

@@ -159,6 +159,7 @@ async function expectReads(store: Store, events: readonly Seen[]): Promise<void>
 
 testOfWriter(
   'reads agree with a model under overlapping redactions, undoing and compaction',
+  { tags: 'slow' },
   async () => {
     const random = randomOf(Number(process.env.TETRALOG_SEED ?? 1))
     const kinds = [

@@ -61,7 +61,9 @@ describe('a filter on a searchable field', () => {
     ).toBe('a')
   })
 
-  test('drops the matches of erased subjects from every kind of read', async () => {
+  test('drops the matches of erased subjects from every kind of read', {
+    tags: 'slow',
+  }, async () => {
     const { store } = await declaringStore()
     const names = Array.from({ length: 1200 }, (_, nth) => `e${nth}`)
     await store.append(['a', ...names, 'b', 'c', 'd', 'z'].map((entity) => registered(entity, ADA)))
@@ -282,28 +284,32 @@ describe('a search that could be wrong is refused', () => {
     ['plaintext', {}, (store: Store) => store.redact('old', { members: ['email'] })],
     ['encrypted', { encrypt: { subject: 'old' } }, (store: Store) => store.erase('old')],
     ['deleted later', {}, (store: Store) => store.delete('old')],
-  ])('while an older event without entries is there, which is %s', async (_, more, remove) => {
-    const { store: first, open, undeclared } = await declaringStore()
-    const many = (prefix: string) =>
-      Array.from({ length: 3000 }, (_, nth) => registered(prefix, `${prefix}${nth}`))
-    await first.append(many('a'))
-    await first.close()
-    const before = await undeclared()
-    await before.append([
-      { ...registered('old', ADA), ...more },
-      { entity: 'x', fact: 'registered', payload: {} },
-    ])
-    await before.close()
-    const store = await open()
-    await store.append(many('b'))
-    await expectRefused(usesOf(store, withEmail(ADA)), /at position 3000 has no entry/)
-    expect(await store.query({ fact: 'moved', payload: { email: ADA } }).count()).toBe(0)
-    const { id } = (await remove(store)) as { id?: string }
-    await register(store, 'new', ADA)
-    if (id === undefined) return
-    await store.undelete(id)
-    await expectRefused([() => register(store, 'next', 'other')], /has no entry/)
-  })
+  ])(
+    'while an older event without entries is there, which is %s',
+    { tags: 'slow' },
+    async (_, more, remove) => {
+      const { store: first, open, undeclared } = await declaringStore()
+      const many = (prefix: string) =>
+        Array.from({ length: 3000 }, (_, nth) => registered(prefix, `${prefix}${nth}`))
+      await first.append(many('a'))
+      await first.close()
+      const before = await undeclared()
+      await before.append([
+        { ...registered('old', ADA), ...more },
+        { entity: 'x', fact: 'registered', payload: {} },
+      ])
+      await before.close()
+      const store = await open()
+      await store.append(many('b'))
+      await expectRefused(usesOf(store, withEmail(ADA)), /at position 3000 has no entry/)
+      expect(await store.query({ fact: 'moved', payload: { email: ADA } }).count()).toBe(0)
+      const { id } = (await remove(store)) as { id?: string }
+      await register(store, 'new', ADA)
+      if (id === undefined) return
+      await store.undelete(id)
+      await expectRefused([() => register(store, 'next', 'other')], /has no entry/)
+    },
+  )
 
   test('as soon as an event has lost its entries, or comes without them', async () => {
     const { store, open, undeclared } = await declaringStore()

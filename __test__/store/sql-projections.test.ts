@@ -126,7 +126,9 @@ test('its status is among the consumers, whose checkpoint it ignores', async () 
   expect(countsIn(database)).toEqual({ a: 4 })
 })
 
-test('a higher revision rebuilds with progress, and stops those with a lower one', async () => {
+test('a higher revision rebuilds with progress, and stops those with a lower one', {
+  tags: 'slow',
+}, async () => {
   const { store, database } = await filled()
   const old = [await counting(store, database), await counting(store, database)]
   await old[0]?.upTo()
@@ -249,7 +251,9 @@ test('upTo() does not resolve for events that expired before they were applied',
   await waiting
 })
 
-test('the checkpoint passes events that do not match within a second or so', async () => {
+test('the checkpoint passes events that do not match within a second or so', {
+  tags: 'slow',
+}, async () => {
   const { store, database } = await filled()
   await counting(store, database, { match: { entity: 'a' } })
   const { position } = await store.append(eventsOf('b', 1))

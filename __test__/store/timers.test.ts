@@ -106,7 +106,9 @@ test('thousands of timers outlast restarts, and each is delivered once', async (
   }
 })
 
-test('a poll gets what became due while the store was closed, and lag counts it', async () => {
+test('a poll gets what became due while the store was closed, and lag counts it', {
+  tags: 'slow',
+}, async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder)
   const soon = Date.now() + 1500

@@ -201,7 +201,9 @@ test('a store that has reused an erased value refuses a vault without that erasu
   await expect(open(path, older)).rejects.toMatchObject(OLDER)
 })
 
-test('a client binds a restored store again before it uses a cached key', async () => {
+test('a client binds a restored store again before it uses a cached key', {
+  tags: 'slow',
+}, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const portOf = async (served: Store) =>
     Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
@@ -299,7 +301,9 @@ describe('a limited token', () => {
   const tokenFor = (tenant: string) =>
     signed({ tetralog: { right: 'append', entity: `${tenant}/*` } })
 
-  test("of the store works with the store's vault or one of its own, and is refused a wrong one", async () => {
+  test("of the store works with the store's vault or one of its own, and is refused a wrong one", {
+    tags: 'slow',
+  }, async () => {
     const [vault, own] = [await openStore(temporaryFolder()), await memoryVault()]
     const store = await open(temporaryFolder(), vault)
     const older = await openStore(await backupOf(vault))
@@ -357,7 +361,7 @@ describe('a limited token', () => {
     expect((await store.event(0))?.payload).toBe(1)
   })
 
-  test('of the vault makes and reads the keys of its subjects', async () => {
+  test('of the vault makes and reads the keys of its subjects', { tags: 'slow' }, async () => {
     const { url } = await (await memoryVault()).serve({
       port: 0,
       jwt: { secret: fileWith(SECRET) },

@@ -113,7 +113,9 @@ describe('master keys', () => {
     expect(await vault.head()).toBe(0)
   })
 
-  test('are rotated by rewrap(), after which an older copy of the vault is useless', async () => {
+  test('are rotated by rewrap(), after which an older copy of the vault is useless', {
+    tags: 'slow',
+  }, async () => {
     const [vaultPath, backup, path] = [temporaryFolder(), temporaryFolder(), temporaryFolder()]
     const [vault, next] = [await openStore(vaultPath), generateKey()]
     const subjects = Array.from({ length: 1500 }, (_, nth) => `s${nth}`)
@@ -275,7 +277,9 @@ describe.each(
     },
   }),
 )('a vault that is %s', (_, twoVaults) => {
-  test('gives racing processes one key for each subject, and tells all of an erasure', async () => {
+  test('gives racing processes one key for each subject, and tells all of an erasure', {
+    tags: 'slow',
+  }, async () => {
     allowFilesLeft()
     const [vaults, path] = [await twoVaults(), temporaryFolder()]
     const [one, two] = (await Promise.all(
@@ -301,7 +305,9 @@ describe.each(
   })
 })
 
-test('a node of the vault catches up before it says that a key is unknown', async () => {
+test('a node of the vault catches up before it says that a key is unknown', {
+  tags: 'slow',
+}, async () => {
   const [journal, path] = [new MemoryJournal(), temporaryFolder()]
   const vaults = [await nodeOf(journal), await nodeOf(journal, { way: deafWay(journal) })]
   const [one, two] = await Promise.all(
@@ -353,7 +359,9 @@ test('a deletion that waits for an unreachable vault does not fail the appends a
   ])
 })
 
-test('a client stops when its vault is restored, and puts back a key in use once that is accepted', async () => {
+test('a client stops when its vault is restored, and puts back a key in use once that is accepted', {
+  tags: 'slow',
+}, async () => {
   allowWarnings('TETRALOG_VAULT', ...OUTAGE_WARNINGS)
   const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
   const first = await served.serve({ port: 0, host: '127.0.0.1' })

@@ -17,7 +17,10 @@ test('aborted() resolves with any of its signals, and leaves no listener on the 
   expect(getEventListeners(lasting.signal, 'abort')).toEqual([])
 })
 
-test('the timeout for connecting to a frozen node survives a garbage collection', async () => {
+test('the timeout for connecting to a frozen node survives a garbage collection', {
+  tags: 'slow',
+  timeout: 30_000,
+}, async () => {
   setFlagsFromString('--expose-gc')
   const frozen = createServer((socket) => {
     socket.on('error', () => {}).resume()
@@ -31,4 +34,4 @@ test('the timeout for connecting to a frozen node survives a garbage collection'
   await expect(new Peers(settings, () => '').connect(url.href)).rejects.toMatchObject({
     name: 'TimeoutError',
   })
-}, 30_000)
+})

@@ -212,7 +212,7 @@ describe('an append of many events', () => {
     expect((await promise).versions.get('e99')).toBe(199)
   })
 
-  test('goes between the appends before and after it', async () => {
+  test('goes between the appends before and after it', { tags: 'slow' }, async () => {
     void queue.append(event('a'), undefined)
     void queue.append(many('b'), undefined)
     void queue.append(event('c'), undefined)

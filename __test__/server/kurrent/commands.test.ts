@@ -112,7 +112,9 @@ test('an import does not take an event that is appended meanwhile for a scavenge
   expect((await contentOf(directory)).at(-1)).toMatch(/^0@a late/)
 })
 
-test('an import that fails at any step gives the same store when it is run again', async () => {
+test('an import that fails at any step gives the same store when it is run again', {
+  tags: 'slow',
+}, async () => {
   const source = await sourceWith(HISTORY)
   const whole = newDirectory()
   await tetralog(importing(whole, source.address))
@@ -210,7 +212,9 @@ test('events that $all lacks are copied from their streams', async () => {
   )
 })
 
-test('an import ends with the streams that are not as at the source, on every run', async () => {
+test('an import ends with the streams that are not as at the source, on every run', {
+  tags: 'slow',
+}, async () => {
   const metadata = (stream: string, text: string): Row[] => [
     [stream, 0],
     [stream, 1],

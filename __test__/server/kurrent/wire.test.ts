@@ -197,7 +197,9 @@ const mutants = fc
   .tuple(fc.constantFrom(...SAMPLES), edits)
   .map(([{ bytes, ...rest }, changes]) => ({ ...rest, bytes: edited(bytes, changes) }))
 
-test('an appended event is read as its table says, whatever its bytes are', () => {
+test('an appended event is read as its table says, whatever its bytes are', {
+  tags: 'slow',
+}, () => {
   const byHand = schema.message({ event: [1, ProposedEvent] })
   const byTable = schema.message({ event: [1, ProposedFields] })
   const outcome = (type: typeof byHand, bytes: Buffer) => {
