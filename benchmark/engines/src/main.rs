@@ -5,7 +5,6 @@ mod machine;
 mod report;
 mod tephra;
 mod tetralog;
-mod turns;
 mod umadb;
 mod workload;
 
@@ -47,10 +46,6 @@ const COMPETITORS: [Competitor; 4] = [
 fn main() {
     let stores = std::env::temp_dir().join(format!("tetralog-engines-{}", std::process::id()));
     create_dir(&stores).unwrap();
-    if let Some(rounds) = std::env::args().nth(1) {
-        turns::measure(&stores, rounds.parse().expect("a number of rounds"));
-        return remove_dir_all(&stores).unwrap();
-    }
     let report = measure(&stores);
     remove_dir_all(&stores).unwrap();
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results.md");

@@ -1,39 +1,17 @@
 //! Tetralog's engine, with the options that it has by default. The tag of other engines is an entity here, or,
 //! in `TetralogByTag`, a tag beside it.
 
-use std::collections::HashMap;
 use std::path::Path;
 
+use tetralog_bench::reading::read;
+use tetralog_bench::workload::CONTENT_TYPE;
 use tetralog_core::{
-    AppendOptions, Condition, Error, Filter, NewEvent, Pattern, ReadSpec, Store, StoreOptions,
-    Subject,
+    AppendOptions, Condition, Error, Filter, NewEvent, Pattern, Store, StoreOptions, Subject,
 };
 
 use crate::engine::{Engine, New, Reader, TYPE};
 
 pub struct Tetralog(Store);
-
-impl Tetralog {
-    fn read(&self, subject: Subject, reader: Reader<'_>) {
-        let (read, source) = (self.0.read(ReadSpec::new(subject)).unwrap(), self.0.source());
-        let mut types = HashMap::new();
-        while let Some(batch) = read.next().unwrap() {
-            // Read as src/log/read/batch.ts reads it. `Batch::events`, which the engine has for Rust, copies every field and
-            // looks up every string again, which takes ten times as long in a scan.
-            let u32_at = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap());
-            let (count, rows) = (u32_at(0) as usize, u32_at(8) as usize);
-            for row in (rows..).step_by(64).take(count) {
-                let position = f64::from_le_bytes(batch[row..row + 8].try_into().unwrap()) as u64;
-                let (serial, fact) = (u32_at(row + 24), u32_at(row + 32));
-                let kind = types
-                    .entry((serial, fact))
-                    .or_insert_with(|| source.text(position, serial, fact).unwrap());
-                let (payload, length) = (u32_at(row + 48) as usize, u32_at(row + 52) as usize);
-                reader(position, kind, &batch[payload..payload + length]);
-            }
-        }
-    }
-}
 
 impl Engine for Tetralog {
     fn open(directory: &Path) -> Self {
@@ -61,11 +39,11 @@ impl Engine for Tetralog {
     }
 
     fn read_entity(&self, entity: &str, reader: Reader<'_>) {
-        self.read(Subject::Stream(entity.to_owned()), reader);
+        read(&self.0, Subject::Stream(entity.to_owned()), reader);
     }
 
     fn scan(&self, reader: Reader<'_>) {
-        self.read(Subject::All, reader);
+        read(&self.0, Subject::All, reader);
     }
 }
 
@@ -96,7 +74,7 @@ impl Engine for TetralogByTag {
     }
 
     fn read_entity(&self, entity: &str, reader: Reader<'_>) {
-        self.0.read(Subject::Query(vec![by_tag(entity)]), reader);
+        read(&self.0.0, Subject::Query(vec![by_tag(entity)]), reader);
     }
 
     fn scan(&self, reader: Reader<'_>) {
@@ -118,7 +96,7 @@ fn event<'a>(new: &New<'a>) -> NewEvent<'a> {
     NewEvent {
         entity: new.entity,
         fact: TYPE,
-        content_type: "application/octet-stream",
+        content_type: CONTENT_TYPE,
         payload: new.payload,
         ..NewEvent::default()
     }

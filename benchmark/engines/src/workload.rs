@@ -5,9 +5,12 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use tetralog_bench::workload::{
+    ENTITIES, Numbers, entity_name, entity_of, look_at, payload, shuffled_entities,
+};
+
 use crate::engine::{Engine, New};
 
-const ENTITIES: usize = 10_000;
 /// Events of the store that is read: 100 of each entity, in random order.
 const FULL: usize = 1_000_000;
 /// Events that a store has before appends to it are measured.
@@ -18,48 +21,6 @@ const BATCH: usize = 100;
 const OPENINGS: usize = 5;
 /// How long each rate is measured.
 const TIME: Duration = Duration::from_secs(1);
-
-const PAYLOAD: usize = 256;
-
-/// Numbers with a fixed seed (SplitMix64).
-pub struct Numbers(pub u64);
-
-impl Numbers {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit as u64) as usize
-    }
-}
-
-/// The payload of the entity's event with this number: both, and bytes that follow from them.
-fn payload(entity: usize, number: u64) -> [u8; PAYLOAD] {
-    let mut bytes = [0; PAYLOAD];
-    let mut numbers = Numbers(number << 20 | entity as u64);
-    let first = numbers.0;
-    for (nth, word) in bytes.chunks_exact_mut(8).enumerate() {
-        word.copy_from_slice(&if nth == 0 { first } else { numbers.next() }.to_le_bytes());
-    }
-    bytes
-}
-
-/// The entity whose event has this payload, if the payload is whole.
-fn entity_of(bytes: &[u8]) -> Option<usize> {
-    let first = u64::from_le_bytes(*bytes.first_chunk()?);
-    let entity = (first & 0xf_ffff) as usize;
-    (bytes == payload(entity, first >> 20)).then_some(entity)
-}
-
-/// Looks at every byte, as who reads events does.
-fn look_at(bytes: &[u8]) -> u64 {
-    let words = bytes.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().unwrap()));
-    words.fold(0, u64::wrapping_add)
-}
 
 /// A store under work, and what its callers know of it.
 struct Work<E> {
@@ -75,7 +36,7 @@ impl<E: Engine> Work<E> {
     fn new(directory: &Path) -> Self {
         let work = Self {
             store: E::open(directory),
-            names: (0..ENTITIES).map(|entity| format!("item:{entity}")).collect(),
+            names: (0..ENTITIES).map(entity_name).collect(),
             newest: (0..ENTITIES).map(|_| AtomicU64::new(0)).collect(),
             events: AtomicU64::new(0),
         };
@@ -194,13 +155,8 @@ fn median(mut values: Vec<f64>) -> f64 {
 
 /// Makes the store that is read.
 pub fn fill<E: Engine>(directory: &Path) {
-    let mut entities: Vec<_> = (0..FULL).map(|event| event % ENTITIES).collect();
-    let mut numbers = Numbers(1);
-    for event in (1..FULL).rev() {
-        entities.swap(event, numbers.below(event + 1));
-    }
     let work = Work::<E>::new(directory);
-    entities.chunks(FILLING).for_each(|entities| work.append(entities));
+    shuffled_entities(FULL).chunks(FILLING).for_each(|entities| work.append(entities));
     work.check();
     work.store.close();
 }
@@ -229,7 +185,7 @@ pub fn appends<E: Engine>(directory: &Path) -> [f64; 4] {
 /// Reads a second of one entity's events, events a second of a scan, and milliseconds to open the store, and to open
 /// it and read the events of an entity.
 pub fn reads<E: Engine>(directory: &Path) -> [f64; 4] {
-    let name = |numbers: &mut Numbers| format!("item:{}", numbers.below(ENTITIES));
+    let name = |numbers: &mut Numbers| entity_name(numbers.below(ENTITIES));
     let (mut numbers, mut seen) = (Numbers(2), 0);
     let mut openings = [const { Vec::new() }; 2];
     for _ in 0..OPENINGS {

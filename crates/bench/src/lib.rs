@@ -1,0 +1,10 @@
+//! The parts that `cargo bench` shares with the comparison of engines in `benchmark/engines`.
+#![forbid(unsafe_code)]
+#![expect(
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "a benchmark reports a failure by panicking"
+)]
+
+pub mod reading;
+pub mod workload;
