@@ -20,6 +20,7 @@ const TRIAL_OPTIONS = [
   'minutes',
   'most-gib',
   'only',
+  'alone',
 ] as const
 type RunOptions = {
   readonly [Name in (typeof TRIAL_OPTIONS)[number]]?: string | boolean | undefined

@@ -2,19 +2,17 @@
 // The program behind `npm run bench`. benchmark/README.md says how each suite measures.
 import { runTask } from './tasks.mjs'
 
-/** @type {(about: string, name: string, ...words: string[]) => import('./tasks.mjs').Task} */
-const suite = (about, name, ...words) => ({
+/** @type {(about: string, name: string) => import('./tasks.mjs').Task} */
+const suite = (about, name) => ({
   about,
   needs: 'release',
-  command: [process.execPath, '--expose-gc', `dist/benchmark/${name}/main.js`, ...words],
+  command: [process.execPath, '--expose-gc', `dist/benchmark/${name}/main.js`],
 })
 
 /** @type {Record<string, import('./tasks.mjs').Task>} */
 const SUITES = {
-  embedded: suite('appends and reads beside a raw file (the default)', 'compare'),
-  compare: suite('the same, also beside better-sqlite3 and lmdb', 'compare', '--peers'),
+  compare: suite('appends and reads beside a raw file, better-sqlite3 and lmdb', 'compare'),
   commands: suite('an order service beside better-sqlite3, PostgreSQL and Redis', 'commands'),
-  follow: suite('subscriptions', 'follow'),
   keep: suite('deletions, compaction and backups', 'keep'),
   storage: suite('compression, and the backup to a bucket', 'storage'),
   cold: suite('reads of segments that exist only in the bucket', 'cold'),
@@ -39,10 +37,4 @@ const SUITES = {
   },
 }
 
-const words = process.argv.slice(2)
-const isNamed = words[0] === '--help' || words[0]?.startsWith('-') === false
-process.exitCode = await runTask(
-  'npm run bench SUITE [-- options]',
-  SUITES,
-  isNamed ? words : ['embedded', ...words],
-)
+process.exitCode = await runTask('npm run bench SUITE [-- options]', SUITES, process.argv.slice(2))

@@ -11,37 +11,27 @@ import { besideTable } from './table.js'
 const usage = `Usage: npm run bench beside -- --with CLONE [options]
 
   --with CLONE      another clone, after "npm ci && npm run build -- --release" there
-  --program NAME    only this one of compare, follow, keep, trust, link, cluster and engines
-  --only TEXT       only measurements whose names contain it, of compare or of --program (not engines)
+  --program NAME    only this one of compare, keep, trust, link and cluster
+  --only TEXT       only measurements whose names contain it, of compare or of --program
   --rounds N        rounds of each measurement (default: 9)
   --runs N          how often both programs are started, with that many rounds each time (default: 1)`
 
 /** The sizes are smaller than those of the programs alone, because many short rounds tell more than few long ones. */
 const PROGRAMS = {
-  compare: ['--events', '200000', '--entities', '1000000'],
-  follow: ['--events', '200000'],
+  compare: ['--alone', '--events', '200000', '--entities', '1000000'],
   keep: ['--events', '200000'],
   trust: ['--events', '200000'],
   link: ['--events', '20000'],
   cluster: ['--events', '20000'],
-  engines: [],
 } as const
 type Name = keyof typeof PROGRAMS
 
-/** Puts a folder of this clone beside its namesake in the other one, where it finds that one's engine. */
-function copyTo(clone: string, path: string): string {
-  const copy = join(clone, `${path}-beside`)
+/** Puts the compiled benchmarks beside those of the other clone, where they find that one's package. */
+function copyTo(clone: string): string {
+  const copy = join(clone, 'dist/benchmark-beside')
   rmSync(copy, { recursive: true, force: true })
-  cpSync(inProject(path), copy, { recursive: true, filter: (from) => !from.endsWith('target') })
+  cpSync(inProject('dist/benchmark'), copy, { recursive: true })
   return copy
-}
-
-function buildEngines(source: string, program: string): string {
-  const target = inProject('benchmark/engines/target')
-  const words = ['--release', '--manifest-path', join(source, 'Cargo.toml'), '--target-dir', target]
-  execFileSync('cargo', ['build', '--quiet', ...words], { stdio: 'inherit' })
-  cpSync(join(target, 'release/tetralog-engines'), program)
-  return program
 }
 
 function commandsOf(
@@ -50,20 +40,11 @@ function commandsOf(
   folder: string,
   words: readonly string[],
 ): [string[], string[]] {
-  if (name === 'engines') {
-    const rounds = words[words.indexOf('--rounds') + 1] as string
-    const before = buildEngines(copyTo(clone, 'benchmark/engines'), join(folder, 'engines-before'))
-    const now = buildEngines(inProject('benchmark/engines'), join(folder, 'engines-now'))
-    return [
-      [now, rounds],
-      [before, rounds],
-    ]
-  }
   const command = (benchmark: string): string[] => [
     ...[process.execPath, '--expose-gc', join(benchmark, name, 'main.js'), ...PROGRAMS[name]],
     ...[...words, '--results', folder, '--folder', folder],
   ]
-  return [command(inProject('dist/benchmark')), command(copyTo(clone, 'dist/benchmark'))]
+  return [command(inProject('dist/benchmark')), command(copyTo(clone))]
 }
 
 await run(async () => {

@@ -1,5 +1,4 @@
-// The program behind `npm run bench` and `npm run bench compare`. It takes all measurements, one after another, and
-// writes the results as data.
+// The program behind `npm run bench compare`. It takes all measurements, one after another, and writes the results as data.
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { installedPeers } from '../contenders/install.js'
@@ -115,7 +114,7 @@ async function compare(options: Options, folder: string): Promise<void> {
       printResults(taken)
       const results: Result[] = [...comparison.results, ...taken]
       comparison = { ...comparison, results }
-      writeResults(options.results, options.name, comparison) // an interrupted run leaves some
+      writeResults(options.results, 'compare', comparison) // an interrupted run leaves some
     }
   }
   await compareAppends(settings, new EventSource().next(count), installed.peers, takeAll)
@@ -124,7 +123,7 @@ async function compare(options: Options, folder: string): Promise<void> {
   }
   if (isAsked(nameOfLatestOfMany)) await latestOfMany(settings, (one) => takeAll([one]))
   if (isAsked(nameOfManyEntities)) await takeAll([await manyEntities(settings, entities)])
-  console.log(`\nWritten to ${join(options.results, options.name)}.json`)
+  console.log(`\nWritten to ${join(options.results, 'compare.json')}`)
 }
 
 await run(async () => {

@@ -1,16 +1,15 @@
-// The options of `npm run bench` and `npm run bench compare`.
+// The options of `npm run bench compare`.
 import { parseArgs } from 'node:util'
 import { resultsFolderOf, resultsUsage, storesFolder, wholeNumber } from '../options.js'
 
-export const usage = `Usage: npm run bench [-- options]          Tetralog beside a raw file
-       npm run bench compare [-- options]  and beside other stores, installed on first use
+export const usage = `Usage: npm run bench compare [-- options]
 
   --events N        how many events the workload has (default: 500000)
   --entities N      how many the store of many entities has (default: 10000000)
   --rounds N        how often each measurement is taken (default: 3)
   --only TEXT       only measurements whose names contain it
-  --name NAME       of the file of results (default: latest; compare beside other stores)
-  --results FOLDER  where that file is written (${resultsUsage})
+  --alone           leaves out the other stores, which are otherwise installed on first use
+  --results FOLDER  where the results are written (${resultsUsage})
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --smoke           tiny sizes, one round and no other stores, only to see that everything runs`
 
@@ -21,7 +20,6 @@ export interface Options {
   /** The size of the file for measuring the device's random reads. */
   readonly deviceBytes: number
   readonly only: string
-  readonly name: string
   readonly results: string
   readonly folder: string
   readonly hasPeers: boolean
@@ -39,22 +37,20 @@ export function readOptions(words: readonly string[]): Options {
   const { values } = parseArgs({
     args: [...words],
     options: {
-      ...{ events: text, entities: text, rounds: text, only: text, name: text },
-      ...{ results: text, folder: text, peers: flag, smoke: flag, help: flag },
+      ...{ events: text, entities: text, rounds: text, only: text },
+      ...{ results: text, folder: text, alone: flag, smoke: flag, help: flag },
     },
   })
   const size = values.smoke ? sizes.smoke : sizes.full
-  const hasPeers = values.peers && !values.smoke
   return {
     events: wholeNumber('--events', values.events ?? size.events),
     entities: wholeNumber('--entities', values.entities ?? size.entities),
     rounds: wholeNumber('--rounds', values.rounds ?? size.rounds),
     deviceBytes: size.deviceBytes,
     only: values.only ?? '',
-    name: values.name ?? (hasPeers ? 'compare' : 'latest'),
     results: resultsFolderOf(values),
     folder: values.folder ?? storesFolder,
-    hasPeers,
+    hasPeers: !values.alone && !values.smoke,
     help: values.help,
   }
 }

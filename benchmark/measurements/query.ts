@@ -67,6 +67,6 @@ export async function readCounts(
   for (const filter of filters) touch(await store.query(below(filter)).count())
 }
 
-function below({ fact, organisation }: FactAndOrganisation) {
+export function below({ fact, organisation }: FactAndOrganisation) {
   return { fact, scope: `${organisation}/*` }
 }

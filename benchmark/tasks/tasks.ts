@@ -1,6 +1,5 @@
 // The tasks that run in processes of their own.
 import { readCold } from '../measurements/cold-streams.js'
-import { followOther } from '../measurements/follow.js'
 import { askEntities, fillEntities } from './entities.js'
 import { flatOut } from './flat-out.js'
 import { longestHoldOf } from './hold.js'
@@ -19,7 +18,6 @@ const ofStores = {
   askEntities,
   fill,
   fillEntities,
-  followOther,
   longestHoldOf,
   memoryAfterOpening,
   readCold,

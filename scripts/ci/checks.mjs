@@ -53,7 +53,7 @@ export const runChecks = () =>
   )
 
 const BENCHMARKS =
-  'cluster compare link growth commands follow keep storage trust indexes workers kurrent timers sql cold'
+  'cluster compare link growth commands keep storage trust indexes workers kurrent timers sql cold'
 
 /** Node.js 20 starts three times slower with this variable, and these programs start it often. */
 const env = { NODE_EXTRA_CA_CERTS: undefined }
@@ -65,6 +65,9 @@ const inScratch = (title, script) => () => step(title, ['sh', '-ec', script, scr
 export function runPrograms() {
   const history = 'node dist/examples/git-history/main.js . --store "$0/history"'
   return inLanes(availableParallelism() + 1, [
+    // With the profile and the packages of `npm test`, Cargo reuses its engine.
+    inScratch('Benchmarks of the engine', 'cargo test --profile quick --workspace --bench engine'),
+    inScratch('Benchmarks of the API', 'TETRALOG_BENCH=smoke npx vitest bench'),
     ...BENCHMARKS.split(' ').map((name) =>
       inScratch(`Benchmark: ${name}`, `node dist/benchmark/${name}/main.js --smoke --results "$0"`),
     ),

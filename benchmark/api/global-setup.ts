@@ -1,0 +1,32 @@
+// Runs once around all benchmarks of the API. It builds what is outdated, and provides a folder for their stores.
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import type { TestProject } from 'vitest/node'
+
+declare module 'vitest' {
+  interface ProvidedContext {
+    folder: string
+    /** Whether each benchmark runs only once, on the quick build, to show that it works. */
+    isSmoke: boolean
+  }
+}
+
+export function setup(project: TestProject): () => void {
+  const { root } = project.config
+  const isSmoke = process.env.TETRALOG_BENCH === 'smoke'
+  const build = (): void => {
+    const words = [join(root, 'scripts/build.mjs'), ...(isSmoke ? [] : ['--release'])]
+    execFileSync(process.execPath, words, { stdio: 'inherit' })
+  }
+  build()
+  project.onTestsRerun(build)
+
+  // The system's temporary directory may be in memory, where a sync costs nothing.
+  const parent = join(root, '.tetralog')
+  mkdirSync(parent, { recursive: true })
+  const folder = mkdtempSync(join(parent, 'api-'))
+  project.provide('folder', folder)
+  project.provide('isSmoke', isSmoke)
+  return () => rmSync(folder, { recursive: true, force: true })
+}
