@@ -6,7 +6,7 @@ import { resultsFolder } from './options.js'
 const suites = { compare: ofCompare, growth: ofGrowth }
 
 test.each([
-  ['compare', ['--peers']],
+  ['compare', []],
   ['growth', []],
   ['growth', ['--only', 'sizes']],
 ] as const)('%s %j replaces the published results', (suite, words) => {
@@ -15,9 +15,10 @@ test.each([
 
 test.each([
   ['compare', ['--smoke']],
-  ['compare', ['--peers', '--only', 'scan']],
-  ['compare', ['--peers', '--events', '2000']],
-  ['compare', ['--peers', '--rounds', '1']],
+  ['compare', ['--alone']],
+  ['compare', ['--only', 'scan']],
+  ['compare', ['--events', '2000']],
+  ['compare', ['--rounds', '1']],
   ['growth', ['--smoke', '--only', 'entities']],
   ['growth', ['--sizes', '1000']],
   ['growth', ['--entities', '1000']],
