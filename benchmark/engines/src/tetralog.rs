@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use tetralog_bench::reading::read;
-use tetralog_bench::workload::CONTENT_TYPE;
 use tetralog_core::{
     AppendOptions, Condition, Error, Filter, NewEvent, Pattern, Store, StoreOptions, Subject,
 };
+use tetralog_workload::events::CONTENT_TYPE;
+use tetralog_workload::reading::read;
 
 use crate::engine::{Engine, New, Reader, TYPE};
 

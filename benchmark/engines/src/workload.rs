@@ -5,7 +5,7 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use tetralog_bench::workload::{
+use tetralog_workload::events::{
     ENTITIES, Numbers, entity_name, entity_of, look_at, payload, shuffled_entities,
 };
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
 use tempfile::TempDir;
-use tetralog_bench::workload::{ENTITIES, Numbers};
 use tetralog_core::{Durability, Store, StoreOptions};
+use tetralog_workload::events::{ENTITIES, Numbers};
 
 use crate::events::{Event, Source, append};
 use crate::{group, new_directory, time};

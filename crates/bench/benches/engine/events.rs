@@ -3,10 +3,10 @@
 
 use std::sync::LazyLock;
 
-use tetralog_bench::workload::{
+use tetralog_core::{AppendOptions, Expected, NewEvent, Store};
+use tetralog_workload::events::{
     CONTENT_TYPE, ENTITIES, Numbers, PAYLOAD_BYTES, entity_name, payload,
 };
-use tetralog_core::{AppendOptions, Expected, NewEvent, Store};
 
 pub static ENTITY_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| (0..ENTITIES).map(entity_name).collect());

@@ -7,8 +7,8 @@ use std::iter::repeat_with;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
-use tetralog_bench::workload::PAYLOAD_BYTES;
 use tetralog_core::{NewEvent, Store, StoreOptions};
+use tetralog_workload::events::PAYLOAD_BYTES;
 
 use crate::events::{Source, append};
 use crate::{group, time};

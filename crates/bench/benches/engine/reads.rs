@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput};
 use tempfile::TempDir;
-use tetralog_bench::reading::read;
-use tetralog_bench::workload::{ENTITIES, Numbers, look_at, shuffled_entities};
 use tetralog_core::{ClockRange, Durability, Filter, Pattern, Store, StoreOptions, Subject};
+use tetralog_workload::events::{ENTITIES, Numbers, look_at, shuffled_entities};
+use tetralog_workload::reading::read;
 
 use crate::events::{ENTITY_NAMES, Event, FACTS, SCOPES, Source, append, clock};
 use crate::{group, new_directory};

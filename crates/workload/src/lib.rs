@@ -1,4 +1,4 @@
-//! The parts that `cargo bench` shares with the comparison of engines in `benchmark/engines`.
+//! The workload that `cargo bench` shares with the comparison of engines in `benchmark/engines`.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::unwrap_used,
@@ -6,5 +6,5 @@
     reason = "a benchmark reports a failure by panicking"
 )]
 
+pub mod events;
 pub mod reading;
-pub mod workload;
