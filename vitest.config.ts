@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
+import BENCHMARKS from './benchmark/vitest.config.js'
 import { TAGS } from './scripts/tests/selection.mjs'
 
 const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
@@ -83,9 +84,10 @@ const V8_FLAGS = [
  * variable for emulators, because the flag --hookTimeout does not reach projects.
  */
 const timeout =
-  Number(process.env.TETRALOG_TEST_TIMEOUT) || (process.platform === 'linux' ? 30_000 : 120_000) * SCALE
+  Number(process.env.TETRALOG_TEST_TIMEOUT) ||
+  (process.platform === 'linux' ? 30_000 : 120_000) * SCALE
 
-export default defineConfig({
+const TESTS = defineConfig({
   test: {
     projects: [
       {
@@ -120,3 +122,5 @@ export default defineConfig({
     hookTimeout: timeout,
   },
 })
+
+export default defineConfig(({ mode }) => (mode === 'benchmark' ? BENCHMARKS : TESTS))

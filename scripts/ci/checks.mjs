@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { root } from '../run.mjs'
 import { inLanes, scratch, step } from '../steps.mjs'
+import { workspace } from '../tests/suites.mjs'
 
 const LOCKFILES = ['.', 'docs', 'benchmark/peers', '__test__/tools'].map(
   (folder) => `${folder}/package-lock.json`,
@@ -22,7 +23,10 @@ const lockedMetadata = (folder) =>
 const CHECKS = [
   ['TypeScript formatting and lints', 'npx biome check .', 'Run "npm run format".'],
   ['No lockfile names a registry', `grep -l '"resolved"' ${LOCKFILES.join(' ')}; test $? = 1`],
-  ['Lockfiles of other workspaces', ['fuzz', 'benchmark/engines'].map(lockedMetadata).join(' && ')],
+  [
+    'Lockfiles of other workspaces',
+    ['crates/fuzz', 'benchmark/engines'].map(lockedMetadata).join(' && '),
+  ],
   ['Versions', 'node scripts/check-versions.mjs'],
   ['Mutants match the code', 'node scripts/mutants.mjs --check'],
   ['Licence notices', 'node scripts/notices.mjs --check'],
@@ -65,8 +69,7 @@ const inScratch = (title, script) => () => step(title, ['sh', '-ec', script, scr
 export function runPrograms() {
   const history = 'node dist/examples/git-history/main.js . --store "$0/history"'
   return inLanes(availableParallelism() + 1, [
-    // With the profile and the packages of `npm test`, Cargo reuses its engine.
-    inScratch('Benchmarks of the engine', 'cargo test --profile quick --workspace --bench engine'),
+    () => step('Benchmarks of the engine', ['cargo', 'test', ...workspace(), '--bench', 'engine']),
     inScratch('Benchmarks of the API', 'TETRALOG_BENCH=smoke npx vitest bench'),
     ...BENCHMARKS.split(' ').map((name) =>
       inScratch(`Benchmark: ${name}`, `node dist/benchmark/${name}/main.js --smoke --results "$0"`),

@@ -20,7 +20,9 @@ function clean() {
 
 /** Returns what decides which dependencies this run compiles, and how. */
 function dependencyInputs() {
-  const crates = readdirSync(`${root}crates`).map((name) => `crates/${name}/Cargo.toml`)
+  const crates = readdirSync(`${root}crates`)
+    .map((name) => `crates/${name}/Cargo.toml`)
+    .filter((path) => existsSync(root + path))
   const files = ['Cargo.toml', 'Cargo.lock', ...crates].map((name) =>
     readFileSync(root + name, 'utf8'),
   )

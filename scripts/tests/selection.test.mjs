@@ -3,6 +3,6 @@ import config from '../../vitest.config.js'
 import { PROJECTS } from './selection.mjs'
 
 test('a test command runs each project of vitest', () => {
-  const configured = config.test.projects.map(({ test }) => test.name)
+  const configured = config({ mode: 'test' }).test.projects.map(({ test }) => test.name)
   expect(Object.values(PROJECTS).flat().sort()).toEqual(configured.sort())
 })
