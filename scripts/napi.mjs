@@ -4,6 +4,12 @@ import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync }
 import { dirname, join } from 'node:path'
 import { localCommand, run, targetFolder } from './run.mjs'
 
+/** For arm64 with musl, napi names the linker of a cross toolchain, even on that system itself. Alpine has none of that name. */
+const NATIVE_LINKER = {
+  CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER:
+    process.env.CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER ?? 'cc',
+}
+
 /**
  * Runs the command, and resolves with whether it has succeeded.
  *
@@ -40,7 +46,10 @@ export async function buildAddon(addon, profile, args = [], env = {}) {
   const folder = mkdtempSync(join(targetFolder, 'addon-'))
   // The loader is binding.mjs, and scripts/addon-types.mjs writes the types.
   const command = ['build', '--binary-only', '--package', 'tetralog-node', '--profile', profile]
-  const isBuilt = await napi([...command, '--output-dir', folder, ...args], { env })
+  const linker = args.includes('--cross-compile') ? {} : NATIVE_LINKER
+  const isBuilt = await napi([...command, '--output-dir', folder, ...args], {
+    env: { ...linker, ...env },
+  })
   const [library] = readdirSync(folder)
   if (isBuilt && library) installAddon(join(folder, library), addon)
   rmSync(folder, { recursive: true })

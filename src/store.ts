@@ -157,9 +157,9 @@ import type {
 // The constructor requires this symbol, so that it is private at run time too.
 const INTERNAL = Symbol('internal')
 
-/** Defines `execute` as a class defines a method: replaceable, not enumerable, and with its number of parameters. */
+/** Defines `execute` as a class defines a method: replaceable, not enumerable, and with its name and its number of parameters. */
 function defineExecute(target: object, value: (...args: unknown[]) => unknown): void {
-  Object.defineProperty(value, 'length', { value: 4 })
+  Object.defineProperties(value, { name: { value: 'execute' }, length: { value: 4 } })
   Object.defineProperty(target, 'execute', { value, writable: true, configurable: true })
 }
 

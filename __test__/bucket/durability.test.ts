@@ -44,9 +44,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     return { bucket, store: mode === 'connected' ? await clientOf(own) : own }
   }
 
-  test('appends and commands wait for shared uploads, also while the store closes', {
-    tags: 'slow',
-  }, async () => {
+  test('appends and commands wait for shared uploads, also while the store closes', async () => {
     const { bucket, store } = await open(BUCKET)
     await store.append(EVENT)
     expect(await uploadedTo(bucket)).toBe(0)

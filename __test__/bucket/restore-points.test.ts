@@ -121,9 +121,7 @@ test('a new machine knows of a value that the old one has dropped by itself', {
     expect(await survives(bucket, store, () => store.compact())).toBe(isRoutine)
 })
 
-test('deferPurge keeps them, also in a command, until a compaction without it', {
-  tags: 'slow',
-}, async () => {
+test('deferPurge keeps them, also in a command, until a compaction without it', async () => {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({ bucket: { ...bucket.quiet, deferPurge: true } }, folder)
   const purge = async () => {

@@ -14,7 +14,7 @@ import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { folders } from '../helpers/cleanup.js'
-import { tetralog } from '../helpers/command.js'
+import { startCommand, tetralog } from '../helpers/command.js'
 import { fillSegments, SMALL } from '../helpers/compression.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
@@ -112,6 +112,14 @@ describe('in a build folder', () => {
       deleted('bucket', 'Next.js'),
       deleted('backup', 'Next.js'),
     ])
+  })
+
+  test('a backup by the command warns too', async () => {
+    const [folder, target] = [temporaryFolder(), join(temporaryFolder(), '.next/backup')]
+    await (await openStore(folder)).close()
+    expect((await startCommand(['backup', folder, target]).ended).stderr).toMatch(
+      /The backup in .* Next\.js deletes/,
+    )
   })
 
   test('nothing warns unless the only copy is certain to be deleted', async () => {

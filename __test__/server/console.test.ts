@@ -66,9 +66,7 @@ async function park(store: Store, name: string, failing: Set<string>, message: s
 describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   useBrowser()
 
-  test('an empty store says so, and shows its first events without a reload', {
-    tags: 'slow',
-  }, async () => {
+  test('an empty store says so, and shows its first events without a reload', async () => {
     const { store, page, open } = await visit()
     await open('')
     await sees(page, 'This store has no events yet')

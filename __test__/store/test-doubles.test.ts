@@ -31,6 +31,13 @@ describe('execute()', () => {
     expect(spy).not.toHaveBeenCalled()
   })
 
+  test('has the name of a method', async () => {
+    expect([Store.prototype.execute.name, (await Store.memory()).execute.name]).toEqual([
+      'execute',
+      'execute',
+    ])
+  })
+
   test('can be assigned in one store, and overridden in a subclass', async () => {
     const [one, other] = [await memoryStore(), await memoryStore()]
     one.execute = vi.fn().mockResolvedValue('replaced')
@@ -121,7 +128,8 @@ describe.each([
       next() {}
     }
     const zoned = Object.assign(new Date(0), { zone: 'UTC' })
-    const own = [Early, Marked, Day].map(({ prototype }) =>
+    const Bare = { prototype: Object.assign(Object.create(Date.prototype), { next() {} }) }
+    const own = [Early, Marked, Day, Bare].map(({ prototype }) =>
       Object.setPrototypeOf(new Date(0), prototype),
     )
     for (const date of [...own, zoned]) {

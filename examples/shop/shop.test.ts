@@ -1,4 +1,3 @@
-// @module-tag slow
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -134,7 +133,9 @@ test('orders are confirmed while the stock lasts, and a repeated request changes
   expect((await post('/orders', { customer: 'ada' })).status).toBe(400)
 })
 
-test('an unpaid order is cancelled and gives its items back, although the shop is killed', async () => {
+test('an unpaid order is cancelled and gives its items back, although the shop is killed', {
+  tags: 'slow',
+}, async () => {
   await kill()
   shop = await open('impatient', 1000)
   await post('/items/apple/deliveries', { quantity: 5 })
@@ -147,7 +148,7 @@ test('an unpaid order is cancelled and gives its items back, although the shop i
   expect((await post(`/orders/${id}/payment`)).status).toBe(409)
 })
 
-test('every worker lists an order as soon as it is acknowledged', async () => {
+test('every worker lists an order as soon as it is acknowledged', { tags: 'slow' }, async () => {
   await started(3)
   for (let round = 0; round < 5; round++) {
     const { id } = (await post('/orders', apples(1))).body
@@ -156,7 +157,9 @@ test('every worker lists an order as soon as it is acknowledged', async () => {
   }
 })
 
-test('an address is only in the order lists, and every worker forgets it when its customer is erased', async () => {
+test('an address is only in the order lists, and every worker forgets it when its customer is erased', {
+  tags: 'slow',
+}, async () => {
   await started(3)
   await post('/items/apple/deliveries', { quantity: 5 })
   await post('/orders', { ...apples(1), address: '12 Harbour Lane' })
@@ -182,7 +185,9 @@ test('an address is only in the order lists, and every worker forgets it when it
   expect(await store.stream('customer:ada').toArray()).toMatchObject([{ fact: 'forgotten' }])
 })
 
-test('a worker that was down during an erasure drops the address from its file', async () => {
+test('a worker that was down during an erasure drops the address from its file', {
+  tags: 'slow',
+}, async () => {
   await started(3)
   await post('/orders', { ...apples(1), address: '12 Harbour Lane' })
   await vi.waitFor(() => expect(listsWith('Harbour Lane')).toEqual(SLOTS), LONG_MS)
@@ -202,7 +207,9 @@ test('a worker that was down during an erasure drops the address from its file',
   expect((await answered(1)).orders).toMatchObject([{ customer: 'ada', address: null }])
 })
 
-test("a page's token expires soon, may only read, and shows no address", async () => {
+test("a page's token expires soon, may only read, and shows no address", {
+  tags: 'slow',
+}, async () => {
   const { id } = (await post('/orders', { ...apples(1), address: '12 Harbour Lane' })).body
   expect(decodeJwt(await token()).exp).toBeLessThanOrEqual(Date.now() / 1000 + 300)
   const page = connect(storeUrls(), { token })
@@ -216,7 +223,7 @@ test("a page's token expires soon, may only read, and shows no address", async (
   await expect(connect(storeUrls()).latest(`order:${id}`)).rejects.toMatchObject(forbidden)
 })
 
-test('a client gets each event once while the workers are killed', async () => {
+test('a client gets each event once while the workers are killed', { tags: 'slow' }, async () => {
   await started(3)
   const events = connect(storeUrls(), { token }).subscribe()[Symbol.asyncIterator]()
   const positions: unknown[] = []
@@ -235,7 +242,7 @@ test('a client gets each event once while the workers are killed', async () => {
   expect(positions).toEqual([0, 1, 2, 3, 4, 5])
 })
 
-test('every order has one answer, however often the shop is killed', async () => {
+test('every order has one answer, however often the shop is killed', { tags: 'slow' }, async () => {
   await post('/items/apple/deliveries', { quantity: 20 })
   let placed = 0
   for (let round = 0; round < 4; round++) {
@@ -248,9 +255,9 @@ test('every order has one answer, however often the shop is killed', async () =>
   expect([placed, orders.length, confirmed.length, items.apple]).toEqual([40, 40, 20, 0])
 })
 
-test('no order is lost or answered twice while one worker after the other is killed', async ({
-  signal,
-}) => {
+test('no order is lost or answered twice while one worker after the other is killed', {
+  tags: 'slow',
+}, async ({ signal }) => {
   await started(3)
   await post('/items/apple/deliveries', { quantity: 20 })
   const taken: string[] = []
@@ -301,6 +308,7 @@ test('no order is lost or answered twice while one worker after the other is kil
 
 test.skipIf(spawnSync('python3', ['--version']).status !== 0)(
   'a worker in Python sends a share of the mails',
+  { tags: 'slow' },
   async () => {
     let orders = 0
     for (; shop.mailsByPython === 0; orders++)
@@ -311,7 +319,9 @@ test.skipIf(spawnSync('python3', ['--version']).status !== 0)(
   },
 )
 
-test('the shop stops at once and in order, with a browser connected', async () => {
+test('the shop stops at once and in order, with a browser connected', {
+  tags: 'slow',
+}, async () => {
   await using events = connect(storeUrls(), { token }).subscribe()
   await post('/items/apple/deliveries', { quantity: 1 })
   expect((await events[Symbol.asyncIterator]().next()).value?.fact).toBe('delivered')

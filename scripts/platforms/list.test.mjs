@@ -14,11 +14,11 @@ test('npm/ has what "npx napi create-npm-dirs" makes from package.json', () => {
   execFileSync(process.execPath, [napi, 'create-npm-dirs'], { cwd: project, stdio: 'pipe' })
   const filesIn = (folder) =>
     readdirSync(join(folder, 'npm'), { recursive: true })
-      .filter((name) => /\.(json|md)$/.test(name))
+      .filter((name) => name.endsWith('package.json'))
       .sort()
       .map((name) => [name, readFileSync(join(folder, 'npm', name), 'utf8')])
   expect(filesIn(root)).toEqual(filesIn(project))
-  expect(filesIn(root)).toHaveLength(2 * platforms.length)
+  expect(filesIn(root)).toHaveLength(platforms.length)
 })
 
 test.each(platforms)('the scripts and napi agree on the package for $name', (platform) => {

@@ -36,12 +36,17 @@ function stage(manifest, files) {
 const manifestIn = (folder) => JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8'))
 
 /** @type {(folder: string, main: Record<string, any>) => Package} */
-function stageAddon(folder, { version, gitHead, repository }) {
+function stageAddon(folder, { name, version, gitHead, repository }) {
   // That list lacks the licence notices.
   const { files, ...manifest } = manifestIn(folder)
   if (manifest.version !== version)
     fail(`Nothing was published: ${folder} is not version ${version}. Run "npx napi version".`)
   cpSync(join(root, folder), join(staged, manifest.name), { recursive: true })
+  // The README that napi writes names a main package that does not exist.
+  writeFileSync(
+    join(staged, manifest.name, 'README.md'),
+    `# \`${manifest.name}\`\n\nThe compiled engine of Tetralog. Install \`${name}\`, which installs this package on the matching system.\n`,
+  )
   return stage({ ...manifest, gitHead, repository }, ['LICENSE', 'THIRD-PARTY-NOTICES.txt'])
 }
 

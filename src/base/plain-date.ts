@@ -20,4 +20,6 @@ export function isPlainDate(value: object): value is Date {
  * may outlive it.
  */
 const isOfFakeTimers = (prototype: object): boolean =>
-  Reflect.ownKeys(prototype).length === 1 && Object.hasOwn(prototype.constructor, 'now')
+  Reflect.ownKeys(prototype).length === 1 &&
+  Object.hasOwn(prototype, 'constructor') &&
+  Object.hasOwn(prototype.constructor, 'now')

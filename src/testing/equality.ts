@@ -7,7 +7,9 @@ import { isPlainDate } from '../base/plain-date.js'
 /** Like `deepStrictEqual()`, except that a date of fake timers equals a real one with the same time. */
 export function assertEqual(actual: unknown, expected: unknown): void {
   if (isDeepStrictEqual(actual, expected)) return
-  deepStrictEqual(withNewDates(actual, new Map()), withNewDates(expected, new Map()))
+  // The error gets the originals, because the copies lack private fields.
+  if (!isDeepStrictEqual(withNewDates(actual, new Map()), withNewDates(expected, new Map())))
+    deepStrictEqual(actual, expected)
 }
 
 /** Copies a value, so that all its dates are of one class. `copies` has the objects that were already visited. */

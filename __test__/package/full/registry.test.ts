@@ -114,6 +114,7 @@ test.each(platforms)('$name gets its own addon, and no other', async (platform) 
     ...['LICENSE', 'README.md', 'THIRD-PARTY-NOTICES.txt', 'package.json'],
     addonOf(platform),
   ])
+  expect(readFileSync(join(addon, 'README.md'), 'utf8')).toContain('Install `tetralog`')
   const read = (folder: string) => JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
   const { files, ...committed } = read(join(root, 'npm', platform.name))
   expect(read(addon)).toEqual({ ...committed, gitHead: expect.any(String) })

@@ -24,7 +24,6 @@ export async function backUpAndWarn(
     backUp(context, target, options),
     lacksKeys(context).catch(() => false),
   ])
-  warnIfInBuildFolder('backup', target)
   if (isUnchecked) {
     warn(
       'TETRALOG_UNCHECKED',
@@ -71,5 +70,6 @@ async function copy(
   )
   // A backup must succeed without the journal. If this note fails, the journal merely keeps more entries.
   if (appliedIndex !== undefined) writer.call(NOTE_BACKUP, appliedIndex).catch(() => {})
+  warnIfInBuildFolder('backup', target)
   return parseJson(text) as Backup
 }
