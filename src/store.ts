@@ -163,6 +163,12 @@ function defineExecute(target: object, value: (...args: unknown[]) => unknown): 
   Object.defineProperty(target, 'execute', { value, writable: true, configurable: true })
 }
 
+/** A store's own `execute` inherits from this, so that it has the members of a spy on the prototype, such as `mock`. */
+const SHARED_EXECUTE: object = new Proxy(() => {}, {
+  get: (_, key) => Reflect.get(Store.prototype.execute, key),
+  has: (_, key) => key in Store.prototype.execute,
+})
+
 /** Wraps a context in a `Store`, for commands and threads that assemble the context themselves. */
 export let storeOf: (context: StoreContext) => Store
 /** Returns a store's context, for the server and the commands. If `store` is not a store, the error names `method`. */
@@ -242,7 +248,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     this.meta = strictMethods(metaOf(context))
     this.snapshots = strictMethods(snapshotsOf(context))
     // This one also works when it is detached. It looks the method up in each call, because a test may replace it.
-    defineExecute(this, (...args) => Object.getPrototypeOf(this).execute.apply(this, args))
+    const bound = (...args: unknown[]) => Object.getPrototypeOf(this).execute.apply(this, args)
+    defineExecute(this, Object.setPrototypeOf(bound, SHARED_EXECUTE))
   }
 
   /**

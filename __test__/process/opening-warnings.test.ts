@@ -104,6 +104,20 @@ describe('in a build folder', () => {
     expect(await warningsIn(files, program)).toEqual([deleted('store', tool)])
   })
 
+  test.each([true, false])(
+    'of NestJS, a store warns if deleteOutDir is true (%s)',
+    async (deleteOutDir) => {
+      const folder = temporaryFolder()
+      writeFileSync(
+        join(folder, 'nest-cli.json'),
+        JSON.stringify({ compilerOptions: { deleteOutDir } }),
+      )
+      expect(await warningsIn(['dist/main.js'], "await open('dist/data')", folder)).toEqual(
+        deleteOutDir ? [deleted('store', 'NestJS')] : [],
+      )
+    },
+  )
+
   test('a backup and a bucket warn too', { tags: 'slow' }, async () => {
     const program = `const store = await Store.open('data', { bucket: { url: 'file:.next/bucket' } })
       await store.backup('.next/backup')

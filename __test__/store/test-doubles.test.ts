@@ -25,8 +25,10 @@ describe('execute()', () => {
     await expect(store.execute(count, 'a', counted)).rejects.toThrow('planned')
     expect((await spied(count, 'a', counted)).state).toBe(1)
     expect(spy).toHaveBeenCalledTimes(2)
+    expect(store.execute).toHaveBeenCalledTimes(2)
     spy.mockRestore()
     const { execute } = store
+    expect([vi.isMockFunction(execute), execute instanceof Function]).toEqual([false, true])
     expect((await execute(count, 'a', counted)).state).toBe(2)
     expect(spy).not.toHaveBeenCalled()
   })

@@ -1,11 +1,17 @@
 // Warns of data in a folder that a build tool deletes. A folder counts only if its name or a file in it is proof of the
 // tool, because a `dist` or `build` may be anybody's.
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { isFirstWarning, warn } from './warnings.js'
 
 /** The entries of its folder that `next build` keeps. */
 const KEPT_BY_NEXT = ['cache', 'dev', 'diagnostics']
+
+/** Whether the project in a folder has `nest build` empty its output folder, as new projects do. */
+function isCleanedByNest(project: string): boolean {
+  const settings = join(project, 'nest-cli.json')
+  return existsSync(settings) && /"deleteOutDir"\s*:\s*true/.test(readFileSync(settings, 'utf8'))
+}
 
 /** Returns the tool that deletes `path` when it empties the parent folder. */
 function toolThatDeletes(path: string): string | undefined {
@@ -15,6 +21,7 @@ function toolThatDeletes(path: string): string | undefined {
   // The option `distDir` gives the folder another name.
   if (name === '.next' || has('required-server-files.json'))
     return KEPT_BY_NEXT.includes(basename(path)) ? undefined : 'Next.js'
+  if (name === 'dist' && has('main.js') && isCleanedByNest(dirname(folder))) return 'NestJS'
   if (name === '.nuxt') return 'Nuxt'
   return name === '.output' && has('nitro.json') ? 'Nitro or Nuxt' : undefined
 }

@@ -92,6 +92,8 @@ beforeAll(async () => {
     ...filesOf('NestJS'),
     'tsconfig.json': JSON.stringify({ compilerOptions, include: ['src'] }),
     'src/main.ts': main,
+    'test/store.e2e-spec.ts':
+      filesOf('NestJS')['src/store.spec.ts']?.replace('./store', '../src/store') ?? '',
     'src/doubles.spec.ts': doubles,
     'faking.config.mjs': `import config from './jest.config.mjs'
       export default { ...config, fakeTimers: { enableGlobally: true } }`,
@@ -114,7 +116,7 @@ const jest = async (major: string, ...flags: string[]) =>
   run(folder, await nodeOf(major), ...command, '--runInBand', ...flags)
 
 test.each(['20', '24'])("ts-jest runs with the manual's settings on Node.js %s", async (major) => {
-  await jest(major)
+  expect(JSON.parse(await jest(major, '--json'))).toMatchObject({ numPassedTestSuites: 3 })
 })
 
 test('ts-jest needs only the flag on Node.js 24', async () => {

@@ -14,10 +14,16 @@ const TOOLS = [
 const NEXT = 'node_modules/next/dist/bin/next'
 const recipe = filesOf('Next.js')
 
+/** Returns the recipe's configuration with further settings. */
+const configWith = (settings: string): string =>
+  recipe['next.config.ts']?.replace('{', `{ ${settings},`) ?? ''
+
 let folder: string
 beforeAll(async () => {
   const files = {
     ...recipe,
+    // create-next-app sets this.
+    'next.config.ts': configWith('cacheComponents: true'),
     'app/layout.jsx': 'export default ({ children }) => <html><body>{children}</body></html>',
   }
   // create-next-app sets no type.
@@ -55,8 +61,7 @@ test('they keep it across a hot reload', async () => {
 })
 
 test('a standalone server warns of the store that the next build deletes, and of no other', async () => {
-  const config = recipe['next.config.mjs']?.replace('{', "{ output: 'standalone',") ?? ''
-  writeFileSync(join(folder, 'next.config.mjs'), config)
+  writeFileSync(join(folder, 'next.config.ts'), configWith("output: 'standalone'"))
   async function orderIn(path: string) {
     const server = await serve(folder, path, '.next/standalone/server.js')
     const orders = await order(server)
