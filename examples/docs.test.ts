@@ -134,7 +134,8 @@ describe('the examples of the documentation', () => {
         compilerOptions: { outDir: '.', rootDir: '.' },
       }),
     )
-    compilation = await run(join(root, 'node_modules/.bin/tsc'), ['-p', compiled], root)
+    const compiler = join(root, 'node_modules/typescript/bin/tsc')
+    compilation = await run(process.execPath, [compiler, '-p', compiled], root)
   }, 2 * TIMEOUT_MS)
 
   afterAll(() => rmSync(scratch, { recursive: true, force: true }))

@@ -62,15 +62,16 @@ async function freePort(): Promise<number> {
 beforeAll(() => {
   project = mkdtempSync(join(tmpdir(), 'tetralog-tutorial-'))
   mkdirSync(join(project, 'node_modules'))
-  symlinkSync(root, join(project, 'node_modules/tetralog'))
-  symlinkSync(join(root, 'node_modules/@types'), join(project, 'node_modules/@types'))
+  symlinkSync(root, join(project, 'node_modules/tetralog'), 'junction')
+  symlinkSync(join(root, 'node_modules/@types'), join(project, 'node_modules/@types'), 'junction')
   writeFileSync(join(project, 'package.json'), '{ "type": "module" }')
   const settings = blocks.find(({ language }) => language === 'json')?.source ?? ''
   writeFileSync(join(project, 'tsconfig.json'), settings)
   for (const { name, source } of listings) writeFileSync(join(project, name), source)
   // Node.js runs TypeScript only if it can simply remove the types.
   const flags = ['--noEmit', 'false', '--rewriteRelativeImportExtensions', '--erasableSyntaxOnly']
-  execFileSync(join(root, 'node_modules/.bin/tsc'), ['-p', project, ...flags], { stdio: 'inherit' })
+  const compiler = join(root, 'node_modules/typescript/bin/tsc')
+  execFileSync(process.execPath, [compiler, '-p', project, ...flags], { stdio: 'inherit' })
 })
 
 afterAll(() => rmSync(project, { recursive: true, force: true }))

@@ -1,4 +1,5 @@
 // The S3 client against a scripted server, for the answers that SeaweedFS does not give.
+
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -9,8 +10,9 @@ import { buffer } from 'node:stream/consumers'
 import { inspect } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
 import { run } from '../helpers/child.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { certificateFor, hasOpenssl } from '../journals/certificate.js'
+import { certificateFor } from '../journals/certificate.js'
 import { bucketAt, everyCall, failsAs, patterned } from './buckets.js'
 
 const KEYS = { accessKeyId: 'id', secretAccessKey: 'hidden/secret', sessionToken: 'hidden+token=' }

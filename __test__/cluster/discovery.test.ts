@@ -1,4 +1,5 @@
 // One address is enough: clients find the nodes through DNS, and through the node that they reach.
+
 import dns from 'node:dns'
 import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
@@ -7,17 +8,11 @@ import type { Store } from '../../index.js'
 import { setInterval } from '../../src/base/platform.js'
 import { DISCOVER_MS } from '../../src/rpc/discovery.js'
 import { type Endpoint, Endpoints } from '../../src/rpc/endpoints.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
-import {
-  certificate,
-  eventually,
-  isInstalled,
-  served,
-  TOKENS,
-  tokensFile,
-} from '../server/servers.js'
+import { certificate, eventually, served, TOKENS, tokensFile } from '../server/servers.js'
 import { limitedAccess } from '../server/signing.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, servedNode, twoNodes } from './nodes.js'
@@ -99,7 +94,7 @@ describe('a name', () => {
     expect(await client.head()).toBe(-1)
   })
 
-  test.skipIf(!isInstalled('openssl'))('is what TLS verifies, at each address', async () => {
+  test.skipIf(!hasOpenssl)('is what TLS verifies, at each address', async () => {
     const [tls, tokens] = [certificate(), tokensFile()]
     const { port } = await served({ host: FIRST, tls: certificate(), tokens })
     const { store } = await served({ host: SECOND, port, tls, tokens })

@@ -1,9 +1,7 @@
 // Self-signed certificates for the servers of journals.
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { chownSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-
-export const hasOpenssl = spawnSync('openssl', ['version']).status === 0
 
 /** `names` are as in `IP:127.0.0.1`. The files belong to the owner of the folder. */
 export function certificateFor(names: string, folder: string): { cert: string; key: string } {

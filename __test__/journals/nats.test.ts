@@ -9,9 +9,10 @@ import {
   startNats,
   USER,
 } from '../helpers/journal-servers.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { certificateFor, hasOpenssl } from './certificate.js'
+import { certificateFor } from './certificate.js'
 import {
   contract,
   expectRefusal,

@@ -13,8 +13,9 @@ import {
   startPostgres,
   USER,
 } from '../helpers/journal-servers.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { certificateFor, hasOpenssl } from './certificate.js'
+import { certificateFor } from './certificate.js'
 import {
   contract,
   expectRefusal,

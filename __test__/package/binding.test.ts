@@ -24,6 +24,7 @@ async function errorOf(folder: string, platform: string, arch: string) {
   const ended = await run(
     `Object.defineProperty(process, 'platform', { value: '${platform}' })
     Object.defineProperty(process, 'arch', { value: '${arch}' })
+    delete process.env.TETRALOG_ADDON
     await import('${url}').catch(({ code, message }) => console.log(code, message))`,
   )
   return ended.stdout
@@ -76,7 +77,7 @@ test('a bundle finds an addon package that only the installed package can see, a
   const addon = join(modules, packageOf({ name: 'darwin-arm64' }))
   for (const place of [addon, join(modules, 'tetralog')]) mkdirSync(place, { recursive: true })
   copyFileSync(join(loader, '../package.json'), join(modules, 'tetralog/package.json'))
-  symlinkSync(join(modules, 'tetralog'), join(folder, 'node_modules/tetralog'))
+  symlinkSync(join(modules, 'tetralog'), join(folder, 'node_modules/tetralog'), 'junction')
   writeFileSync(join(addon, 'index.js'), "exports.version = () => '9.9.9'")
   expect(await errorOf(folder, 'darwin', 'arm64')).toMatch('its addon is 9.9.9')
 })

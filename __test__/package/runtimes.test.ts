@@ -1,5 +1,6 @@
 // Bun and Deno run the installed package file, with the commands of docs/reference/platforms.md, and beside Node.js.
 // @module-tag slow
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
@@ -10,8 +11,9 @@ import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { Store } from 'tetralog'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { hasTools, toolProgram } from '../helpers/tools.js'
-import { certificate, isInstalled } from '../server/servers.js'
+import { certificate } from '../server/servers.js'
 import { example, pack, printed, project, removeProjects, root, run } from './projects.js'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
@@ -179,7 +181,7 @@ describe.skipIf(!hasTools)('the package file (needs __test__/tools)', () => {
       expect(await store.head()).toBe(0)
     })
 
-    test.skipIf(!isInstalled('openssl'))(
+    test.skipIf(!hasOpenssl)(
       'is told that a server requires a client certificate (needs openssl)',
       async () => {
         const { cert, key } = certificate()

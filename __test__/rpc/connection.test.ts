@@ -1,4 +1,5 @@
 // The connection of Store.connect() on bad networks: liveness, timeouts, its state, tokens, and proxies that answer themselves.
+
 import { randomBytes, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -9,6 +10,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Connection, type ConnectOptions, Store } from '../../index.js'
 import { failureOf } from '../cluster/nodes.js'
 import { run } from '../helpers/child.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import type { Passage } from '../helpers/relay.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -296,19 +298,22 @@ test('a refusal names the method that was called', async () => {
     expect((await rejected(call, 'ERR_FORBIDDEN')).message).toContain(method)
 })
 
-test('TLS takes an authority in PEM or DER, and an address without it is told so', async () => {
-  const tls = certificate()
-  const { url, token } = await served({ tls })
-  const pem = readFileSync(tls.cert, 'utf8')
-  for (const ca of [pem, new X509Certificate(pem).raw, Buffer.from(`\ufeff${pem}`, 'utf16le')])
-    expect(await (await connected(url, { token, ca })).head()).toBe(-1)
-  await rejectedArgument(() => connected(url, { ca: readFileSync(tls.key) }), 'options.ca')
-  const { message } = await rejected(
-    () => connected(url.replace('https', 'http')),
-    'ERR_UNREACHABLE',
-  )
-  expect(message).toContain('https://')
-})
+test.skipIf(!hasOpenssl)(
+  'TLS takes an authority in PEM or DER, and an address without it is told so',
+  async () => {
+    const tls = certificate()
+    const { url, token } = await served({ tls })
+    const pem = readFileSync(tls.cert, 'utf8')
+    for (const ca of [pem, new X509Certificate(pem).raw, Buffer.from(`\ufeff${pem}`, 'utf16le')])
+      expect(await (await connected(url, { token, ca })).head()).toBe(-1)
+    await rejectedArgument(() => connected(url, { ca: readFileSync(tls.key) }), 'options.ca')
+    const { message } = await rejected(
+      () => connected(url.replace('https', 'http')),
+      'ERR_UNREACHABLE',
+    )
+    expect(message).toContain('https://')
+  },
+)
 
 test('a process ends after close(), although its server is silent', { tags: 'slow' }, async () => {
   const relay = await relayTo((await served()).port, (passage) => {

@@ -1,9 +1,11 @@
 // Rules of a store that is connected to a server.
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { run } from '../helpers/child.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { refused, rejected } from '../helpers/refusals.js'
 import type { Passage } from '../helpers/relay.js'
 import { eventsOf, facts, positions, temporaryFolder } from '../helpers/stores.js'
@@ -39,16 +41,19 @@ describe('connecting', () => {
     await expect(Store.connect(url, { signal: stop.signal })).rejects.toBe('enough')
   })
 
-  test('with TLS needs the certificate that the server’s is signed with', async () => {
-    const tls = certificate()
-    const url = `https://localhost:${(await served({ tls })).port}`
-    for (const ca of [undefined, readFileSync(certificate().cert)]) {
-      const { message } = await rejected(() => Store.connect(url, { ca }), 'ERR_UNREACHABLE')
-      expect(message).toMatch(/certificate/)
-    }
-    const store = await connected(url, { ca: readFileSync(tls.cert, 'utf8') })
-    expect(await store.append(PLACED)).toMatchObject({ position: 0 })
-  })
+  test.skipIf(!hasOpenssl)(
+    'with TLS needs the certificate that the server’s is signed with',
+    async () => {
+      const tls = certificate()
+      const url = `https://localhost:${(await served({ tls })).port}`
+      for (const ca of [undefined, readFileSync(certificate().cert)]) {
+        const { message } = await rejected(() => Store.connect(url, { ca }), 'ERR_UNREACHABLE')
+        expect(message).toMatch(/certificate/)
+      }
+      const store = await connected(url, { ca: readFileSync(tls.cert, 'utf8') })
+      expect(await store.append(PLACED)).toMatchObject({ position: 0 })
+    },
+  )
 })
 
 test('what needs the files is refused, and an export is written where the client runs', async () => {

@@ -11,6 +11,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { clusterOf, EVENT, nodeOf } from '../cluster/nodes.js'
 import { startCommand, tetralog } from '../helpers/command.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
@@ -22,7 +23,6 @@ import {
   certificate,
   collected,
   eventually,
-  isInstalled,
   replaceFile,
   served,
   TOKENS,
@@ -64,7 +64,7 @@ function setUp() {
   }
 }
 
-describe.skipIf(!isInstalled('openssl'))('client certificates', () => {
+describe.skipIf(!hasOpenssl)('client certificates', () => {
   test('are required by a served node with --tls-ca, and grant append where there are no tokens', async () => {
     const { tls, ca, own } = setUp()
     const { path, words } = await journalOnFiles()

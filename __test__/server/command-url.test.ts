@@ -1,12 +1,14 @@
 // Commands with the URL of a server for DIR.
+
 import { existsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { ServeOptions } from '../../index.js'
 import { startCommand, tetralog } from '../helpers/command.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { certificate, eventually, isInstalled, PLACED, TOKENS, tokensFile } from './servers.js'
+import { certificate, eventually, PLACED, TOKENS, tokensFile } from './servers.js'
 import { limitedAccess } from './signing.js'
 
 beforeEach(() => {
@@ -131,19 +133,13 @@ test('an expired token is called so', { tags: 'slow' }, async () => {
   expect(await tetralog(['read', url, '--token', token])).toMatchObject(failure(1, /has expired/))
 })
 
-test.skipIf(!isInstalled('openssl'))(
-  'a certificate is trusted with --ca only',
-  { tags: 'slow' },
-  async () => {
-    const tls = certificate()
-    const { url } = await server({ tls })
-    expect(await tetralog(['info', url])).toMatchObject(failure(1, /not trusted.*--ca FILE/))
-    expect(await tetralog(['info', url, '--ca', tls.key])).toMatchObject(
-      failure(1, /no certificate/),
-    )
-    expect(await tetralog(['info', url, '--ca', tls.cert])).toMatchObject({ code: 0 })
-  },
-)
+test.skipIf(!hasOpenssl)('a certificate is trusted with --ca only', { tags: 'slow' }, async () => {
+  const tls = certificate()
+  const { url } = await server({ tls })
+  expect(await tetralog(['info', url])).toMatchObject(failure(1, /not trusted.*--ca FILE/))
+  expect(await tetralog(['info', url, '--ca', tls.key])).toMatchObject(failure(1, /no certificate/))
+  expect(await tetralog(['info', url, '--ca', tls.cert])).toMatchObject({ code: 0 })
+})
 
 test.each([
   ['backup URL copy --token secret', /run it on the machine that has the store/],

@@ -1,9 +1,11 @@
 // Runs real programs with the settings that the pages show.
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { certificate, isInstalled } from './servers.js'
 
@@ -24,7 +26,7 @@ export function untilTestEnds<C extends ChildProcess>(child: C): C {
   return child
 }
 
-export const hasNginx = isInstalled('nginx') && isInstalled('openssl')
+export const hasNginx = isInstalled('nginx') && hasOpenssl
 
 /** Starts nginx before the server at a port. Returns the file with its certificate, which is for `localhost`. */
 export function startNginx(listen: string, port: number): string {

@@ -1,4 +1,5 @@
 // EventfoldDB's clients on the one port of a whole server.
+
 import { spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -8,6 +9,7 @@ import { credentials } from '@grpc/grpc-js'
 import { expect, onTestFinished, test } from 'vitest'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { listen } from '../../src/server/listen.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { appending, clientOf, proposed, statusOf } from './grpc-clients.js'
 
@@ -59,12 +61,11 @@ test('tokens give their rights', async () => {
   expect(await clientOf(url).call('Check')).toEqual({ status: 'SERVING' })
 })
 
-test('calls go over TLS', async ({ skip }) => {
+test.skipIf(!hasOpenssl)('calls go over TLS', async () => {
   const folder = temporaryFolder()
   const tls = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
   const words = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost'
-  const made = spawnSync('openssl', [...words.split(' '), '-out', tls.cert, '-keyout', tls.key])
-  skip(made.status !== 0, 'it needs openssl')
+  spawnSync('openssl', [...words.split(' '), '-out', tls.cert, '-keyout', tls.key])
   const { url } = await serve({ tls })
   const { call } = clientOf(url, {
     tls: credentials.createSsl(readFileSync(tls.cert)),

@@ -6,8 +6,9 @@ import { networkInterfaces } from 'node:os'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
 import { dateNow } from '../../src/base/platform.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { certificate, eventually, isInstalled, PLACED, replaceFile, served } from './servers.js'
+import { certificate, eventually, PLACED, replaceFile, served } from './servers.js'
 
 vi.mock('../../src/base/platform.js', async (original) => {
   const platform = await original<typeof import('../../src/base/platform.js')>()
@@ -76,7 +77,7 @@ test.each([
   expect(JSON.parse(got().split('\r\n\r\n')[1] as string)).toMatchObject({ status })
 })
 
-describe.skipIf(!isInstalled('openssl'))('TLS, with certificates that openssl makes,', () => {
+describe.skipIf(!hasOpenssl)('TLS, with certificates that openssl makes,', () => {
   const statusOf = async (url: string, ca: Buffer) => {
     const [answer] = await once(get(`${url}/stats`, { ca, agent: false }), 'response')
     return answer.resume().statusCode

@@ -1,14 +1,16 @@
 // Keys, heads, proofs, tokens and certificates, as Windows and editors save them.
+
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { generateKey, generateSigner } from '../../index.js'
 import { verifyConsistency, verifyEvent, verifyHead } from '../../src/proof/index.js'
 import { tetralog } from '../helpers/command.js'
+import { hasOpenssl } from '../helpers/openssl.js'
 import { refused } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { connected } from '../rpc/processes.js'
-import { bearer, certificate, isInstalled, PLACED, served, TOKENS } from './servers.js'
+import { bearer, certificate, PLACED, served, TOKENS } from './servers.js'
 import { PROVIDER, providerKey, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 90_000 })
@@ -87,7 +89,7 @@ describe.each(Object.entries(WAYS))('with %s', (_, save) => {
     expect(await (await connected(url, { token: asText(`${TOKENS.read}\n`) })).head()).toBe(-1)
   })
 
-  test.skipIf(!isInstalled('openssl'))('certificates and their keys are read', async () => {
+  test.skipIf(!hasOpenssl)('certificates and their keys are read', async () => {
     const files = certificate()
     const [cert, key] = [readFileSync(files.cert, 'utf8'), readFileSync(files.key, 'utf8')]
     const { url } = await served({

@@ -1,4 +1,5 @@
 // `tetralog import --from` and `tetralog scavenge`.
+
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -6,6 +7,7 @@ import { Store, uuidFrom } from '../../../index.js'
 import { Source } from '../../../src/cli/kurrent/source.js'
 import { END } from '../../../src/server/kurrent/messages/shared.js'
 import { startCommand, tetralog } from '../../helpers/command.js'
+import { hasOpenssl } from '../../helpers/openssl.js'
 import { openStore, temporaryFolder } from '../../helpers/stores.js'
 import { relayTo } from '../../helpers/test-relay.js'
 import { certificate, eventually, served, TOKENS, tokensFile } from '../servers.js'
@@ -300,26 +302,29 @@ test('an import names the settings that are in force at the source, and no earli
   )
 })
 
-test('an import checks the certificate, sends the password, and never shows it', async () => {
-  const tls = certificate()
-  const { port, store } = await served({ tls, tokens: tokensFile() })
-  await store.append({ entity: 'a', fact: 'f' })
-  const target = await served()
-  const from = async (password: string, query: string) => {
-    const { stderr } = await tetralog([
-      'import',
-      target.url,
-      '--from',
-      `kurrentdb://me:${password}@localhost:${port}${query}`,
-    ])
-    expect(stderr).not.toContain(password)
-    return stderr
-  }
-  expect(await from(TOKENS.read, '')).toContain('SELF_SIGNED')
-  expect(await from(TOKENS.read, '/path')).toContain('--from must be like')
-  expect(await from('hush', '?tlsVerifyCert=false')).toContain('denies access')
-  expect(await from(TOKENS.read, `?tlsCAFile=${tls.cert}`)).toBe('1 event is new\n')
-})
+test.skipIf(!hasOpenssl)(
+  'an import checks the certificate, sends the password, and never shows it',
+  async () => {
+    const tls = certificate()
+    const { port, store } = await served({ tls, tokens: tokensFile() })
+    await store.append({ entity: 'a', fact: 'f' })
+    const target = await served()
+    const from = async (password: string, query: string) => {
+      const { stderr } = await tetralog([
+        'import',
+        target.url,
+        '--from',
+        `kurrentdb://me:${password}@localhost:${port}${query}`,
+      ])
+      expect(stderr).not.toContain(password)
+      return stderr
+    }
+    expect(await from(TOKENS.read, '')).toContain('SELF_SIGNED')
+    expect(await from(TOKENS.read, '/path')).toContain('--from must be like')
+    expect(await from('hush', '?tlsVerifyCert=false')).toContain('denies access')
+    expect(await from(TOKENS.read, `?tlsCAFile=${tls.cert}`)).toBe('1 event is new\n')
+  },
+)
 
 test('--follow outlives its source, and after a kill the import goes on', {
   tags: 'slow',

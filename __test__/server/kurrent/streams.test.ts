@@ -1,4 +1,5 @@
 // Streams, through the official client.
+
 import {
   binaryEvent,
   eventTypeFilter,
@@ -8,6 +9,7 @@ import {
 } from '@kurrent/kurrentdb-client'
 import { describe, expect, test } from 'vitest'
 import { SIGNING } from '../../helpers/keys.js'
+import { hasOpenssl } from '../../helpers/openssl.js'
 import { memoryStore, openStore, temporaryFolder } from '../../helpers/stores.js'
 import { warningsOf } from '../../helpers/warnings.js'
 import { certificate, eventually, served, TOKENS, tokensFile } from '../servers.js'
@@ -254,7 +256,7 @@ test('a filter that matches little sends checkpoints', async () => {
   )
 })
 
-test('over TLS, the password is a token', async () => {
+test.skipIf(!hasOpenssl)('over TLS, the password is a token', async () => {
   const tls = certificate()
   const { port } = await served({ tls, tokens: tokensFile() })
   const as = (password: string) =>
