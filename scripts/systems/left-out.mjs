@@ -1,55 +1,140 @@
 // @ts-check
-// The project's tests that cannot run on a system, and why.
+// The project's TypeScript tests that cannot run on a system, and why. Tests that skip themselves are not listed here.
 
-const WINDOWS = ['win32-x64-msvc']
+const MAC = ['darwin-arm64', 'darwin-x64']
+const WINE = ['wine']
+const WINDOWS = ['win32-x64-msvc', ...WINE]
+const MUSL = ['linux-x64-musl', 'linux-arm64-musl']
 
-/** @type {readonly { test: string, systems: readonly string[], reason: string }[]} `test` is a part of the name. */
-const LEFT_OUT = [
+/**
+ * @typedef {object} LeftOut
+ * @property {readonly string[]} [tests] Parts of the full names of tests.
+ * @property {readonly string[]} [files] Paths of test files.
+ * @property {readonly string[]} [tags]
+ * @property {readonly string[]} systems Names of platforms, or `wine`, or `portable` for the engine's macOS code on Linux.
+ * @property {string} reason
+ */
+
+/** @type {readonly LeftOut[]} */
+export const LEFT_OUT = [
   {
-    test: 'names the process that holds the lock, not the last writer',
-    systems: ['portable', ...WINDOWS],
+    tags: ['releases', 'faults'],
+    systems: [...MAC, ...WINDOWS],
+    reason: 'Earlier releases and the addon with faults are built only on Linux.',
+  },
+  {
+    tests: ['names the process that holds the lock, not the last writer'],
+    systems: ['portable', ...MAC, ...WINDOWS],
     reason: 'It locks with the command flock, and only Linux reports the pid of such a program.',
   },
   {
-    test: 'if it is a pipe with a name',
+    tests: ['the addon runs with the glibc that Node.js asks for'],
+    systems: MUSL,
+    reason: 'It reads the addon for glibc.',
+  },
+  {
+    tests: [
+      'leads to its next address when the node at the first one',
+      'is resolved again after a failure',
+      'is what TLS verifies, at each address',
+    ],
+    systems: MAC,
+    reason: 'They listen on 127.0.39.1, and macOS has only 127.0.0.1 on loopback.',
+  },
+  {
+    tests: ['tells file names exactly, whatever their bytes are', 'copes with strange file names'],
+    systems: [...MAC, ...WINDOWS],
+    reason: 'The file system refuses some of these names.',
+  },
+  {
+    tests: [
+      'import from an input that says nothing ends at the first',
+      'follow shows events as they come, until it is interrupted',
+      'follow shows what a server stores, and a signal ends it',
+      'SIGINT leaves no store',
+      ...['SIGINT ends', 'SIGTERM ends', 'SIGHUP ends'],
+      'and ends with 0 on SIGTERM',
+      'compresses if its variable',
+      'two servers with one journal are a cluster',
+      'serve logs refusals',
+      "a read-only server shows a node's backup",
+      'the service answers as shown, also after a restart',
+      'the shop goes on while nodes are killed',
+      'the shop stops at once and in order',
+      'an address is only in the order lists',
+    ],
+    systems: WINDOWS,
+    reason: 'They stop a process with a signal, which it cannot handle on Windows.',
+  },
+  {
+    files: ['__test__/sql/kills.test.ts'],
+    systems: WINDOWS,
+    reason: 'It freezes processes with SIGSTOP.',
+  },
+  {
+    files: ['__test__/process/rights.test.ts'],
+    systems: WINDOWS,
+    reason: 'Windows has no umask, and its files have no POSIX modes.',
+  },
+  {
+    files: ['scripts/build.test.mjs'],
+    tests: ['the commands work with curl', 'succeed, one after the other'],
+    systems: WINDOWS,
+    reason: 'They run scripts for a POSIX shell.',
+  },
+  {
+    files: ['__test__/package/installing.test.ts', '__test__/package/runtimes.test.ts'],
+    tests: ['no link on a page of the package leads out of it'],
+    systems: WINDOWS,
+    reason: 'They start npm without a shell, and on Windows it is a batch file.',
+  },
+  {
+    tests: ['if it is a pipe with a name'],
     systems: WINDOWS,
     reason: 'Windows has no mkfifo.',
   },
   {
-    test: 'ends with an error when the store is repaired',
+    tests: ['ends with an error when the store is repaired'],
     systems: WINDOWS,
     reason: 'It overwrites a mapped file, which Windows refuses.',
   },
   {
-    test: 'neither keep the files nor lose their place',
+    tests: ['neither keep the files nor lose their place'],
     systems: WINDOWS,
     reason: 'Readers do keep files on Windows: the platform check tests that compact() reports it.',
   },
   {
-    test: 'a folder that is taken away',
+    tests: ['a folder that is taken away', 'followers say so when'],
     systems: WINDOWS,
-    reason: 'The engine relies on Windows to refuse that for an open store; wine allows a move.',
+    reason: 'They remove the folder of an open store, which Windows refuses.',
   },
   {
-    test: 'followers say so when',
-    systems: WINDOWS,
-    reason: 'They too remove the folder of an open store, and wine cannot create symbolic links.',
-  },
-  {
-    test: 'events whose files were cut after closing',
+    tests: ['events whose files were cut after closing'],
     systems: WINDOWS,
     reason: 'Events need no file on Windows, so they stay readable.',
   },
 ]
 
+/** @param {string} system */
+export const leftOutOn = (system) => LEFT_OUT.filter(({ systems }) => systems.includes(system))
+
+/** The systems whose list has been printed. */
+const named = new Set()
+
 /**
- * Prints which tests are left out on a system, and returns the arguments with which vitest leaves them out.
+ * Prints which tests are left out on a system, unless that has been printed before.
  *
  * @param {string} system
  */
-export function exclusionsOn(system) {
-  const leftOut = LEFT_OUT.filter(({ systems }) => systems.includes(system))
-  for (const { test, reason } of leftOut) console.log(`Left out: "${test}". ${reason}`)
-  const names = leftOut.map(({ test }) => test.replace(/[^\w ]/g, '\\$&'))
-  return names.length > 0 ? [`--testNamePattern=^(?!.*(${names.join('|')}))`] : []
+export function nameLeftOut(system) {
+  if (named.has(system)) return
+  named.add(system)
+  for (const { tests = [], files = [], tags = [], reason } of leftOutOn(system)) {
+    const all = [
+      ...tags.map((tag) => `the tag ${tag}`),
+      ...files,
+      ...tests.map((name) => `"${name}"`),
+    ]
+    console.log(`Left out: ${all.join(', ')}. ${reason}`)
+  }
 }

@@ -4,7 +4,7 @@
 //
 //   --package FILE   tests this package file instead of packing the clone
 //   --quick          builds outdated addons with the quick profile
-//   --tests          runs the project's own tests too
+//   --tests          runs the TypeScript tests of `npm test` too, and the slow tests of the API
 //   --engine         runs the engine's Rust tests too, for `portable` and Windows
 //   --test PART      runs only the test files with this text in their path; may be repeated
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -18,7 +18,7 @@ import { Missing, workFolder } from './fetch.mjs'
 import { systems } from './list.mjs'
 import { addQuickAddons, exampleOf, install, pack, portableAddon } from './project.mjs'
 import { start } from './start.mjs'
-import { PORTABLE_TESTS, runTests } from './tests.mjs'
+import { API_TESTS, runTests } from './tests.mjs'
 
 /** @import { Node, System } from './list.mjs' */
 
@@ -49,7 +49,6 @@ if (ownPlatform() !== 'linux-x64-gnu') {
 // npm starts scripts at the root of the project.
 const packageFile = values.package && resolve(process.env.INIT_CWD ?? '.', values.package)
 if (packageFile && !existsSync(packageFile)) fail(`There is no package file ${packageFile}.`)
-const testFiles = values.test ?? (values.tests ? PORTABLE_TESTS : [])
 
 const totals = new Totals()
 /** @type {string[]} One line for each system. */
@@ -104,8 +103,12 @@ async function trySystem(system, plain, project, installed) {
   note('example', await runExample(nodeWith(portable), project, installed))
   note('platform check', await runDrill(nodeWith(portable), project))
   try {
-    const addon = portable ?? join(installed, addonOf(system))
-    if (testFiles.length > 0) note('tests', await runTests(system, nodeWith(addon), testFiles))
+    const node = nodeWith(portable ?? join(installed, addonOf(system)))
+    if (values.test) note('tests', await runTests(system, node, { files: values.test }))
+    else if (values.tests) {
+      note('tests', await runTests(system, node, { tagged: false }))
+      note('slow tests', await runTests(system, node, { files: API_TESTS, tagged: true }))
+    }
     if (values.engine && system.testEngine) note('engine', await system.testEngine(plain))
   } finally {
     summary.push(`${system.name}, ${system.how}: ${parts.join('; ')}`)

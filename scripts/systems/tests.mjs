@@ -3,17 +3,19 @@
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../run.mjs'
+import { PROJECTS } from '../tests/selection.mjs'
+import { readReport, vitestArguments } from '../tests/vitest.mjs'
 import { Totals } from '../totals.mjs'
 import { npmPackage, workFolder } from './fetch.mjs'
-import { exclusionsOn } from './left-out.mjs'
+import { nameLeftOut } from './left-out.mjs'
 import { start } from './start.mjs'
 
 /** The other tests of buckets need an S3 server or a loop device, or use no files. */
 const BUCKET_TESTS =
   'cold-keeping cold-reading commands folder format location module purging repairing restoring uploading'
 
-/** The tests in other folders start compilers or depend on Linux. */
-export const PORTABLE_TESTS = [
+/** The files whose slow tests run too. Those of the others would take hours in an emulator. */
+export const API_TESTS = [
   ...['__test__/store', '__test__/unit'],
   ...BUCKET_TESTS.split(' ').map((name) => `__test__/bucket/${name}.test.ts`),
 ]
@@ -32,18 +34,16 @@ async function compilerFor(platform) {
 /**
  * @param {import('./list.mjs').System} system
  * @param {import('./list.mjs').Node} node Its environment selects the addon.
- * @param {readonly string[]} files Parts of the paths of test files.
+ * @param {{ files?: readonly string[], tagged?: boolean }} tests
  */
-export async function runTests(system, node, files) {
+export async function runTests(system, node, tests) {
   const report = join(workFolder, `report-${system.name}.json`)
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
-  const args = [
-    ...['node_modules/vitest/vitest.mjs', 'run', '--project=default', '--project=isolated'],
-    ...files,
-    ...exclusionsOn(system.name),
-    ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-  ]
+  const selection = { projects: PROJECTS.main, ...tests }
+  const name = system.platform.startsWith('win32') ? 'wine' : system.name
+  nameLeftOut(name)
+  const args = [...vitestArguments(name, selection, report), '--reporter=default']
   const env = {
     ...node.env,
     TETRALOG_TEST_TIMEOUT: `${timeout}`,
@@ -51,6 +51,6 @@ export async function runTests(system, node, files) {
   }
   const { code } = await start({ ...node, env }, args, root)
   const totals = new Totals()
-  if (existsSync(report)) totals.addVitestReport(JSON.parse(readFileSync(report, 'utf8')))
+  if (existsSync(report)) totals.addVitestReport(readReport(report, selection))
   return totals.settle('vitest', code)
 }

@@ -79,10 +79,7 @@ async function testEngine(packageTests) {
 
 /** @param {import('../steps.mjs').Parts} parts */
 export async function runOtherTests(parts) {
-  if (!isLinux)
-    console.log(
-      'Left out: earlier releases, the simulations and the other Rust tests, which need Linux.',
-    )
+  if (!isLinux) console.log('Left out: the simulations and the other Rust tests, which need Linux.')
   // Cargo does one build at a time, and the TypeScript tests wait for these.
   const isReady = parts.package && (!isLinux || (await buildVariants()))
   const packageTests = isReady && testPackage()

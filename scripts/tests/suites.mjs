@@ -1,15 +1,15 @@
 // @ts-check
 // The project's test suites, as steps. Each function resolves with whether its suite has passed.
-import { existsSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { ownPlatform } from '../platforms/list.mjs'
 import { localCommand, root } from '../run.mjs'
 import { scratch, step, stepWithTotals } from '../steps.mjs'
-import { exclusionsOn } from '../systems/left-out.mjs'
+import { nameLeftOut } from '../systems/left-out.mjs'
 import { hostTarget } from '../toolchain.mjs'
-import { leftOutOf, slowestOf, withTests } from '../totals.mjs'
-import { TAGS } from './selection.mjs'
+import { leftOutOf, slowestOf } from '../totals.mjs'
+import { readReport, vitestArguments } from './vitest.mjs'
 
 const quickProfile = () => ['--profile', 'quick', '--target', hostTarget()]
 
@@ -60,39 +60,21 @@ export function testRust(title, args, { isInBackground = false } = {}) {
 }
 
 /**
- * @typedef {object} Selection
- * @property {readonly string[]} projects
- * @property {readonly string[]} [files] Parts of the paths of test files.
- * @property {boolean} [tagged] Selects only the tests with a tag, or only those without one.
- * @property {string} [node] The Node.js that runs them.
- */
-
-/**
  * Runs vitest on dist/, which must be up to date, and names the tests that cannot run on this machine.
  *
  * @param {string} title
- * @param {Selection} selection
+ * @param {import('./vitest.mjs').Selection & { node?: string }} selection `node` is the Node.js that runs the tests.
  */
-export function testTypeScript(title, { projects, files = [], tagged, node = process.execPath }) {
+export function testTypeScript(title, { node = process.execPath, ...selection }) {
   const path = join(mkdtempSync(join(scratch, 'vitest-')), 'report.json')
-  const anyTag = `(${TAGS.map(({ name }) => name).join(' or ')})`
-  const args = [
-    ...files,
-    ...projects.map((name) => `--project=${name}`),
-    ...(tagged === undefined ? [] : [`--tags-filter=${tagged ? anyTag : `not ${anyTag}`}`]),
-    // The system 'portable' is the engine's macOS code on Linux, so the same tests are excluded on a Mac.
-    ...exclusionsOn(process.platform === 'darwin' ? 'portable' : ownPlatform()),
-    ...['--reporter=minimal', '--reporter=json', `--outputFile.json=${path}`],
-  ]
-  /** @param {{ tags: string[] }} test */
-  const isSelected = ({ tags }) => tagged === undefined || tagged === tags.length > 0
-  return step(title, [node, 'node_modules/vitest/vitest.mjs', 'run', ...args], {
+  const system = ownPlatform()
+  nameLeftOut(system)
+  return step(title, [node, ...vitestArguments(system, selection, path), '--reporter=minimal'], {
     env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}`, TETRALOG_TEST_DIST: '1' },
     showsOnlyFailure: false,
     count(totals) {
       if (!existsSync(path)) return
-      // vitest reports the tests of the other selection as skipped.
-      const report = withTests(JSON.parse(readFileSync(path, 'utf8')), isSelected)
+      const report = readReport(path, selection)
       totals.addVitestReport(report)
       const lines = ['The slowest files:', ...slowestOf(report, root), ...leftOutOf(report, root)]
       console.log(lines.join('\n'))
