@@ -1,17 +1,28 @@
 // @ts-check
 // The project's TypeScript tests that cannot run on a system, and why. Tests that skip themselves are not listed here.
+import { platforms } from '../platforms/list.mjs'
+
+/**
+ * Names a system of `npm run test:systems` that runs in a clone which was installed for another platform.
+ *
+ * @param {string} platform
+ */
+export const guest = (platform) => `${platform} as a guest`
+/** @param {string[]} platforms */
+const alsoAsGuests = (...platforms) => [...platforms, ...platforms.map(guest)]
 
 const MAC = ['darwin-arm64', 'darwin-x64']
-const WINE = ['wine']
-const WINDOWS = ['win32-x64-msvc', ...WINE]
-const MUSL = ['linux-x64-musl', 'linux-arm64-musl']
+const WINDOWS = alsoAsGuests('win32-x64-msvc')
+const MUSL = alsoAsGuests('linux-x64-musl', 'linux-arm64-musl')
+const WINE = [guest('win32-x64-msvc')]
+const GUESTS = platforms.map(({ name }) => guest(name))
 
 /**
  * @typedef {object} LeftOut
  * @property {readonly string[]} [tests] Parts of the full names of tests.
  * @property {readonly string[]} [files] Paths of test files.
  * @property {readonly string[]} [tags]
- * @property {readonly string[]} systems Names of platforms, or `wine`, or `portable` for the engine's macOS code on Linux.
+ * @property {readonly string[]} systems Names of platforms or guests, or `portable` for the engine's macOS code on Linux.
  * @property {string} reason
  */
 
@@ -112,6 +123,22 @@ export const LEFT_OUT = [
     tests: ['events whose files were cut after closing'],
     systems: WINDOWS,
     reason: 'Events need no file on Windows, so they stay readable.',
+  },
+  {
+    files: [
+      ...['examples/docs.test.ts', 'examples/tutorial.test.ts'],
+      ...['groups', 'kills', 'streams'].map((name) => `__test__/server/kurrent/${name}.test.ts`),
+    ],
+    systems: GUESTS,
+    reason: "The clone has TypeScript and KurrentDB's client only for its own platform.",
+  },
+  {
+    files: [
+      'examples/links.test.ts',
+      ...['git', 'import-history'].map((name) => `examples/git-history/${name}.test.ts`),
+    ],
+    systems: WINE,
+    reason: 'Wine has no git.',
   },
 ]
 

@@ -2,12 +2,13 @@
 // Runs the project's own tests on another system. vitest itself runs on that system, in the clone, with the package's addon.
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { ownPlatform } from '../platforms/list.mjs'
 import { root } from '../run.mjs'
 import { PROJECTS } from '../tests/selection.mjs'
 import { readReport, vitestArguments } from '../tests/vitest.mjs'
 import { Totals } from '../totals.mjs'
 import { npmPackage, workFolder } from './fetch.mjs'
-import { nameLeftOut } from './left-out.mjs'
+import { guest, nameLeftOut } from './left-out.mjs'
 import { start } from './start.mjs'
 
 /** The other tests of buckets need an S3 server or a loop device, or use no files. */
@@ -41,7 +42,7 @@ export async function runTests(system, node, tests) {
   rmSync(report, { force: true })
   const timeout = system.isEmulated ? 600_000 : 120_000
   const selection = { projects: PROJECTS.main, ...tests }
-  const name = system.platform.startsWith('win32') ? 'wine' : system.name
+  const name = system.platform === ownPlatform() ? system.name : guest(system.platform)
   nameLeftOut(name)
   const args = [...vitestArguments(name, selection, report), '--reporter=default']
   const env = {
