@@ -1,5 +1,6 @@
 // What a test has opened or created. It is released when the test ends.
 import { rmSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
 
 export const stores = new Set<{ close(): Promise<void> }>()
 export const folders = new Set<string>()
@@ -20,7 +21,12 @@ export async function closeStores(): Promise<void> {
   stores.clear()
 }
 
-export function removeFolders(): void {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true })
+export async function removeFolders(): Promise<void> {
+  const options = { recursive: true, force: true }
+  for (const folder of folders) {
+    // Windows keeps a folder while a file in it is open, so a read that is under way must be able to end.
+    if (process.platform === 'win32') await rm(folder, { ...options, maxRetries: 5 })
+    else rmSync(folder, options)
+  }
   folders.clear()
 }

@@ -50,7 +50,9 @@ test('an addon that does not load gives the reason', async () => {
   const folder = copyOfLoader()
   writeFileSync(join(folder, 'tetralog.linux-x64-gnu.node'), 'cut')
   const said = await errorOf(folder, 'linux', 'x64')
-  expect(said).toMatch(/^ERR_ADDON Tetralog's addon for linux-x64 does not load: .*(short|invalid)/)
+  expect(said).toMatch(/^ERR_ADDON Tetralog's addon for linux-x64 does not load: ./)
+  // Each system's loader has its own words.
+  if (process.platform === 'linux') expect(said).toMatch(/^.*does not load: .*(short|invalid)/)
   expect(said).toMatch("'tetralog/client'")
 })
 

@@ -1,5 +1,7 @@
 // The recipe for imports in docs/guides/import-export.md. An import that was killed continues in portions of another size.
 import { createHash } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { type NewEvent, type Store, TetralogError } from '../../index.js'
 import { start } from '../helpers/child.js'
@@ -35,14 +37,16 @@ async function importPortion(store: Store, events: NewEvent[]): Promise<number> 
 test('an import that was killed continues with other portions, and stores every event once', async () => {
   const folder = temporaryFolder()
   const source = `
-    const rows = JSON.parse(process.argv[2])
+    const rows = JSON.parse(process.getBuiltinModule('node:fs').readFileSync(process.argv[2], 'utf8'))
     const store = await Store.open(process.argv[1], { durability: 'none' })
     for (let at = 0; at < 800; at += 7) {
       await store.append(rows.slice(at, at + 7))
       if (at === 350) console.log('far enough')
     }
     setInterval(() => {}, 1000)`
-  const program = start(source, [folder, JSON.stringify(rows)])
+  const file = join(temporaryFolder(), 'rows.json')
+  writeFileSync(file, JSON.stringify(rows))
+  const program = start(source, [folder, file])
   await program.printed('far enough')
   program.process.kill('SIGKILL')
   await program.ended

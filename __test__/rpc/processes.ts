@@ -91,9 +91,11 @@ export function olderPackage(lacks: string, version = 0): string {
     cpSync(join(root, name), join(folder, name), { recursive: true, filter })
   }
   const addons = readdirSync(root).filter((name) => name.endsWith('.node'))
-  for (const name of ['node_modules', 'console', ...addons]) {
-    symlinkSync(join(root, name), join(folder, name))
-  }
+  // On Windows, only links to folders need no privilege.
+  for (const name of ['node_modules', 'console'])
+    symlinkSync(join(root, name), join(folder, name), 'junction')
+  const place = process.platform === 'win32' ? cpSync : symlinkSync
+  for (const name of addons) place(join(root, name), join(folder, name))
   const paths = ['dist/src/rpc', 'dist/chunks'].flatMap((part) =>
     readdirSync(join(folder, part)).map((name) => join(folder, part, name)),
   )

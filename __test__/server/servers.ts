@@ -34,7 +34,13 @@ export const isInstalled = (program: string): boolean =>
 /** Writes a file at once, as tools do that renew certificates. */
 export function replaceFile(path: string, content: string | Buffer): string {
   writeFileSync(`${path}.new`, content)
-  renameSync(`${path}.new`, path)
+  try {
+    renameSync(`${path}.new`, path)
+  } catch (error) {
+    // Windows refuses to replace a file that a server is reading at this moment.
+    if (process.platform !== 'win32') throw error
+    writeFileSync(path, content)
+  }
   return path
 }
 

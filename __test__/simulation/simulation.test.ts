@@ -92,7 +92,7 @@ test.runIf(IS_LINUX).each(WAYS)(
         throw error
       }
       run.count('runs')
-      removeFolders()
+      await removeFolders()
     }
     if (IS_FULL) console.log(way, counts)
     expect(counts.register, 'the lanes have worked').toBeGreaterThan(0)
