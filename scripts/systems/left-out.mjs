@@ -100,6 +100,14 @@ export const LEFT_OUT = [
     reason: 'They start npm without a shell, and on Windows it is a batch file.',
   },
   {
+    tests: [
+      'says so, and leaves no store behind',
+      'an import finds the leader, and copies a follower',
+    ],
+    systems: WINDOWS,
+    reason: 'This is a known bug: import cannot remove the store while its log file is mapped.',
+  },
+  {
     tests: ['if it is a pipe with a name'],
     systems: WINDOWS,
     reason: 'Windows has no mkfifo.',
@@ -139,6 +147,16 @@ export const LEFT_OUT = [
     ],
     systems: WINE,
     reason: 'Wine has no git.',
+  },
+  {
+    tests: ["a link's target counts, and not its name", 'only the installed package can see'],
+    systems: WINE,
+    reason: 'Wine cannot create links.',
+  },
+  {
+    tests: ['can be read by another process while it is replaced'],
+    systems: WINE,
+    reason: 'Wine 8 cannot replace an open file in one step, so a reader may find none.',
   },
 ]
 

@@ -11,6 +11,8 @@ import { npmPackage, workFolder } from './fetch.mjs'
 import { guest, nameLeftOut } from './left-out.mjs'
 import { start } from './start.mjs'
 
+const WINE_PRELOAD = `${root}scripts/systems/wine-preload.cjs`
+
 /** The other tests of buckets need an S3 server or a loop device, or use no files. */
 const BUCKET_TESTS =
   'cold-keeping cold-reading commands folder format location module purging repairing restoring uploading'
@@ -47,6 +49,7 @@ export async function runTests(system, node, tests) {
   const args = [...vitestArguments(name, selection, report), '--reporter=default']
   const env = {
     ...node.env,
+    ...(system.platform.startsWith('win32') && { NODE_OPTIONS: `--require="Z:${WINE_PRELOAD}"` }),
     TETRALOG_TEST_TIMEOUT: `${timeout}`,
     NAPI_RS_NATIVE_LIBRARY_PATH: await compilerFor(system.platform),
   }
