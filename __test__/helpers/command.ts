@@ -22,6 +22,9 @@ export async function tetralog(
   return { code, stdout: out, stderr: err }
 }
 
+/** Returns a temporary path as the advice of a command shows it. The backslashes of Windows need quotes. */
+export const shown = (path: string): string => (process.platform === 'win32' ? `'${path}'` : path)
+
 const main = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url))
 const DEADLINE_MS = 60_000
 

@@ -3,7 +3,7 @@ import { cpSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
-import { tetralog } from '../helpers/command.js'
+import { shown, tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
 import { positions } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
@@ -45,7 +45,7 @@ test.each(['segments', 'state'] as const)(
     const found = {
       code: 3,
       furthest: whole,
-      next: [{ command: `tetralog clone ${whole} ${damaged}` }],
+      next: [{ command: `tetralog clone ${shown(whole)} ${shown(damaged)}` }],
     }
     expect(await check('damaged', 'whole')).toMatchObject({
       ...found,
@@ -98,7 +98,7 @@ test('check never advises to replace a backup, or to write to it', async () => {
     ({ command }: { command?: string }) => command ?? [],
   )
   expect(commands).toEqual([
-    `tetralog clone ${path('backup')} DIR`,
+    `tetralog clone ${shown(path('backup'))} DIR`,
     expect.stringContaining('journal restore DIR'),
     expect.stringContaining('serve DIR'),
   ])

@@ -4,7 +4,7 @@ import { type Journal, Store } from '../../index.js'
 import { checkJournal } from '../../src/cli/cluster/check.js'
 import { journalWords } from '../../src/cli/journals.js'
 import { decodeItem, type Item } from '../../src/cluster/items.js'
-import { tetralog } from '../helpers/command.js'
+import { shown, tetralog } from '../helpers/command.js'
 import { eventsOf, openStore } from '../helpers/stores.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { eventually, served } from './servers.js'
@@ -49,7 +49,7 @@ test('check finds a whole journal whole, also where pruning has cut into a chang
   expect(await check('near', 'far')).toMatchObject({
     code: 3,
     verdicts: ['behind', 'fits'],
-    next: [{ command: `tetralog clone ${path('far')} ${path('near')}` }],
+    next: [{ command: `tetralog clone ${shown(path('far'))} ${shown(path('near'))}` }],
   })
   expect(await check('far', 'none')).toMatchObject({
     code: 1,
@@ -173,9 +173,9 @@ test('the commands that check prints recover a journal that has lost its end', {
   const { code, fault, next } = await check('near', 'far', 'twin')
   expect({ code, fault }).toMatchObject({ code: 3, fault: { kind: 'missing', item: 4 } })
   expect(next.map(({ command }: { command?: string }) => command)).toEqual([
-    `tetralog journal restore ${path('far')} --journal NEW_MODULE --yes`,
-    `tetralog serve ${path('far')} --journal NEW_MODULE`,
-    `tetralog clone ${path('far')} ${path('near')}`,
+    `tetralog journal restore ${shown(path('far'))} --journal NEW_MODULE --yes`,
+    `tetralog serve ${shown(path('far'))} --journal NEW_MODULE`,
+    `tetralog clone ${shown(path('far'))} ${shown(path('near'))}`,
     undefined,
   ])
   const restore = ['journal', 'restore', path('far')]

@@ -102,6 +102,7 @@ export const LEFT_OUT = [
   {
     tests: [
       'says so, and leaves no store behind',
+      'a command does not ask for keys that cannot encrypt an imported event',
       'an import finds the leader, and copies a follower',
     ],
     systems: WINDOWS,
