@@ -217,7 +217,7 @@ export function contract({ open, server, empty, remove }: Subject): void {
 
   test.each(['killed', 'frozen'])(
     'calls reject while the server is %s, and all works again later',
-    { tags: 'slow' },
+    { tags: 'slow', timeout: 90_000 },
     async (how) => {
       const name = newName()
       const journal = await fill(open(name), 2)
@@ -246,7 +246,6 @@ export function contract({ open, server, empty, remove }: Subject): void {
       await vi.waitFor(() => expect(wake).toHaveBeenCalled(), 20_000)
       expect(await eventually(() => numbers(journal))).toEqual([1, 2, 3, 4])
     },
-    90_000,
   )
 }
 
