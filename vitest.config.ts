@@ -1,12 +1,13 @@
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { SCALE } from './__test__/helpers/seeded.js'
 import BENCHMARKS from './benchmark/vitest.config.js'
 import { TAGS } from './scripts/tests/selection.mjs'
+import { testFiles } from './scripts/tests/vitest.mjs'
 
-const ALL = ['__test__', 'benchmark', 'examples', 'scripts'].flatMap(testsBelow)
+const ALL = testFiles()
 
 /** Mocks and open sockets belong to the whole process. */
 const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo/
@@ -23,12 +24,6 @@ const ISOLATED = ALL.filter(
  * grow until single steps exceed their time limit.
  */
 const SIMULATION = '__test__/simulation/simulation.test.ts'
-
-function testsBelow(folder: string): string[] {
-  return readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' })
-    .map((name) => `${folder}/${name.replaceAll('\\', '/')}`)
-    .filter((path) => /\.test\.(ts|mjs)$/.test(path) && !path.includes('/node_modules/'))
-}
 
 /** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
 const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-restarts consumer-signs consuming executing deleting

@@ -64,7 +64,6 @@ export function localCommand(name) {
 /**
  * @typedef {object} RunOptions
  * @property {(line: string) => void} [onLine] Receives each line of the standard output.
- * @property {boolean} [isQuiet] Keeps those lines off the terminal.
  * @property {boolean} [showsOnlyFailure] Holds all output back, and prints it only if the command fails.
  * @property {boolean} [isInBackground] Runs the command at the lowest priority.
  * @property {NodeJS.ProcessEnv} [env]
@@ -78,11 +77,7 @@ export function localCommand(name) {
  * @param {RunOptions} options
  * @returns {Promise<number>}
  */
-export function run(
-  command,
-  args,
-  { onLine, isQuiet, showsOnlyFailure, isInBackground, env } = {},
-) {
+export function run(command, args, { onLine, showsOnlyFailure, isInBackground, env } = {}) {
   return new Promise((resolve) => {
     const errors = showsOnlyFailure ? 'pipe' : 'inherit'
     const shell = isBatchFile(command)
@@ -102,7 +97,7 @@ export function run(
       else process.stdout.write(text)
     }
     if (onLine && child.stdout) readLines(child.stdout, onLine)
-    if (!isQuiet) child.stdout?.setEncoding('utf8').on('data', show)
+    child.stdout?.setEncoding('utf8').on('data', show)
     child.stderr?.setEncoding('utf8').on('data', show)
     child.on('error', (error) => {
       console.error(`${command} could not be started: ${error.message}`)

@@ -106,7 +106,7 @@ export const LEFT_OUT = [
       'an import finds the leader, and copies a follower',
     ],
     systems: WINDOWS,
-    reason: 'This is a known bug: import cannot remove the store while its log file is mapped.',
+    reason: 'On Windows, a failed import leaves the empty store that it has created.',
   },
   {
     tests: ['if it is a pipe with a name'],

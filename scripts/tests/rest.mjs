@@ -73,15 +73,18 @@ async function testEngine(packageTests) {
     ...programs
       .filter((name) => name !== SIMULATED)
       .map((name) => testRust(`Rust tests: ${name}`, testProgram(name))),
-    testRust('Rust tests: documentation', [...workspace(), '--doc']),
   ])
 }
 
 /** @param {import('../steps.mjs').Parts} parts */
 export async function runOtherTests(parts) {
-  if (!isLinux) console.log('Left out: the simulations and the other Rust tests, which need Linux.')
+  if (!isLinux)
+    console.log(
+      'Left out: the simulations and the Rust tests with crashes and many files, which need Linux.',
+    )
   // Cargo does one build at a time, and the TypeScript tests wait for these.
   const isReady = parts.package && (!isLinux || (await buildVariants()))
   const packageTests = isReady && testPackage()
   await allOf([packageTests, parts.engine && isLinux && testEngine(packageTests)])
+  if (parts.engine) await testRust('Rust tests: documentation', [...workspace(), '--doc'])
 }

@@ -1,6 +1,7 @@
 // A store that a command creates, and removes again if the command fails before anybody has used it.
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { platform } from 'node:process'
 import { hasCode } from '../base/errors.js'
 import { openDirectory } from '../open/embedded.js'
 import type { OpenOptions } from '../open/options.js'
@@ -46,7 +47,8 @@ export async function createStore(
       if (wasJoined || before?.includes('MANIFEST') || (await store.head()) >= 0) return
       // The store may already have been uploaded to its bucket.
       if (open.bucket !== undefined) return
-      await removeNew(path, before)
+      // Windows refuses to remove the mapped log, and half a store is worse than an empty one.
+      if (platform !== 'win32') await removeNew(path, before)
     },
   }
 }

@@ -250,6 +250,10 @@ impl Fs for SegmentFs {
         self.inner.release_removed();
     }
 
+    fn keeps_used_files(&self) -> bool {
+        self.inner.keeps_used_files()
+    }
+
     fn finish_removals(&self) -> u64 {
         self.inner.finish_removals()
     }

@@ -90,6 +90,10 @@ impl Fs for MemoryFs {
         self.tree.lock().files.values().any(|file| file.locked.load(Ordering::Acquire))
     }
 
+    fn keeps_used_files(&self) -> bool {
+        false
+    }
+
     fn keeps_allocations(&self, _path: &Path) -> bool {
         true
     }

@@ -172,6 +172,10 @@ pub trait Fs: Send + Sync + Debug {
     fn clear_cache(&self) {}
     /// Closes cached handles of directories that any process has removed.
     fn release_removed(&self) {}
+    /// Whether files that are in use cannot be removed.
+    fn keeps_used_files(&self) -> bool {
+        KEEPS_USED_FILES
+    }
     /// Retries removing files that were in use, on platforms that refuse to remove those. Returns how many are
     /// still in use.
     fn finish_removals(&self) -> u64 {
