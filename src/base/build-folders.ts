@@ -1,7 +1,8 @@
 // Warns of data in a folder that a build tool deletes. A folder counts only if its name or a file in it is proof of the
 // tool, because a `dist` or `build` may be anybody's.
-import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { SMALL_FILE_BYTES } from './bounded-reads.js'
 import { isFirstWarning, warn } from './warnings.js'
 
 /** The entries of its folder that `next build` keeps. */
@@ -10,7 +11,13 @@ const KEPT_BY_NEXT = ['cache', 'dev', 'diagnostics']
 /** Whether the project in a folder has `nest build` empty its output folder, as new projects do. */
 function isCleanedByNest(project: string): boolean {
   const settings = join(project, 'nest-cli.json')
-  return existsSync(settings) && /"deleteOutDir"\s*:\s*true/.test(readFileSync(settings, 'utf8'))
+  if (!existsSync(settings)) return false
+  const [file, bytes] = [openSync(settings, 'r'), Buffer.alloc(SMALL_FILE_BYTES)]
+  try {
+    return /"deleteOutDir"\s*:\s*true/.test(bytes.toString('utf8', 0, readSync(file, bytes)))
+  } finally {
+    closeSync(file)
+  }
 }
 
 /** Returns the tool that deletes `path` when it empties the parent folder. */
