@@ -49,7 +49,11 @@ export async function runTests(system, node, tests) {
   const args = [...vitestArguments(name, selection, report), '--reporter=default']
   const env = {
     ...node.env,
-    ...(system.platform.startsWith('win32') && { NODE_OPTIONS: `--require="Z:${WINE_PRELOAD}"` }),
+    // Some tests change to another drive, so these paths name theirs.
+    ...(system.platform.startsWith('win32') && {
+      NODE_OPTIONS: `--require="Z:${WINE_PRELOAD}"`,
+      TETRALOG_ADDON: `Z:${node.env?.TETRALOG_ADDON}`,
+    }),
     TETRALOG_TEST_TIMEOUT: `${timeout}`,
     NAPI_RS_NATIVE_LIBRARY_PATH: await compilerFor(system.platform),
   }

@@ -55,7 +55,7 @@ function flawIn(value: unknown, scan: Scan, levels: number): string | undefined 
     }
     if (types.isSet(value) && keys(value).length === 0) return flawInItems(value, scan, below)
   }
-  if (isPlainDate(value)) return undefined
+  if (types.isDate(value)) return isPlainDate(value) ? undefined : describeInstance(value)
   // Other objects, such as buffers and errors, are rare or have few members, so comparing them with a copy is cheap
   // enough.
   return isDeepStrictEqual(deserialize(serialize(value)), value)
