@@ -295,7 +295,7 @@ describe('an abort', () => {
 
     const waiting = new AbortController()
     const array = reading({ signal: waiting.signal }).toArray()
-    await immediate()
+    await expect.poll(() => native.reads).toHaveLength(1)
     waiting.abort(reason)
     await expect(array).rejects.toBe(reason)
     expect(lastRead().cancelled).toBe(1)
