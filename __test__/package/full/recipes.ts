@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { type AddressInfo, createServer } from 'node:net'
 import { onTestFinished, vi } from 'vitest'
+import { freePort } from '../../helpers/journal-servers.js'
 import { environment, root } from '../projects.js'
 
 const page = readFileSync(`${root}docs/guides/frameworks.md`, 'utf8')
@@ -16,14 +16,6 @@ export const section = (heading: string): string =>
 export function filesOf(heading: string): Record<string, string> {
   const blocks = section(heading).matchAll(/^```\w+\n\/\/ (\S+)\n(.*?)^```/gms)
   return Object.fromEntries([...blocks].map(([, name, code]) => [name, code]))
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as AddressInfo
-  await once(server.close(), 'close')
-  return port
 }
 
 /** Starts a program that listens on `HOSTNAME` and `PORT`, and waits until it answers. */

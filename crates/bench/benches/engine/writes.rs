@@ -1,5 +1,5 @@
 //! Writing frames with system calls, beside copying them into a memory map. `docs/decisions/mapped-writes.md`
-//! rests on these figures.
+//! is based on these figures.
 //!
 //! The engine has no way to call `msync`, so both sides work on a bare file. It is treated as
 //! `writer/appender.rs` treats a segment: allocated in advance, and zero-filled ahead of small synced frames.
