@@ -1,0 +1,56 @@
+// Loads the state of an entity with a short history in one synchronous step.
+import type { StoreContext } from '../../log/context.js'
+import { streamNow } from '../../log/read/single-events.js'
+import { EventSizes, type RecentState, type Stamp } from '../../log/recent-states.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { warnOfRules } from './expiry-warnings.js'
+import { applyEvents } from './fold.js'
+import { initialOf } from './initial.js'
+import type { FoldInput } from './input.js'
+import { keepState } from './keeping.js'
+import type { LoadedState } from './load.js'
+import { RECENT_EVENTS } from './snapshots.js'
+
+/** Loads an entity's state like `loadState()`, if that takes one read and no waiting, as it does for most entities. */
+export function loadNow<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  stamp: Stamp,
+  kept: RecentState<S> | undefined,
+  warnsOfRules: boolean,
+): LoadedState<S> | undefined {
+  const { session } = context
+  const { entity, facts } = input
+  if (entity === undefined || session.keys !== undefined || fold.decrypt === false) return undefined
+  const key = fold.name === undefined ? undefined : input.stateKey(fold.name)
+  if (key && ((kept?.events ?? 0) >= RECENT_EVENTS || context.state.snapshotNow(key) !== undefined))
+    return undefined
+  const all = streamNow<E>(session, entity)
+  const { native } = session
+  // Checked last, because events may have expired during the read.
+  if (
+    all === undefined ||
+    (native.hasExpired && native.newestExpiredNow?.(entity, -1, undefined, undefined) !== -1)
+  )
+    return undefined
+  const events = facts ? all.filter(({ fact }) => facts.includes(fact)) : all
+  const last = all.at(-1)
+  const sizes = new EventSizes()
+  sizes.addAll(events)
+  const loaded = {
+    state: applyEvents(fold, initialOf(fold), events),
+    keys: undefined,
+    stamp,
+    sizes,
+    events: events.length,
+    unsaved: events.length,
+    offset: last?.version ?? -1,
+    position: last?.position ?? -1,
+    isChecked: false,
+    isPartial: false,
+  }
+  if (warnsOfRules) warnOfRules(context, fold, input)
+  keepState(context, fold, input, loaded, events.length)
+  return loaded
+}
