@@ -18,7 +18,7 @@ export function loadNow<S, E extends EventType>(
   input: FoldInput<E>,
   stamp: Stamp,
   kept: RecentState<S> | undefined,
-  warnsOfRules: boolean,
+  partial: boolean,
 ): LoadedState<S> | undefined {
   const { session } = context
   const { entity, facts } = input
@@ -50,7 +50,7 @@ export function loadNow<S, E extends EventType>(
     isChecked: false,
     isPartial: false,
   }
-  if (warnsOfRules) warnOfRules(context, fold, input)
+  if (!partial) warnOfRules(context, fold, input)
   keepState(context, fold, input, loaded, events.length)
   return loaded
 }

@@ -1,8 +1,8 @@
 // Lets a command over HTTP conflict with deletions, as that of a `Store` does. The response with a fold's events has
 // the deletion epoch in a header, and the caller sends that header back with its append.
 import { integer } from '../../base/validate/options.js'
-import { guardsDeletions } from '../../features/folds/commands/basis.js'
 import { inputChanged } from '../../features/folds/commands/command.js'
+import { guardsDeletions } from '../../features/folds/commands/request.js'
 import { isGuardConflict, UNSET } from '../../log/append/guard.js'
 import type { Appender } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'

@@ -1,0 +1,96 @@
+// Applies the events of an append before they are stored, so that a follower can decide on them.
+import { applyEvent } from '../../../base/apply-event.js'
+import { perProcess } from '../../../base/platform.js'
+import { syncResult } from '../../../base/validate/options.js'
+import type { RecentState } from '../../../log/recent-states.js'
+import type { Fold, Receipt, RecordedEvent } from '../../../types/index.js'
+import type { Clone } from '../cloning.js'
+import type { Basis } from './basis.js'
+import { PendingEvent } from './pending-events.js'
+import type { CommandRequest } from './request.js'
+
+/** After a fold has needed the stored form of an event, this many appends with that fact are not applied in advance. */
+const SKIPPED_APPENDS = 1000
+
+/** For each fold and fact, the appends that are still to be skipped. Each failure to advance costs a load. */
+const skipped = perProcess(() => new WeakMap<object, Map<string, number>>())
+
+function skipNext(fold: object, { fact }: { readonly fact: string }): void {
+  skipped.set(fold, (skipped.get(fold) ?? new Map()).set(fact, SKIPPED_APPENDS))
+}
+
+function isSkipped(fold: object, events: readonly PendingEvent[]): boolean {
+  const counts = skipped.get(fold)
+  const fact = counts && events.find(({ fact }) => counts.get(fact))?.fact
+  if (fact !== undefined) counts?.set(fact, (counts.get(fact) as number) - 1)
+  return fact !== undefined
+}
+
+export interface Advance<S> {
+  readonly events: readonly PendingEvent[]
+  /** The caller's copy of the state after them. */
+  readonly clone: Clone<S>
+  /** Another copy, if that state is to be saved. */
+  readonly snapshot: RecentState<S> | undefined
+}
+
+/** Applies packed events to the fold's own state. Returns undefined if only the stored events will do. */
+export function advance<S>(
+  { context, fold, input }: CommandRequest<S>,
+  { own, offset }: Basis<S>,
+  packed: Buffer,
+): Advance<S> | undefined {
+  if (own === undefined || own.isPrivate) return undefined
+  const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session.upcast)
+  if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
+  // An entity on which commands queue is worth keeping.
+  own.isAdmitted = true
+  const { facts } = input
+  const needed = facts ? events.filter(({ fact }) => facts.includes(fact)) : events
+  const applied = applyPending(fold, own.entry.state, needed)
+  for (const event of needed) own.entry.sizes.add(PendingEvent.contentBytes(event))
+  const clone = applied && own.copyChanged(applied.state, needed.length)
+  if (clone === undefined) own.spoil()
+  return clone && { events, clone, snapshot: own.snapshotIfDue() }
+}
+
+/** Returns undefined if the fold has thrown, or has asked for something that only a stored event has. */
+function applyPending<S>(
+  fold: Fold<S>,
+  before: S,
+  events: readonly PendingEvent[],
+): { readonly state: S } | undefined {
+  let state = before
+  for (const event of events) {
+    let hasThrown = false
+    try {
+      const next = syncResult(applyEvent(fold, state, event as unknown as RecordedEvent), 'apply')
+      if (next !== undefined) state = next as S
+    } catch {
+      // If the stored event fails too, its command reports that.
+      hasThrown = true
+    }
+    if (hasThrown || PendingEvent.isMissed(event)) return void skipNext(fold, event)
+  }
+  return { state }
+}
+
+/**
+ * Whether events are stored as they were applied. Their versions differ if the entity's newest events were deleted, and
+ * their payloads if a server's schema has changed them. `stored` has what a server sent with the receipt.
+ */
+export function isStoredAsApplied<S>(
+  { context, fold }: CommandRequest<S>,
+  { events }: Advance<S>,
+  receipt: Receipt,
+  stored: readonly RecordedEvent[] | undefined,
+): boolean {
+  if (receipt.duplicate || receipt.version !== events[0]?.version) return false
+  if (!context.session.isRemote) return true
+  if (stored?.length !== events.length) return false
+  const changed = stored.find(
+    (event, nth) => !PendingEvent.hasPayloadOf(events[nth] as PendingEvent, event),
+  )
+  if (changed?.redacted === false) skipNext(fold, changed)
+  return changed === undefined
+}

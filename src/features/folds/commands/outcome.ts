@@ -1,0 +1,137 @@
+// Finds the state after a command's append. The append's success has proved its basis, including any events that were
+// pending, so only the append's own events remain to be applied.
+
+import { afterAppend, hasCode } from '../../../base/errors.js'
+import { originalReceipt } from '../../../log/append/idempotency.js'
+import { allSpec, querySpec } from '../../../log/read/spec.js'
+import type { Receipt, RecordedEvent } from '../../../types/index.js'
+import { newestNeeded } from '../../snapshots/expired.js'
+import { applyEvents, applyRead } from '../fold.js'
+import type { StateAtOffset } from '../input.js'
+import { loadState } from '../load.js'
+import type { DecisionAppend } from './decision-append.js'
+import { firstCopy } from './own-state.js'
+import type { CommandRequest, Outcome } from './request.js'
+
+/** Waits for an append, and returns the command's outcome. `onStored` is called as soon as there is a receipt. */
+export async function outcomeOf<S>(
+  append: DecisionAppend<S>,
+  onStored: ((receipt: Receipt) => void) | undefined,
+): Promise<Outcome<S>> {
+  const receipt = await append.receipt
+  append.isStored = true
+  try {
+    onStored?.(receipt)
+    const outcome = outcomeAfter(append, receipt)
+    return 'then' in outcome ? await outcome : outcome
+  } catch (error) {
+    throw afterAppend(error)
+  }
+}
+
+/** Returns the outcome of a command whose state had to be loaded. */
+export function loadedOutcome<S>(
+  request: CommandRequest<S>,
+  { state, offset }: StateAtOffset<S>,
+  receipt: Receipt,
+): Outcome<S> {
+  const clone = firstCopy(request, state)
+  return { state: clone ? clone.state : state, offset, receipt }
+}
+
+function outcomeAfter<S>(
+  append: DecisionAppend<S>,
+  receipt: Receipt,
+): Outcome<S> | Promise<Outcome<S>> {
+  const { request, advance } = append
+  const { context, fold, input } = request
+  const { own, isGuess } = append.basis
+  if (receipt.duplicate) return loadForDuplicate(request, receipt)
+  if (isGuess) context.recentStates.noteUse(true)
+  if (advance !== undefined) {
+    if (!append.isStoredAsApplied(receipt)) return loadAfter(request, receipt)
+    if (advance.snapshot) own?.saveIfDue(advance.snapshot, receipt)
+    if (append.isLast) own?.putBack(advance.clone, receipt)
+    return { state: advance.clone.state, offset: receipt.lastVersion, receipt }
+  }
+  if (own?.take() === false) return loadAfter(request, receipt)
+
+  const stored = append.storedEvents(receipt)
+  const { facts } = input
+  const needed = facts ? stored?.filter(({ fact }) => facts.includes(fact)) : stored
+  const isComplete = stored?.length === receipt.count && !stored.some(isRedacted)
+  // Events that need neither data keys nor further filtering can do without a cursor.
+  const isPlain = context.session.keys === undefined && fold.decrypt !== false
+  if (!needed || !isComplete || !isPlain || input.entity === undefined)
+    return readAndApply(append, receipt, needed, isComplete)
+  own?.entry.sizes.addAll(needed)
+  return applied(append, receipt, applyEvents(fold, stateBefore(append), needed), needed.length)
+}
+
+const isRedacted = ({ redacted }: RecordedEvent): boolean => redacted
+
+const stateBefore = <S>({ basis }: DecisionAppend<S>): S => (basis.own?.entry ?? basis).state
+
+/** Applies an append's events through a cursor. `known` has them if they need not be read. */
+async function readAndApply<S>(
+  append: DecisionAppend<S>,
+  receipt: Receipt,
+  known: readonly RecordedEvent[] | undefined,
+  isComplete: boolean,
+): Promise<Outcome<S>> {
+  const { request } = append
+  const { context, fold, input } = request
+  const { entity, facts, ownFilters } = input
+  const { own } = append.basis
+  const window = { from: receipt.position, asOf: receipt.lastPosition }
+  const cursor = input.cursor(() =>
+    ownFilters ? querySpec(ownFilters, window, undefined) : allSpec(window, undefined),
+  )
+  if (known) {
+    const items = (start: number, end: number) => known.slice(start, end)
+    cursor.beginWith({ count: known.length, last: true, head: window.asOf, items })
+  }
+  const before = { state: stateBefore(append), sizes: own?.entry.sizes }
+  const { state, count, keys } = await applyRead(fold, before, cursor, input)
+  if (own && keys !== undefined) own.isPrivate = true
+  // The events may have expired already, if the receipt was delayed.
+  const lacksSome =
+    !isComplete &&
+    entity !== undefined &&
+    context.session.native.hasExpired &&
+    (await newestNeeded(context, entity, { name: fold.name, facts }, receipt.version - 1)) >= 0
+  return lacksSome ? loadAfter(request, receipt) : applied(append, receipt, state, count)
+}
+
+function applied<S>(
+  { request, basis: { own } }: DecisionAppend<S>,
+  receipt: Receipt,
+  state: S,
+  count: number,
+): Outcome<S> {
+  const clone = own?.copyChanged(state, count)
+  if (clone) own?.putBack(clone, receipt)
+  return { state: clone ? clone.state : state, offset: request.input.offsetAfter(receipt), receipt }
+}
+
+/** Another caller stored the same command first. */
+async function loadForDuplicate<S>(
+  request: CommandRequest<S>,
+  duplicate: Receipt,
+): Promise<Outcome<S>> {
+  const { context, fold, input, options } = request
+  const key = options.idempotencyKey
+  const receipt = key ? await originalReceipt(context.session, key, duplicate) : duplicate
+  return loadedOutcome(request, await loadState(context, fold, input, {}, options.partial), receipt)
+}
+
+/** Loads the state after the append, or the current one if the earlier state can no longer be built. */
+async function loadAfter<S>(request: CommandRequest<S>, receipt: Receipt): Promise<Outcome<S>> {
+  const { context, fold, input, options } = request
+  const bounds = { asOf: receipt.lastPosition, isQuiet: true }
+  const loaded = await loadState(context, fold, input, bounds, false).catch((error: unknown) => {
+    if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+    return loadState(context, fold, input, {}, options.partial)
+  })
+  return loadedOutcome(request, loaded, receipt)
+}
