@@ -44,7 +44,7 @@ export function advance<S>(
   const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session.upcast)
   if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
   // An entity on which commands queue is worth keeping.
-  own.isAdmitted = true
+  own.admit()
   const { facts } = input
   const needed = facts ? events.filter(({ fact }) => facts.includes(fact)) : events
   const applied = applyPending(fold, own.entry.state, needed)

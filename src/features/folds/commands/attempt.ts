@@ -18,7 +18,7 @@ export interface Decider<S> extends CommandRequest<S> {
 }
 
 /** It ends with an append, or a failure, or neither if there is nothing to append. */
-export class Attempt<S> {
+export class CommandAttempt<S> {
   readonly basis: Basis<S>
   /** For a follower, the last append before it. Its basis has the events of that append. */
   readonly previous: DecisionAppend<S> | undefined

@@ -3,7 +3,7 @@
 // and its append fails unless the previous one succeeds. A follower whose decision does not stand queues again.
 import { now } from '../../../base/platform.js'
 import type { Claim, Turn } from '../../../log/decision-locks.js'
-import type { Attempt } from './attempt.js'
+import type { CommandAttempt } from './attempt.js'
 import { type Basis, basisOf } from './basis.js'
 import type { DecisionAppend } from './decision-append.js'
 import type { CommandRequest } from './request.js'
@@ -19,7 +19,7 @@ export interface QueuedCommand<S> extends Claim, CommandRequest<S> {
   /** It must not throw, because the leader's append is already queued. Nor must the two methods. */
   readonly mayFollow: boolean
   /** Decides on pending events, and queues the append. */
-  follow(basis: Basis<S>, previous: DecisionAppend<S>, turn: Turn): Attempt<S>
+  follow(basis: Basis<S>, previous: DecisionAppend<S>, turn: Turn): CommandAttempt<S>
   /** Runs a step in the async context of the command's caller. */
   inContext<T>(step: () => T): T
 }

@@ -6,6 +6,7 @@ import { originalReceipt } from '../../../log/append/idempotency.js'
 import { allSpec, querySpec } from '../../../log/read/spec.js'
 import type { Receipt, RecordedEvent } from '../../../types/index.js'
 import { newestNeeded } from '../../snapshots/expired.js'
+import { isUndisturbed } from '../../snapshots/stamps.js'
 import { applyEvents, applyRead } from '../fold.js'
 import type { StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
@@ -93,7 +94,8 @@ async function readAndApply<S>(
   }
   const before = { state: stateBefore(append), sizes: own?.entry.sizes }
   const { state, count, keys } = await applyRead(fold, before, cursor, input)
-  if (own && keys !== undefined) own.isPrivate = true
+  // A deletion that is later undone may have hidden the new events from the read.
+  if (own) own.isPrivate ||= keys !== undefined || !isUndisturbed(context, own.entry.stamp)
   // The events may have expired already, if the receipt was delayed.
   const lacksSome =
     !isComplete &&

@@ -22,13 +22,14 @@ export class OwnState<S> {
   /** Whether it must not outlive its command, because it has decrypted data or may lack events. */
   isPrivate = false
   /** Whether the cache has admitted it. */
-  isAdmitted = true
+  #isAdmitted: boolean
   readonly #request: CommandRequest<S>
   /** The version with which the turn found it. */
   readonly #offset: number
   #hold: 'none' | 'taken' | 'spoiled' = 'none'
 
-  constructor(request: CommandRequest<S>, entry: RecentState<S>) {
+  constructor(request: CommandRequest<S>, entry: RecentState<S>, isAdmitted: boolean) {
+    this.#isAdmitted = isAdmitted
     this.#request = request
     this.entry = entry
     this.#offset = entry.offset
@@ -47,6 +48,11 @@ export class OwnState<S> {
       this.entry.offset = Number.NaN
     }
     return this.#hold === 'taken'
+  }
+
+  /** Lets the cache keep the state, unless a deletion or expiry may have hidden events from its load. */
+  admit(): void {
+    this.#isAdmitted ||= isUndisturbed(this.#request.context, this.entry.stamp)
   }
 
   /** Gives the state up, because it has events that were applied only in part. */
@@ -95,9 +101,8 @@ export class OwnState<S> {
   offer(clone: Clone<S>): void {
     const { context } = this.#request
     const { entry } = this
-    if (!this.isAdmitted) return
-    // A deletion that is later undone may have hidden events from a read.
-    if (!this.isPrivate && guardsDeletions(context) && isUndisturbed(context, entry.stamp))
+    if (!this.#isAdmitted) return
+    if (!this.isPrivate && guardsDeletions(context))
       context.recentStates.set(entry, retainedBy(clone, entry.sizes))
     else context.recentStates.delete(entry.key)
   }
