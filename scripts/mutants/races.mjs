@@ -13,7 +13,7 @@ const COMPACTION = 'features/consumers/compaction.ts'
 const OWNERS = 'features/consumers/ownership/owners.ts'
 const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
 const REGISTRY = 'features/folds/projection-registry.ts'
-const STORING = 'features/folds/commands/storing.ts'
+const DECISION_APPEND = 'features/folds/commands/decision-append.ts'
 const STATE = 'features/consumers/state/state.ts'
 
 /** @type {readonly Race[]} */
@@ -130,7 +130,7 @@ export const races = [
     name: 'command-decides-on-deleted-events',
     workload: 'contention',
     mode: 'connected',
-    edits: [[STORING, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
+    edits: [[DECISION_APPEND, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
   },
   {
     name: 'statement-outlives-its-rollback',
@@ -142,12 +142,12 @@ export const races = [
     name: 'command-follows-a-rival',
     workload: 'contention',
     mode: 'connected',
-    edits: [[STORING, 'predecessor?.token ?? UNSET', 'UNSET']],
+    edits: [[DECISION_APPEND, 'previous?.guard?.token ?? UNSET', 'UNSET']],
   },
   {
     name: 'guess-ignores-a-correction',
     workload: 'contention',
     mode: 'connected',
-    edits: [[STORING, 'isGuess ? stamp.correction : UNSET', 'UNSET']],
+    edits: [[DECISION_APPEND, 'isGuess ? stamp.correction : UNSET', 'UNSET']],
   },
 ]
