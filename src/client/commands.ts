@@ -4,6 +4,7 @@ import { applyEvent } from '../base/apply-event.js'
 import { CodedError, invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
 import { unlessAborted } from '../base/loop/abort.js'
+import { changeDetector } from '../base/state-changes.js'
 import {
   boolean,
   type Fields,
@@ -14,6 +15,7 @@ import {
 } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
 import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
+import { unlessAbandoned } from './aborting.js'
 import { filtersFrom, receiptOf } from './decode.js'
 import {
   checkUuid,
@@ -66,6 +68,7 @@ interface FoldRequest {
   readonly signal?: AbortSignal | undefined
   readonly token?: CallToken
   readonly onResponse?: (headers: Headers) => void
+  readonly onApplied?: (position: number) => void
 }
 
 function inputOf(fold: Fold<unknown>, over: unknown): Input {
@@ -180,8 +183,10 @@ export class Commands {
       [isEntity ? 'version' : 'head']: offset,
       receipt,
     })
-    const repeated = async (receipt: Receipt) => {
-      const { state, version, head } = await this.#fold(fold, input, fold.initial(), reading)
+    const replay = (bounds: Pick<FoldRequest, 'asOf' | 'signal'>) =>
+      this.#fold(fold, input, fold.initial(), { ...reading, ...bounds })
+    const repeated = async (receipt: Receipt, signal: AbortSignal | undefined) => {
+      const { state, version, head } = await replay({ signal })
       return result(state, version ?? head, receipt)
     }
     for (let attempt = 1; ; attempt++) {
@@ -191,10 +196,14 @@ export class Commands {
         const guard = response.get(GUARD)
         headers ??= guard === null ? {} : { [GUARD]: guard }
       }
+      let last: number | undefined
       const loaded = await this.#fold(fold, input, fold.initial(), {
         ...reading,
         command,
         onResponse,
+        onApplied(position) {
+          last = position
+        },
       })
       if (loaded.mayAppend === false) {
         const detail =
@@ -207,11 +216,22 @@ export class Commands {
         durability === 'bucket' &&
         this.#send('/events', [], { durability, signal: reading.signal }, { token })
       const earlier = loaded.receipt
-      if (earlier) return confirm().then(() => repeated(receiptOf(earlier)))
+      if (earlier) return confirm().then(() => repeated(receiptOf(earlier), reading.signal))
       const offset = (loaded.version ?? loaded.head) as number
+      // As in a `Store`, what `decide` does to the state of a named fold over an entity has no effect.
+      const isNamed = isEntity && fold.name !== undefined
+      const hasChanged = isNamed ? changeDetector(loaded.state) : undefined
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
       const events = eventsOf(decision, input)
-      if (events.length === 0) return confirm().then(() => result(loaded.state, offset))
+      const isChanged = hasChanged?.() === true
+      if (events.length === 0) {
+        await confirm()
+        if (!isChanged) return result(loaded.state, offset)
+        return result(
+          last === undefined ? fold.initial() : (await replay({ asOf: last })).state,
+          offset,
+        )
+      }
       throwIfAborted(reading.signal)
       // Events with ids are safe to repeat as they are. The server derives the ids of others from the command's.
       const hasIds = id === undefined && events.some(hasId)
@@ -219,29 +239,30 @@ export class Commands {
         ? '/events'
         : `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
       const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
-      let receipt: Receipt | undefined
       try {
-        receipt = await this.#send(
-          path,
-          events,
-          { ...options, ...condition, signal: undefined },
-          { token, headers: { ...headers } },
-          isEntity ? input.entity : undefined,
-        )
-        if (receipt.duplicate && (hasIds || id !== undefined)) return await repeated(receipt)
-        // Only the command's own events are needed for the new state, because the append's condition ruled out any
-        // others.
-        const own = { after: offset, asOf: receipt.lastPosition, partial: reading.partial, token }
-        const { state } = await this.#fold(fold, input, loaded.state, own)
-        return result(state, isEntity ? receipt.lastVersion : receipt.lastPosition, {
-          ...receipt,
-          duplicate: false,
+        return await unlessAbandoned(reading.signal, async ({ signal, onWritten }) => {
+          const receipt = await this.#send(
+            path,
+            events,
+            { ...options, ...condition, signal },
+            { token, headers: { ...headers }, onWritten },
+            isEntity ? input.entity : undefined,
+          )
+          onWritten(true)
+          if (receipt.duplicate && (hasIds || id !== undefined)) return repeated(receipt, signal)
+          // Only the command's own events are needed for the new state, because the append's condition ruled out any
+          // others.
+          const own = { signal, asOf: receipt.lastPosition }
+          const { state } = await (isChanged
+            ? replay(own)
+            : this.#fold(fold, input, loaded.state, { ...reading, ...own, after: offset }))
+          const end = isEntity ? receipt.lastVersion : receipt.lastPosition
+          return result(state, end, { ...receipt, duplicate: false })
         })
       } catch (error) {
-        if (!(error instanceof CodedError)) throw error
-        if (receipt !== undefined) throw Object.assign(error, { written: true })
         const conflict = isEntity ? 'ERR_WRONG_EXPECTED_VERSION' : 'ERR_CONDITION_FAILED'
-        if (error.code !== conflict || attempt >= attempts) throw error
+        const isConflict = error instanceof CodedError && error.code === conflict && !error.written
+        if (!isConflict || attempt >= attempts) throw error
       }
       // Competing clients share no lock, so each waits for a random multiple of the time that an attempt takes.
       await sleep(
@@ -255,7 +276,7 @@ export class Commands {
     path: string,
     events: readonly unknown[],
     options: Fields<(typeof APPEND_KEYS)[number]>,
-    more: Pick<Request, 'headers' | 'token' | 'turn'>,
+    more: Pick<Request, 'headers' | 'token' | 'turn' | 'onWritten'>,
     entity?: string,
   ): Promise<Receipt> {
     const { signal, unless, ...rest } = options
@@ -282,7 +303,7 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     initial: unknown,
-    { signal, token, onResponse, ...reading }: FoldRequest,
+    { signal, token, onResponse, onApplied, ...reading }: FoldRequest,
   ): Promise<FoldEnd & { readonly state: unknown }> {
     const body = { ...input, facts: copyOf(fold.facts), name: fold.name, ...reading }
     let state = initial
@@ -304,6 +325,7 @@ export class Commands {
         const next = syncResult(applyEvent(fold, state, event), 'apply')
         if (next !== undefined) state = next
         body.after = 'entity' in input ? event.version : event.position
+        onApplied?.(event.position)
       }
     }
     return { state, ...end }

@@ -50,6 +50,8 @@ export interface Request {
   readonly waitMs?: number
   onResponse?(headers: Headers): void
   onFailure?(): void
+  /** Reports whether a write may be stored, when an attempt begins and when it fails. */
+  onWritten?(written: boolean | 'unknown'): void
   /** Whether a line is the last of the response. */
   isLast(line: string): boolean
 }
@@ -116,6 +118,7 @@ export class Transport {
         const wasWritten: boolean | 'unknown' = written
         const attempt = this.#attempt(this.#urls[index] as string, request, token, () => {
           if (isWrite) written ||= 'unknown'
+          request.onWritten?.(written)
         })
         let step = await attempt.next()
         try {
@@ -137,6 +140,7 @@ export class Transport {
         else if (isWrite)
           written = problem.written === true || wasWritten || (problem.written ?? 'unknown')
         if (written) token.isUsed = true
+        request.onWritten?.(written)
         const isRefused = problem.status === 401
         // The server ends a subscription when its token expires, so get a new one before reconnecting.
         if (isRefused || isEndless) token.forget()
