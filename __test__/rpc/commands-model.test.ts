@@ -1,0 +1,94 @@
+// A program cannot tell whether the state of its command was kept, loaded or pending, except by speed. So each random
+// program runs twice: at once with kept states and snapshots, and one command at a time with a full replay for each.
+import fc from 'fast-check'
+import { expect, test, vi } from 'vitest'
+import type { Delivery, Store } from '../../index.js'
+import { connect } from '../../src/client/index.js'
+import { closeStores } from '../helpers/cleanup.js'
+import { cases, SCALE } from '../helpers/seeded.js'
+import { memoryStore } from '../helpers/stores.js'
+import { served } from '../server/servers.js'
+import { type Caller, type Program, programs, runAtOnce, runOneByOne } from './commands-model.js'
+import { MODES } from './modes.js'
+
+vi.setConfig({ testTimeout: 120_000 * SCALE })
+
+/** Runs a program at once, in a new store. */
+type Way = (program: Program) => ReturnType<typeof runAtOnce>
+
+async function expectAgreement(way: Way, count: number, all = programs): Promise<void> {
+  const property = fc.asyncProperty(all, async (program) => {
+    const atOnce = await way(program)
+    const oneByOne = await runOneByOne(program, await memoryStore(), atOnce)
+    // The first difference is the informative one.
+    for (const [round, { outcomes, log }] of oneByOne.entries()) {
+      for (const [nth, outcome] of outcomes.entries())
+        expect(atOnce[round]?.outcomes[nth], `command ${round}/${nth}`).toEqual(outcome)
+      expect(atOnce[round]?.log, `the log after round ${round}`).toEqual(log)
+    }
+  })
+  await fc.assert(property.afterEach(closeStores), cases(count))
+}
+
+const inMode =
+  (create: (typeof MODES)[string]): Way =>
+  async (program) => {
+    const open = await create()
+    const [own, other] = [await open(), await open()]
+    try {
+      return await runAtOnce(program, [own, other], other)
+    } finally {
+      // A client goes before its server.
+      await own.close()
+      await other.close()
+    }
+  }
+
+const { embedded, ...others } = MODES
+
+test('commands that run at once do what they do one by one', () =>
+  expectAgreement(inMode(embedded as typeof embedded & {}), 30))
+
+test.each(Object.entries(others))('so do they in the mode %s', { tags: 'slow' }, (_, create) =>
+  expectAgreement(inMode(create), 30),
+)
+
+test('so do those of the HTTP client', { tags: 'slow' }, () =>
+  expectAgreement(async (program) => {
+    const store = await memoryStore()
+    const { url } = await served({ store })
+    return runAtOnce(program, [connect(url), connect(url)] as [Caller, Caller], store)
+  }, 15),
+)
+
+/** Runs `work` inside a handler. With `lineage`, the handler's `execute()` wraps each `decide`. */
+async function inHandler<T>(store: Store, work: (delivery: Delivery) => Promise<T>): Promise<T> {
+  let result: Promise<T> | undefined
+  const handler = async (_: unknown, delivery: Delivery) => {
+    result = work(delivery)
+    await result.catch(() => {})
+  }
+  await store.append({ entity: 'trigger', fact: 'pulled' })
+  const consumer = await store.consume('model', { entity: 'trigger' }, handler, { lineage: true })
+  await consumer.upTo()
+  return result as Promise<T>
+}
+
+test('so do those of a handler', { tags: 'slow' }, () => {
+  // A handler must give each of its commands on an entity another id.
+  const withUniqueIds = programs.map(({ shape, rounds }) => ({
+    shape,
+    rounds: rounds.map((round) => ({
+      ...round,
+      commands: round.commands.map((command) => ({ ...command, id: 'unique' as const })),
+    })),
+  }))
+  const way: Way = async (program) => {
+    const store = await memoryStore()
+    return inHandler(store, ({ execute }) => {
+      const caller = { execute, stream: (entity: string) => store.stream(entity) }
+      return runAtOnce(program, [caller, caller], store)
+    })
+  }
+  return expectAgreement(way, 30, withUniqueIds)
+})
