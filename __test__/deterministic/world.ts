@@ -22,6 +22,7 @@ export interface Failure {
   readonly name?: string
   readonly message?: string
   readonly reason?: string
+  readonly written?: boolean | 'unknown'
 }
 
 export type Program = (store: Store, machine: Machine) => void

@@ -1,11 +1,12 @@
 // Many commands on few entities, which keep their states, guess, and decide on pending events. Beside them, events are
 // deleted or expire, or snapshots are corrected. Each command must behave as if it had run alone, at some moment
-// during its call. Nothing calls sync() before the end.
+// during its call, also if its `decide` reads the store or its signal is aborted. Nothing calls sync() before the end.
 import { type Fold, type RecordedEvent, type Store, uuidFrom } from '../../../index.js'
 import type { Mode } from '../machines.js'
 import { chance, pick, spread } from '../random.js'
 import { fail, note, remark, sim, sleep } from '../scheduler.js'
 import { type Failure, World } from '../world.js'
+import { Abort } from './aborts.js'
 import { listOf } from './lists.js'
 
 const MAX_COMMANDS = 120
@@ -18,6 +19,8 @@ interface Decision {
   readonly command: number
   readonly mark: string
   readonly seen: readonly string[]
+  /** The marks in the entity's stream, if `decide` has read that. */
+  read?: readonly string[]
   /** What had been acknowledged when the command was called. */
   readonly stored: readonly string[]
   readonly removed: readonly string[]
@@ -25,6 +28,8 @@ interface Decision {
 
 const isCorrection = (mark: string): boolean => mark.startsWith('fix')
 const markOf = ({ payload }: RecordedEvent) => (payload as { mark?: string } | undefined)?.mark
+const marksIn = async (store: Store, entity: string): Promise<string[]> =>
+  (await store.stream(entity).toArray()).flatMap((event) => markOf(event) ?? [])
 
 class ContentionRun {
   readonly world: World
@@ -36,6 +41,8 @@ class ContentionRun {
       ids: pick([0, 0.5, 1]),
       slow: pick([0, 0.2]),
       odd: pick([0, 0.1, 0.4]),
+      reading: pick([0, 0.1, 0.5]),
+      aborted: pick([0, 0.1, 0.4]),
     },
     ...{ hasFacts: chance(0.5), hasRival: chance(0.5), compacts: chance(0.3) },
   }
@@ -58,6 +65,8 @@ class ContentionRun {
   /** The marks that anyone has tried to remove, and those that are known to be gone for good. */
   readonly #doomed = new Set<string>()
   readonly #removed: string[] = []
+  /** The commands that have rejected with the reason of their signal. */
+  readonly #withdrawn = new Set<number>()
   #commands = 0
 
   constructor(mode: Mode) {
@@ -83,33 +92,50 @@ class ContentionRun {
 
   async #execute(store: Store): Promise<void> {
     if (this.#commands >= MAX_COMMANDS) return
-    const { entities, ids, slow, odd } = this.#mix
+    const { entities, ids, slow, odd, reading, aborted } = this.#mix
     const [entity, command] = [pick(entities), this.#commands++]
     const stored = this.#stored.get(entity) as string[]
     const known = { entity, command, stored: [...stored], removed: [...this.#removed] }
     const plan = chance(odd) ? pick(['refuse', 'nothing', 'invalid', 'once', 'two']) : 'append'
+    const reads = chance(reading)
+    const abort = chance(aborted) ? new Abort(`command ${command}`) : undefined
     const decisions: Decision[] = []
     const decide = (marks: string[]) => {
       const mark = `m${command}/${decisions.length}`
-      const decision = { ...known, mark, seen: [...marks] }
+      const decision: Decision = { ...known, mark, seen: [...marks] }
       decisions.push(decision)
       this.#decisions.set(mark, decision)
       note(`decide ${entity} ${mark} after ${decision.seen.slice(-3)}`)
-      if (plan === 'refuse') throw REFUSED
-      const event = { fact: plan === 'invalid' ? 'x'.repeat(300) : 'marked', payload: { mark } }
-      const events = plan === 'nothing' ? [] : plan === 'two' ? [event, { fact: 'other' }] : [event]
-      return chance(slow) ? sleep(spread(0.1, 50)).then(() => events) : events
+      abort?.onDecide()
+      const conclude = () => {
+        if (plan === 'refuse') throw REFUSED
+        const event = { fact: plan === 'invalid' ? 'x'.repeat(300) : 'marked', payload: { mark } }
+        return plan === 'nothing' ? [] : plan === 'two' ? [event, { fact: 'other' }] : [event]
+      }
+      if (!reads) return chance(slow) ? sleep(spread(0.1, 50)).then(conclude) : conclude()
+      return marksIn(store, entity).then((read) => {
+        note(`${mark} has read ${read.slice(-3)}`)
+        decision.read = read
+        return conclude()
+      })
     }
+    // A store can recognise an async function before it calls it, but not another that returns a promise.
+    const given = reads && chance(0.5) ? async (marks: string[]) => decide(marks) : decide
     const options = {
       ...(chance(ids) && { id: uuidFrom(`${command}`) }),
       ...(plan === 'once' && { attempts: 1 }),
+      ...(abort && { signal: abort.signal }),
     }
-    const isExpected = ({ code = '' }: Failure): boolean => {
+    const isExpected = (error: Failure): boolean => {
+      const { code = '' } = error
+      if (abort?.isReason(error)) this.#withdrawn.add(command)
+      if (abort?.explains(error)) return true
       if (code === REFUSED.code) this.#final.push(decisions.at(-1) as Decision)
       return EXPECTED.includes(code) && (code !== 'ERR_LIMIT_EXCEEDED' || plan === 'invalid')
     }
-    const call = () => store.execute(this.#fold, entity, decide, options)
+    const call = () => store.execute(this.#fold, entity, given, options)
     const result = (await this.world.attempt(`execute ${command} ${plan}`, call, isExpected))?.value
+    abort?.onSettled()
     if (plan === 'once' && decisions.length > 1)
       fail('a command with one attempt decides twice', command)
     if (result === undefined || result.receipt?.duplicate) return
@@ -170,13 +196,30 @@ class ContentionRun {
     if (gone) fail('a command has decided on a removed event', `${mark} has ${gone}`)
   }
 
+  /**
+   * A decision that stands has read every event that its state has, unless that has expired. If it is stored, it has read no
+   * others, because its append proves that the entity had none.
+   */
+  #checkRead({ mark, seen, read }: Decision, history: readonly string[]): void {
+    if (read === undefined) return
+    const [inState, inStream] = [this.#lasting(seen), this.#lasting(read)]
+    const mayHaveExpired = this.#mix.beside === 'expiry'
+    if (mayHaveExpired && inStream.length === 0) return
+    const expired = mayHaveExpired ? history.slice(0, history.indexOf(inStream[0] as string)) : []
+    const all = [...expired, ...inStream]
+    const compared = history.includes(mark) ? all : all.slice(0, inState.length)
+    if (`${compared}` !== `${inState}`)
+      fail(
+        'a decision has read other events than its state has',
+        `${mark} read ${inStream.slice(-5)}, but its state has ${inState.slice(-5)}`,
+      )
+  }
+
   async check(store: Store): Promise<void> {
     await store.sync()
     for (const [entity, stored] of this.#stored) {
       const history = this.#lasting((await store.load(this.#fold, entity)).state)
-      const visible = this.#lasting(
-        (await store.stream(entity).toArray()).flatMap((event) => markOf(event) ?? []),
-      )
+      const visible = this.#lasting(await marksIn(store, entity))
       const expired = this.#mix.beside === 'expiry' ? history.length - visible.length : 0
       if (`${history.slice(expired)}` !== `${visible}`)
         fail('a state differs from its events', `${history}`)
@@ -185,8 +228,14 @@ class ContentionRun {
       const appended = history.map((mark) => this.#decisions.get(mark) as Decision)
       if (new Set(appended.map(({ command }) => command)).size < appended.length)
         fail('a command is stored twice', history)
-      for (const decision of [...appended, ...this.#final])
-        if (decision.entity === entity) this.#checkDecision(decision, history)
+      const withdrawn = appended.find(({ command }) => this.#withdrawn.has(command))
+      if (withdrawn)
+        fail("a command is stored after rejecting with its signal's reason", withdrawn.mark)
+      for (const decision of [...appended, ...this.#final]) {
+        if (decision.entity !== entity) continue
+        this.#checkDecision(decision, history)
+        this.#checkRead(decision, history)
+      }
     }
   }
 }
