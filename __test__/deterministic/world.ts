@@ -152,6 +152,13 @@ export class World {
     }
   }
 
+  /** Isolates the current process, unless it is embedded. A workload can aim this at a call that is about to be sent. */
+  isolateCurrent(): void {
+    const machine = this.machines.find(({ process }) => process === sim.current)
+    if (machine && this.isBusy && this.mode !== 'embedded')
+      this.#disturb('isolate', machine, () => {})
+  }
+
   #durationOf(kind: Fault): number {
     if (kind === 'kill' || kind === 'restart') return spread(1, 1000)
     if (kind === 'full') return spread(10, 600)

@@ -10,7 +10,7 @@ const MARGIN_MS = 4000
 
 export class Abort {
   readonly #controller = new AbortController()
-  readonly signal = this.#controller.signal
+  readonly signal: AbortSignal = this.#controller.signal
   readonly #moment = pick(['after the call', 'after the call', 'in decide', 'after decide'])
   readonly #name: string
   #isSettled = false

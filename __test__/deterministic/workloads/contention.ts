@@ -43,6 +43,7 @@ class ContentionRun {
       odd: pick([0, 0.1, 0.4]),
       reading: pick([0, 0.1, 0.5]),
       aborted: pick([0, 0.1, 0.4]),
+      isolated: pick([0, 0.1]),
     },
     ...{ hasFacts: chance(0.5), hasRival: chance(0.5), compacts: chance(0.3) },
   }
@@ -92,7 +93,7 @@ class ContentionRun {
 
   async #execute(store: Store): Promise<void> {
     if (this.#commands >= MAX_COMMANDS) return
-    const { entities, ids, slow, odd, reading, aborted } = this.#mix
+    const { entities, ids, slow, odd, reading, aborted, isolated } = this.#mix
     const [entity, command] = [pick(entities), this.#commands++]
     const stored = this.#stored.get(entity) as string[]
     const known = { entity, command, stored: [...stored], removed: [...this.#removed] }
@@ -107,6 +108,8 @@ class ContentionRun {
       this.#decisions.set(mark, decision)
       note(`decide ${entity} ${mark} after ${decision.seen.slice(-3)}`)
       abort?.onDecide()
+      // Random faults would rarely hold up the append of a command that is then aborted.
+      if (abort && chance(isolated)) this.world.isolateCurrent()
       const conclude = () => {
         if (plan === 'refuse') throw REFUSED
         const event = { fact: plan === 'invalid' ? 'x'.repeat(300) : 'marked', payload: { mark } }
