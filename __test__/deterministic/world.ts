@@ -22,6 +22,7 @@ export interface Failure {
   readonly name?: string
   readonly message?: string
   readonly reason?: string
+  readonly written?: boolean | 'unknown'
 }
 
 export type Program = (store: Store, machine: Machine) => void
@@ -149,6 +150,13 @@ export class World {
       if (client && this.isBusy && bytes.includes(text) && chance(0.5))
         this.#disturb('isolate', client, () => {})
     }
+  }
+
+  /** Isolates the current process, unless it is embedded. A workload can aim this at a call that is about to be sent. */
+  isolateCurrent(): void {
+    const machine = this.machines.find(({ process }) => process === sim.current)
+    if (machine && this.isBusy && this.mode !== 'embedded')
+      this.#disturb('isolate', machine, () => {})
   }
 
   #durationOf(kind: Fault): number {
