@@ -159,6 +159,15 @@ export function invalidArgument(
 }
 
 /**
+ * Marks an error as `written`, because the call took effect before the step that failed. That step may have been the
+ * program's own `apply`, so the error can be of any class.
+ */
+export function afterAppend(error: unknown): unknown {
+  if (typeof error === 'object' && error !== null) Reflect.set(error, 'written', true)
+  return error
+}
+
+/**
  * Wraps an error that the caller's getter or proxy threw while an argument was read. A TetralogError is returned
  * unchanged.
  */

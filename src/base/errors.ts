@@ -216,11 +216,6 @@ export function callExpired(horizon: number | undefined): TetralogError {
 export const mayBeWritten = (error: unknown): boolean =>
   error instanceof CodedError && error.written !== false
 
-/** Marks an error as `written`, because the call took effect before the step that failed. */
-export function afterAppend(error: unknown): unknown {
-  return error instanceof CodedError ? Object.assign(error, { written: true }) : error
-}
-
 export function readOnly(): TetralogError {
   return coded(
     'ERR_READ_ONLY',
