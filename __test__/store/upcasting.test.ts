@@ -28,7 +28,7 @@ test('every way of reading gives the payload of today', async () => {
   await store.append({ ...old, entity: 'user:2' })
   expect((await store.latest('user:2'))?.payload).toEqual(today)
   const last = {
-    initial: () => undefined,
+    initial: () => null,
     apply: (_: unknown, event: RecordedEvent) => event.payload,
   }
   expect((await store.load(last, 'user:2')).state).toEqual(today)
@@ -68,7 +68,7 @@ test('is called when a payload is first read, and its error reaches everybody wh
   for (let i = 1; i <= 2; i++) refused(() => event.payload, 'ERR_UPCAST', error)
   expect(calls).toBe(2)
   const last = {
-    initial: () => undefined,
+    initial: () => null,
     apply: (_: unknown, { payload }: RecordedEvent) => payload,
   }
   await rejected(() => store.load(last, 'user:1'), 'ERR_UPCAST', error)
