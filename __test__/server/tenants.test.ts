@@ -212,7 +212,8 @@ describe('deletions', () => {
     const { store, url, removeRivals } = await withRivals()
     const client = await connected(url, { token: tokenFor(ACME) })
     const apply = vi.fn(count.apply)
-    const load = async () => (await client.load({ ...count, apply }, PAID.entity)).state
+    const fold = { ...count, apply }
+    const load = async () => (await client.load(fold, PAID.entity)).state
     const { native } = contextOf(client, 'test').session
     const { deletionEpoch } = native
     expect(await load()).toBe(3)

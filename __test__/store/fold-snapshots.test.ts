@@ -179,11 +179,12 @@ describe('a state of another revision', () => {
     allowWarnings('TETRALOG_FOLD_CHANGED')
     await store.load({ ...count, revision: 2 }, 'a')
     for (const revision of [1, 3]) {
+      const fold = { ...count, revision }
       await reopen()
-      expect((await store.load({ ...count, revision }, 'a')).state).toEqual({ events: 60 })
+      expect((await store.load(fold, 'a')).state).toEqual({ events: 60 })
       expect(applied).toBe(60)
       await reopen()
-      await store.load({ ...count, revision }, 'a')
+      await store.load(fold, 'a')
       expect(applied).toBe(0)
     }
   })

@@ -4,32 +4,48 @@ import { isDeepStrictEqual, types } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 import { isPlainDate } from '../../base/plain-date.js'
 
-const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, keys } = Object
+const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, isFrozen, keys } =
+  Object
 
 /** How deep the fast scan goes. It does not track visited objects, so a cycle would never end without this limit. */
 const MAX_FAST_DEPTH = 100
 
 /**
  * Serialises a state. Throws what `structuredClone()` would throw, or an error naming a part that would not survive.
+ * Calls `onConstant` if it has a frozen object inside an unfrozen one, which will lose its identity.
  */
-export function serialiseState(state: unknown): Buffer {
+export function serialiseState(state: unknown, onConstant?: () => void): Buffer {
   const bytes = serialize(state)
   // Each object takes more than one byte, so a scan that visits more objects than there are bytes is revisiting some.
-  const flaw = flawOf(state, bytes.length)
+  const { flaw, hasConstant } = scanOf(state, bytes.length)
   if (flaw !== undefined) throw new Error(`${flaw}, which a copy would change`)
+  if (hasConstant) onConstant?.()
   return bytes
 }
 
 /** Describes the first part of a state that a copy would change. The state has at most `objects` distinct objects. */
 export function flawOf(state: unknown, objects: number): string | undefined {
-  const found = flawIn(state, { left: objects, seen: undefined }, MAX_FAST_DEPTH)
-  return found === NEEDS_TRACKING ? flawIn(state, { left: 0, seen: new Set() }, 0) : found
+  return scanOf(state, objects).flaw
+}
+
+function scanOf(
+  state: unknown,
+  objects: number,
+): { readonly flaw: string | undefined; readonly hasConstant: boolean } {
+  const scan: Scan = { left: objects, seen: undefined, hasConstant: false }
+  let flaw = flawIn(state, undefined, scan, MAX_FAST_DEPTH)
+  if (flaw === NEEDS_TRACKING) {
+    scan.seen = new Set()
+    flaw = flawIn(state, undefined, scan, 0)
+  }
+  return { flaw, hasConstant: scan.hasConstant }
 }
 
 interface Scan {
   /** How many more objects the fast scan may visit. */
   left: number
-  readonly seen: Set<object> | undefined
+  seen: Set<object> | undefined
+  hasConstant: boolean
 }
 
 /**
@@ -39,21 +55,32 @@ interface Scan {
 const NEEDS_TRACKING = ' '
 
 /** Describes the first part of a value that serialisation would change, or returns undefined if there is none. */
-function flawIn(value: unknown, scan: Scan, levels: number): string | undefined {
+function flawIn(
+  value: unknown,
+  parent: object | undefined,
+  scan: Scan,
+  levels: number,
+): string | undefined {
   if (typeof value !== 'object' || value === null) return undefined
   if (scan.seen !== undefined) {
     if (scan.seen.has(value)) return undefined
     scan.seen.add(value)
   } else if (levels === 0 || scan.left-- === 0) return NEEDS_TRACKING
+  if (parent !== undefined && isFrozen(value) && !isFrozen(parent))
+    scan.hasConstant ||= !mayBeTags(value)
   const prototype: object | null = getPrototypeOf(value)
   const below = levels - 1
   if (isPlain(prototype)) return flawInFields(value as Record<string, unknown>, scan, below)
   if (isBuiltIn(prototype)) {
-    if (Array.isArray(value)) return flawInItems(value, scan, below)
+    if (Array.isArray(value)) return flawInItems(value, value, scan, below)
     if (types.isMap(value) && keys(value).length === 0) {
-      return flawInItems(value.keys(), scan, below) ?? flawInItems(value.values(), scan, below)
+      return (
+        flawInItems(value.keys(), value, scan, below) ??
+        flawInItems(value.values(), value, scan, below)
+      )
     }
-    if (types.isSet(value) && keys(value).length === 0) return flawInItems(value, scan, below)
+    if (types.isSet(value) && keys(value).length === 0)
+      return flawInItems(value, value, scan, below)
   }
   if (types.isDate(value)) return isPlainDate(value) ? undefined : describeInstance(value)
   // Other objects, such as buffers and errors, are rare or have few members, so comparing them with a copy is cheap
@@ -63,6 +90,10 @@ function flawIn(value: unknown, scan: Scan, levels: number): string | undefined 
     : describeInstance(value)
 }
 
+/** The tags of an event are frozen, but are no constant. */
+const mayBeTags = (value: object): boolean =>
+  Array.isArray(value) && value.every((item) => typeof item === 'string')
+
 function flawInFields(
   value: Record<string, unknown>,
   scan: Scan,
@@ -71,15 +102,20 @@ function flawInFields(
   if (getOwnPropertySymbols(value).length > 0) return 'it has a member whose key is a symbol'
   for (const key of keys(value)) {
     if (getOwnPropertyDescriptor(value, key)?.get !== undefined) return `it has the getter '${key}'`
-    const flaw = flawIn(value[key], scan, levels)
+    const flaw = flawIn(value[key], value, scan, levels)
     if (flaw !== undefined) return flaw
   }
   return undefined
 }
 
-function flawInItems(items: Iterable<unknown>, scan: Scan, levels: number): string | undefined {
+function flawInItems(
+  items: Iterable<unknown>,
+  parent: object,
+  scan: Scan,
+  levels: number,
+): string | undefined {
   for (const item of items) {
-    const flaw = flawIn(item, scan, levels)
+    const flaw = flawIn(item, parent, scan, levels)
     if (flaw !== undefined) return flaw
   }
   return undefined

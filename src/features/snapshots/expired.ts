@@ -3,6 +3,7 @@
 import { fromNative, historyLost, type TetralogError } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
@@ -29,6 +30,20 @@ export async function newestExpired(
   } catch (error) {
     throw fromNative(error)
   }
+}
+
+/** Advances from the version of an entity's newest visible event to that of the expired events after it, if there are any. */
+export async function skipExpired(
+  session: Session,
+  entity: string,
+  version: number,
+  asOf: number | undefined,
+): Promise<number> {
+  const expired = await newestExpired(session, entity, version, asOf)
+  if (expired < 0) return version
+  // Another event may have been appended meanwhile.
+  const next = await streamReading(session, entity, { after: version, decrypt: false }).first()
+  return next !== undefined && next.version < expired ? version : expired
 }
 
 /**

@@ -20,6 +20,7 @@ import type { StoreContext, WriterContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
+import { readHead } from '../../log/read/single-events.js'
 import { removalNote } from '../../log/removal-mark.js'
 import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../log/state/calls.js'
 import { correctionFor } from '../../log/state/corrections.js'
@@ -41,7 +42,7 @@ import type { StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { newestHeldAlone } from './encrypted.js'
-import { expiryToken } from './expired.js'
+import { expiryToken, newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 import { keepsStored } from './replacing.js'
 import { leastSerialisedBytes } from './size.js'
@@ -130,6 +131,8 @@ async function positionOfVersion(
   const read = () => streamReading(session, entity, { from: version, limit: 1 }).first()
   const event = (await read()) ?? (await session.catchUp?.().then(read))
   if (event !== undefined) return event.position
+  // The position of an expired event may no longer be known, but it is not after the head.
+  if ((await newestExpired(session, entity, version - 1)) >= 0) return readHead(session)
   throw invalidArgument(
     'snapshot.version',
     `is ${version}, but '${entity}' has no event of this version`,

@@ -1,0 +1,132 @@
+// Detects different folds that have the same name and source text, such as closures of one function or instances of
+// one class. An inline fold is a new object in every call too, so a second object proves nothing. What does is a saved
+// state that differs from a replay.
+import { isDeepStrictEqual } from 'node:util'
+import { deserialize, serialize } from 'node:v8'
+import { unlessAborted } from '../../base/loop/abort.js'
+import { perProcess } from '../../base/platform.js'
+import { sharedObjectsOf } from '../../base/shared-objects.js'
+import type { StoreContext } from '../../log/context.js'
+import { streamReading } from '../../log/read/plain-readings.js'
+import { querySpec } from '../../log/read/spec.js'
+import type { RecentState } from '../../log/recent-states.js'
+import { listSavedStates, type SavedState } from '../../log/state/saved-states.js'
+import type { EventType, Fold } from '../../types/index.js'
+import { lossAmong, newestExpired } from '../snapshots/expired.js'
+import { isOutdated } from '../snapshots/outdated.js'
+import { hasErased } from './encrypted-states.js'
+import { fingerprintOf, isSameObject, type NameInUse, nameInUse } from './fingerprint.js'
+import { applyRead } from './fold.js'
+import { initialOf } from './initial.js'
+import type { FoldInput } from './input.js'
+
+/** How many states that cannot be compared are met before the comparison is given up. */
+const MAX_ATTEMPTS = 10
+
+type Saved = Pick<SavedState, 'state' | 'version' | 'forgettings' | 'madeBy'> &
+  Partial<Pick<RecentState, 'keys'>>
+
+interface Comparison {
+  attemptsLeft: number
+  running?: { readonly context: StoreContext; readonly done: Promise<void> } | undefined
+}
+
+/** Either fold may be the one that gets the other's state, so a name's first object has a comparison of its own. */
+const comparisons = perProcess(() => new WeakMap<NameInUse, readonly [Comparison, Comparison]>())
+const ambiguousNames = perProcess(() => new WeakSet<NameInUse>())
+
+/** Whether a saved state must not be used, because different folds have its name and another object has made it. */
+export async function mayBeOfNamesake<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  saved: Saved,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const fingerprint = fingerprintOf(fold, context.session.hasUpcast)
+  const name = nameInUse(fold)
+  if (!name?.hasOthers || isSameObject(saved.madeBy, fingerprint)) return false
+  const both = comparisons.get(name) ?? [
+    { attemptsLeft: MAX_ATTEMPTS },
+    { attemptsLeft: MAX_ATTEMPTS },
+  ]
+  comparisons.set(name, both)
+  const comparison = both[name.first === fingerprint.object ? 0 : 1]
+  if (!comparison.running && comparison.attemptsLeft > 0 && !ambiguousNames.has(name)) {
+    comparison.attemptsLeft--
+    const conclude = (isEqual: boolean | undefined): void => {
+      comparison.running = undefined
+      if (isEqual !== undefined) comparison.attemptsLeft = 0
+      if (isEqual === false) ambiguousNames.add(name)
+    }
+    // A check must not fail a call.
+    const done = equalsReplay(context, fold, input, saved).then(conclude, () => conclude(undefined))
+    comparison.running = { context, done }
+  }
+  // Another store may be unavailable, so its comparison is not awaited.
+  if (comparison.running?.context === context) await unlessAborted(comparison.running.done, signal)
+  return ambiguousNames.has(name)
+}
+
+/** Compares a saved state with the result of its events. Returns undefined if a correct one could differ. */
+async function equalsReplay<S, E extends EventType>(
+  context: StoreContext,
+  fold: Fold<S, E>,
+  input: FoldInput<E>,
+  { state, version, forgettings = 0, keys }: Saved,
+): Promise<boolean | undefined> {
+  const { session } = context
+  const { entity, filters, facts, hasPlaintext } = input
+  const before = { state: initialOf(fold, input.key), sizes: undefined }
+  // A replay would apply events to the program's own object a second time.
+  const changesShared = sharedObjectsOf(fold).some(({ isChanged }) => isChanged)
+  if (fold.upgrade !== undefined || changesShared) return undefined
+  if (!(await isComplete(context, input)) || (await isCorrected(context, fold, input)))
+    return undefined
+  const last =
+    entity === undefined
+      ? { version, position: version }
+      : await streamReading(session, entity, { from: version, decrypt: false }).first()
+  if (last?.version !== version) return undefined
+  const bounds = { asOf: last.position }
+  const range = await input.rangeAfter(-1, bounds)
+  const cursor = input.cursor(() => input.specOf(range, bounds))
+  const replay = await applyRead(fold, before, cursor, {
+    hasPlaintext,
+    ...(filters && { filters }),
+  })
+  if (isDeepStrictEqual(copyOf(replay.state), copyOf(state))) return true
+  // Events may have been deleted, expired or erased during the replay.
+  const origin = { forgettings, version, facts, ...(filters && { filters }) }
+  const isDisturbed =
+    (await isOutdated(session, origin, entity, true)) ||
+    !(await isComplete(context, input)) ||
+    hasErased(keys)
+  return isDisturbed ? undefined : false
+}
+
+/** Both states are compared as a snapshot would have them. */
+const copyOf = (state: unknown): unknown => deserialize(serialize(state))
+
+/** Whether none of an input's events has expired or was lost. */
+async function isComplete<E extends EventType>(
+  { session }: StoreContext,
+  { entity, filters = [] }: FoldInput<E>,
+): Promise<boolean> {
+  if (!session.native.hasExpired) return true
+  if (entity !== undefined) return (await newestExpired(session, entity)) < 0
+  const mayHaveExpired = await session.native.mayHaveExpired(querySpec(filters, {}, undefined))
+  return !mayHaveExpired && (await lossAmong(session, filters, {})) === undefined
+}
+
+/** Whether the program has saved a state for the fold. It stays under its version when later ones build on it. */
+async function isCorrected<S, E extends EventType>(
+  { state, isLimited }: StoreContext,
+  { name = '' }: Fold<S, E>,
+  input: FoldInput<E>,
+): Promise<boolean> {
+  if (input.entity === undefined || isLimited) return false
+  for await (const page of listSavedStates(state, input.stateKey(name)))
+    if (page.some(({ head }) => typeof head?.madeBy !== 'object')) return true
+  return false
+}
