@@ -37,14 +37,18 @@ import type { Filter, MatchingEvents, Query, Reducer } from './reads.js'
  * ```
  */
 export interface Fold<S, E extends EventType = EventType> {
-  /** Returns the state before the first event. */
+  /**
+   * Returns the state before the first event. Create every object that `apply` changes inside it. If `apply` changes one
+   * that the states of two entities or queries share, the call rejects with `ERR_INVALID_ARGUMENT`. Use `null` for a
+   * state that is absent, because `apply` cannot return to `undefined`.
+   */
   readonly initial: () => S
   /**
    * Applies one event. It either changes the state and returns nothing, or returns the next state. It must be
    * synchronous. A redacted event arrives without its redacted data.
    *
-   * Returning a number or boolean in place of an object is rejected, because that is usually the accidental result of a
-   * call such as `list.push(…)`.
+   * Returning a number or boolean in place of an object is rejected, and so is returning a `Set` or `Map` from inside
+   * the state. These are the accidental results of calls such as `list.push(…)` and `state.tags.add(…)`.
    */
   readonly apply: Reducer<S, RecordedEvent<E>>
   /**
@@ -55,11 +59,13 @@ export interface Fold<S, E extends EventType = EventType> {
   readonly facts?: readonly E['fact'][] | undefined
   /**
    * Enables snapshots, which are saved under this name so that a load reads only recent events. Use a different name
-   * for each fold. Two folds with the same name interfere with each other, and cause a warning.
+   * for each fold, also for those that one function or class creates. Two folds with the same name can get each other's
+   * states. The store warns when it notices that.
    *
    * The state must then survive `structuredClone()`. Plain objects, arrays, `Map`, `Set`, `Date` and bytes do, but
    * functions and class instances do not. A snapshot may have up to 8 MiB, and the state of a projection up to 512 MiB.
-   * Any other state is not saved, and causes a warning.
+   * Any other state is not saved, and causes a warning. A snapshot is a copy, so compare the parts of a state by value,
+   * and not with `===` to a constant object.
    */
   readonly name?: string | undefined
   /**
@@ -104,7 +110,7 @@ export interface LoadOptions {
   readonly asOf?: number | Date | undefined
   /**
    * Builds the state from the remaining events if others have expired or were lost, and no snapshot includes them. Such
-   * a state is never saved as a snapshot. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. The option also
+   * a state is saved only if you pass the result to {@link Snapshots.save}. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. The option also
    * silences `TETRALOG_FOLD_PARTIAL`, whose states are saved as usual. Default: `false`.
    */
   readonly partial?: boolean | undefined
@@ -114,7 +120,10 @@ export interface LoadOptions {
 export interface Loaded<S> {
   /** The state after the entity's events. */
   readonly state: S
-  /** The version of the entity's newest event, even if the fold ignores its fact. It is -1 if there is none. */
+  /**
+   * The version of the entity's newest event, even if the fold ignores its fact. It is -1 if there is none. If a partial
+   * load lacks expired events, they count too.
+   */
   readonly version: number
 }
 
@@ -359,10 +368,11 @@ export interface ProjectOptions {
 
 /**
  * A projection (read model): a state in this process's memory that is updated as events arrive. If `apply` throws, the
- * projection stops, and `state` and `upTo()` throw that error.
+ * projection stops, and `state` and `upTo()` throw that error. If nobody waits for `upTo()` or `stopped`, it also warns
+ * with `TETRALOG_PROJECTION_STOPPED`.
  */
 export interface Projection<S> extends AsyncDisposable {
-  /** The current state, which may lag behind the log. Only `apply` may change it. Read it at each use, because a rebuild replaces it. */
+  /** The current state, which may lag behind the log. Only `apply` may change it. Read it at each use, because a saved state or a rebuild replaces it. */
   readonly state: S
   /** The state includes every matching event up to this position. -1 is the start of the log. */
   readonly position: number

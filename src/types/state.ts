@@ -102,8 +102,9 @@ export interface Snapshots {
    * Saves the state that an entity has at a version, replacing any snapshot with the same name and version. Unlike the
    * automatic snapshots of a fold, it is kept until you delete it.
    *
-   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the entity has no event with this version, or the state cannot be
-   *   copied. `ERR_LIMIT_EXCEEDED` above 48 MiB. Also `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or `ERR_CLOSED`.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the entity has no event with this version, not even an
+   *   expired one, or the state cannot be copied.
+   *   `ERR_LIMIT_EXCEEDED` above 48 MiB. Also `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or `ERR_CLOSED`.
    */
   save(entity: string, snapshot: NewSnapshot): Promise<void>
   /**

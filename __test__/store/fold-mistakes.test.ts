@@ -1,0 +1,427 @@
+// The mistakes in a fold that the store finds, and the correct folds that resemble them.
+import { beforeEach, describe, expect, test, vi } from 'vitest'
+import type { Fold, RecordedEvent, Store } from '../../index.js'
+import { given } from '../../src/testing/index.js'
+import { encryptingStore, secretOf } from '../helpers/encryption.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { nextWarning, warningsOf } from '../helpers/warnings.js'
+
+const once = (text: string) => [expect.stringContaining(text)]
+
+let path: string
+let store: Store
+beforeEach(async () => {
+  path = temporaryFolder()
+  store = await openStore(path, { durability: 'none' })
+  await store.append([...eventsOf('a', 3), ...eventsOf('b', 2)])
+})
+
+async function reopen(): Promise<void> {
+  await store.close()
+  store = await openStore(path, { durability: 'none' })
+}
+
+const stateOf = async <S>(fold: Fold<S>, entity: string): Promise<S> =>
+  (await store.load(fold, entity)).state
+
+describe('a fold that changes an object which two states share', () => {
+  function sharing<T extends object>(shared: T, change: (shared: T) => unknown): Fold<unknown> {
+    return {
+      initial: () => ({ own: { shared } }),
+      apply: (state) => void change((state as { own: { shared: T } }).own.shared),
+    }
+  }
+
+  test.each<[string, Fold<unknown>]>([
+    ['an array', sharing([] as number[], (list) => list.push(1))],
+    ['a Set', sharing(new Set(), (set) => set.add(set.size))],
+    ['a Map', sharing(new Map([['n', 0]]), (map) => map.set('n', Number(map.get('n')) + 1))],
+    ['a Date', sharing(new Date(0), (date) => date.setTime(+date + 1))],
+    ['bytes', sharing(new Uint8Array(1), (bytes) => bytes.fill(Number(bytes[0]) + 1))],
+    ['a part of a frozen object', sharing(Object.freeze({ a: { n: 0 } }), ({ a }) => a.n++)],
+  ])('is refused at the second entity, if that is %s', async (_, fold) => {
+    await store.load(fold, 'a')
+    const { message } = await rejectedArgument(() => store.load(fold, 'none'), 'fold.initial')
+    expect(message).toContain('create every object inside initial()')
+  })
+
+  test('is refused before a command decides, also if it is inline', async () => {
+    const EMPTY = { items: [] as string[] }
+    const decide = vi.fn(() => ({ fact: 'added' }))
+    const add = (entity: string) =>
+      store.execute(
+        { name: 'cart', initial: () => ({ ...EMPTY }), apply: (s, e) => void s.items.push(e.fact) },
+        entity,
+        decide,
+      )
+    await add('cart:ada')
+    await rejectedArgument(() => add('cart:bob'), 'fold.initial')
+    expect(decide).toHaveBeenCalledOnce()
+  })
+
+  test('fails a test of the kit', async () => {
+    const fold = sharing([] as number[], (list) => list.push(1))
+    const add = (entity: string) => (own: Store) => own.execute(fold, entity, () => ({ fact: 'f' }))
+    await given().when(add('a')).when(add('b')).rejects({ argument: 'fold.initial' })
+  })
+
+  test('is refused at its first change, also as a class, over queries and in a projection', async () => {
+    class Tally {
+      events = 0
+    }
+    class Counting {
+      readonly #tally = new Tally()
+      initial() {
+        return this.#tally
+      }
+      apply(tally: Tally) {
+        tally.events++
+      }
+    }
+    const fold = new Counting()
+    await store.load(fold, [{ entity: 'none' }])
+    await rejectedArgument(() => store.project(fold, { entity: 'a' }).upTo(), 'fold.initial')
+  })
+})
+
+describe('sharing alone is no mistake:', () => {
+  test('constants keep their identity, and a reducer may copy', async () => {
+    const [OPEN, PAID] = [{ label: 'open' }, { label: 'paid' }]
+    const EMPTY = { status: OPEN, items: [] as number[] }
+    const fold: Fold<typeof EMPTY> = {
+      initial: () => EMPTY,
+      apply: ({ items }, { version }) => ({ status: PAID, items: [...items, version] }),
+    }
+    expect([(await stateOf(fold, 'a')).items, (await stateOf(fold, 'b')).items]).toEqual([
+      [0, 1, 2],
+      [0, 1],
+    ])
+    expect(await stateOf(fold, 'none')).toBe(EMPTY)
+  })
+
+  test('the program may update a table, and apply may use a service or a getter', async () => {
+    class Logger {
+      lines = 0
+    }
+    let reads = 0
+    const rates = {
+      euro: 1,
+      get reads() {
+        return reads++
+      },
+    }
+    const logger = new Logger()
+    const fold: Fold<{ sum: number; rates: typeof rates; logger: Logger }> = {
+      initial: () => ({ sum: 0, rates, logger }),
+      apply(state) {
+        state.sum += state.rates.euro
+        state.logger.lines++
+      },
+    }
+    expect((await stateOf(fold, 'a')).sum).toBe(3)
+    rates.euro = 10
+    expect((await stateOf(fold, 'b')).sum).toBe(20)
+  })
+
+  test("a projection may fill the program's own Map, also after a rebuild or when it was emptied", async () => {
+    const versions = new Map<string, number>()
+    const project = (entity: string) =>
+      store.project(
+        { initial: () => versions, apply: (all, e) => void all.set(e.entity, e.version) },
+        { entity },
+      )
+    const first = project('*')
+    await first.upTo()
+    await store.delete('b')
+    await store.compact()
+    expect(await first.upTo()).toBe(versions)
+    await first.close()
+    versions.clear()
+    expect([...(await project('a').upTo())]).toEqual([['a', 2]])
+  })
+
+  test('two projections may each fill their part of one object', async () => {
+    const tables = { a: 0, b: 0 }
+    const initial = () => tables
+    await store.project({ initial, apply: (all) => void all.a++ }, { entity: 'a' }).upTo()
+    await store.project({ initial, apply: (all) => void all.b++ }, { entity: 'b' }).upTo()
+    expect(tables).toEqual({ a: 3, b: 2 })
+  })
+
+  test('a fold that shares nothing is examined only once', async () => {
+    const fold = { initial: vi.fn(() => ({ items: [] })), apply: () => {} }
+    await store.load(fold, 'a')
+    fold.initial.mockClear()
+    await store.load(fold, 'b')
+    expect(fold.initial).toHaveBeenCalledOnce()
+  })
+})
+
+describe('the result of apply', () => {
+  const returning = <S>(initial: () => S, apply: (state: S) => unknown) =>
+    ({ initial, apply }) as Fold<unknown>
+
+  test.each([
+    returning(
+      () => ({ tags: new Set() }),
+      (state) => state.tags.add(1),
+    ),
+    returning(
+      () => ({ users: [{ roles: new Map() }] }),
+      (state) => state.users[0]?.roles.set(1, 1),
+    ),
+    returning(
+      () => new Map([[1, new Map()]]),
+      (state) => state.get(1)?.set(2, 2),
+    ),
+  ])('is refused if it is a Set or Map inside the state (%#)', async (fold) => {
+    const { message } = await rejectedArgument(() => store.load(fold, 'a'), 'fold.apply')
+    expect(message).toMatch(/only a part of the state: return nothing/)
+  })
+
+  test('may be the Set that is the state, a copy of it, or a new one', async () => {
+    const sizes = [
+      returning(
+        () => new Set(),
+        (set) => set.add(set.size),
+      ),
+      returning(
+        () => new Set(),
+        (set) => new Set(set).add(set.size),
+      ),
+      returning(
+        () => ({}),
+        () => new Set([0, 1, 2]),
+      ),
+    ].map((fold) => stateOf(fold, 'a'))
+    expect(await Promise.all(sizes)).toEqual(Array(3).fill(new Set([0, 1, 2])))
+  })
+})
+
+test("an error of apply for a command's own event says that the event is written", async () => {
+  const fold: Fold<number> = {
+    initial: () => 0,
+    apply(_, { fact }) {
+      if (fact === 'odd') throw new RangeError('unknown fact')
+    },
+  }
+  const execute = () => store.execute(fold, 'a', () => ({ fact: 'odd' })).catch((error) => error)
+  const error = await execute()
+  expect([error instanceof RangeError, error.written]).toEqual([true, true])
+  expect(await execute()).not.toHaveProperty('written')
+})
+
+test('a fold that begins with undefined is told once to use null', async () => {
+  const load = (initial: undefined | null) =>
+    store.load<unknown>({ initial: () => initial, apply: (_, { fact }) => fact }, 'a')
+  await load(null)
+  const warnings = await warningsOf('TETRALOG_FOLD_UNDEFINED', async () => {
+    await load(undefined)
+    await load(undefined)
+  })
+  expect(warnings).toEqual(once('Use null'))
+})
+
+describe('a frozen object in a saved state', () => {
+  const PAID = Object.freeze({ label: 'paid' })
+  const saving = (name: string, apply: Fold<object>['apply']): Fold<object> => ({
+    name,
+    snapshotEvery: 1,
+    initial: () => ({}),
+    apply,
+  })
+
+  test('is reported once for the fold', async () => {
+    const fold = saving('constant', () => ({ status: PAID }))
+    const warnings = await warningsOf('TETRALOG_FOLD_CONSTANT', async () => {
+      for (const entity of ['a', 'b']) await store.load(fold, entity)
+    })
+    expect(warnings).toEqual(once('Compare it by value'))
+  })
+
+  test("is not reported if the whole state is frozen, or if it is an event's tags", async () => {
+    const frozen = saving('frozen', () => Object.freeze({ status: PAID }))
+    const tagged = saving('tagged', (_, { tags }) => ({ tags }))
+    for (const fold of [frozen, tagged]) await store.load(fold, 'a')
+  })
+})
+
+describe('folds with one name and one source text', () => {
+  const CHANGED = 'TETRALOG_FOLD_CHANGED'
+  let applied = 0
+  const times = (name: string, factor: number): Fold<{ sum: number }> => ({
+    name,
+    snapshotEvery: 1,
+    initial: () => ({ sum: 0 }),
+    apply(state) {
+      applied++
+      state.sum += factor
+    },
+  })
+  const sumOf = async (fold: Fold<{ sum: number }>, entity = 'a') =>
+    (await stateOf(fold, entity)).sum
+
+  test.each<[string, (fold: Fold<{ sum: number }>) => Promise<{ sum: number }>]>([
+    ['a load', (fold) => stateOf(fold, 'a')],
+    ['a command', async (fold) => (await store.execute(fold, 'a', () => {})).state],
+    ['a query', async (fold) => (await store.load(fold, [{ entity: 'a' }])).state],
+    ['a projection', (fold) => store.project(fold, { entity: 'a' }).upTo()],
+  ])('get their own states and one warning in %s', async (name, run) => {
+    const [ones, tens] = [times(name, 1), times(name, 10)]
+    const sums: number[] = []
+    const warnings = await warningsOf(CHANGED, async () => {
+      for (const fold of [ones, tens, ones, times(name, 100)]) {
+        sums.push((await run(fold)).sum)
+        await reopen()
+      }
+    })
+    expect([sums, warnings]).toEqual([[3, 30, 3, 300], once('a name of its own')])
+  })
+
+  test('are told apart in concurrent loads, and after each has used its own state', async () => {
+    const [ones, tens] = [times('both', 1), times('both', 10)]
+    for (let run = 0; run < 2; run++) {
+      expect([await sumOf(ones, 'a'), await sumOf(tens, 'b')]).toEqual([3, 20])
+      await reopen()
+    }
+    await warningsOf(CHANGED, async () => {
+      expect(await Promise.all([sumOf(tens), sumOf(tens)])).toEqual([30, 30])
+    })
+  })
+
+  test('are told apart over encrypted events', async () => {
+    const { store: first, open } = await encryptingStore()
+    await first.append([secretOf('a'), secretOf('a')])
+    await first.load(times('encrypted', 1), [{}])
+    await first.close()
+    const second = await open()
+    const warnings = await warningsOf(CHANGED, async () => {
+      expect((await second.load(times('encrypted', 10), [{}])).state).toEqual({ sum: 20 })
+    })
+    expect(warnings).toHaveLength(1)
+  })
+
+  test('cost an inline fold one replay', async () => {
+    await sumOf(times('inline', 1))
+    await reopen()
+    applied = 0
+    for (let load = 0; load < 5; load++) expect(await sumOf(times('inline', 1))).toBe(3)
+    expect(applied).toBe(3)
+  })
+
+  test('are not suspected because of a correction', async () => {
+    await store.snapshots.save('a', { name: 'corrected', version: 2, state: { sum: 100 } })
+    await store.append(eventsOf('a', 1))
+    for (let load = 0; load < 3; load++) {
+      expect(await sumOf(times('corrected', 1))).toBe(101)
+      await reopen()
+    }
+  })
+
+  test('are not suspected because of expired events', async () => {
+    const sums = async () => [
+      await sumOf(times('expired', 1)),
+      (await store.project(times('expired', 1), { entity: 'a' }).upTo()).sum,
+    ]
+    await sums()
+    await reopen()
+    await store.retention.set({ name: 'old', match: { entity: 'a' }, behindSnapshot: 'expired' })
+    expect(await store.stream('a').count()).toBeLessThan(3)
+    expect(await sums()).toEqual([3, 3])
+    await store.compact()
+    expect(await sums()).toEqual([3, 3])
+  })
+})
+
+describe('a projection that starts from its saved state', () => {
+  const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
+  const add = (set: Set<string>, { entity }: RecordedEvent) => void set.add(entity)
+  async function saveAndRestart<S>(fold: Fold<S>): Promise<void> {
+    await store.project(fold).upTo()
+    await reopen()
+  }
+
+  test('warns when the program reads the state that it took before', async () => {
+    const fold = { name: 'seen', initial: () => new Set<string>(), apply: add }
+    await saveAndRestart(fold)
+    const projection = store.project(fold)
+    const { state } = projection
+    expect((await projection.upTo()).size).toBe(2)
+    const read = () => [state.has('a'), state.size]
+    expect(await warningsOf(OUTDATED, read)).toEqual(once('former state'))
+  })
+
+  test("warns when the program's own object misses an event", async () => {
+    const filling = (own: Set<string>) => ({ name: 'own', initial: () => own, apply: add })
+    await saveAndRestart(filling(new Set()))
+    const projection = store.project(filling(new Set()))
+    const append = async () => projection.upTo(await store.append(eventsOf('c', 1)))
+    expect(await warningsOf(OUTDATED, append)).toEqual(once("program's own object"))
+  })
+
+  test('leaves the constants in its initial state alone', async () => {
+    const rates = new Map([['euro', 1]])
+    const EMPTY = { sum: 0, rates }
+    const copying: Fold<typeof EMPTY> = {
+      name: 'copying',
+      initial: () => EMPTY,
+      apply: (state) => ({ ...state, sum: state.sum + 1 }),
+    }
+    const changing: Fold<typeof EMPTY> = {
+      name: 'changing',
+      initial: () => ({ ...EMPTY }),
+      apply: (state) => void state.sum++,
+    }
+    for (const fold of [copying, changing]) await saveAndRestart(fold)
+    await store.append(eventsOf('c', 1))
+    for (const fold of [copying, changing]) expect((await store.project(fold).upTo()).sum).toBe(6)
+    expect(EMPTY).toStrictEqual({ sum: 0, rates: new Map([['euro', 1]]) })
+  })
+})
+
+describe('a projection that fails', () => {
+  const failing: Fold<number> = {
+    initial: () => 0,
+    apply() {
+      throw new Error('unknown fact')
+    },
+  }
+
+  test('warns if nobody waits for it', async () => {
+    const warned = nextWarning('TETRALOG_PROJECTION_STOPPED')
+    store.project(failing)
+    expect(await warned).toContain('has stopped')
+  })
+
+  test('does not warn if upTo() or stopped reports the error, or if it is closed at once', async () => {
+    await expect(store.project(failing).upTo()).rejects.toThrow('unknown fact')
+    await expect(store.project(failing).stopped).rejects.toThrow('unknown fact')
+    store.project({ ...failing, name: 'closed' })
+    await store.close()
+  })
+})
+
+test.each([0, 1])(
+  'a partial state can be saved if the newest events have expired, and %i are left',
+  async (left) => {
+    const count: Fold<number> = { name: 'count', initial: () => 0, apply: (events) => events + 1 }
+    const at = (clock: Date) => ({ entity: 'sensor', fact: 'measured', clock })
+    await store.append([...Array(left).fill(at(new Date())), at(new Date(0)), at(new Date(0))])
+    const rule = {
+      name: 'old',
+      match: { entity: 'sensor' },
+      maxAgeMs: 1e8,
+      ageOf: 'clock',
+    } as const
+    await store.retention.set(rule)
+    const partial = await store.load(count, 'sensor', { partial: true })
+    expect(partial).toEqual({ state: left, version: left + 1 })
+    await store.snapshots.save('sensor', { name: 'count', ...partial })
+    await store.compact()
+    await reopen()
+    expect(await store.load(count, 'sensor')).toEqual(partial)
+    await store.append(at(new Date()), { expect: partial.version })
+    expect(await store.load(count, 'sensor')).toEqual({ state: left + 1, version: left + 2 })
+  },
+)
