@@ -141,6 +141,16 @@ describe('sharing alone is no mistake:', () => {
     expect([...(await project('a').upTo())]).toEqual([['a', 2]])
   })
 
+  test("commands on a single entity may change the program's own object", async () => {
+    const settings = new Map<string, number>()
+    const fold: Fold<typeof settings> = {
+      initial: () => settings,
+      apply: (all, { fact, version }) => void all.set(fact, version),
+    }
+    for (const fact of ['x', 'y']) await store.execute(fold, 'settings', () => ({ fact }))
+    expect(settings.size).toBe(2)
+  })
+
   test('two projections may each fill their part of one object', async () => {
     const tables = { a: 0, b: 0 }
     const initial = () => tables

@@ -29,11 +29,11 @@ class SharedObject {
   /** Its contents before `apply` first changed it. */
   #original: unknown[] | undefined
   /** The first input whose state has it. */
-  #input: unknown
+  #input: string
   #hasOtherInputs = false
   #credit = FIRST_CREDIT
 
-  constructor(object: object, input: unknown) {
+  constructor(object: object, input: string) {
     this.object = object
     this.#input = input
   }
@@ -46,7 +46,7 @@ class SharedObject {
     return this.isChanged && this.#hasOtherInputs
   }
 
-  noteInput(input: unknown): void {
+  noteInput(input: string): void {
     if (input === this.#input) return
     // The program may have emptied it to use it again, as tests do.
     const isReset = this.#original && isSameContents(this.#original, contentsOf(this.object))
@@ -82,14 +82,14 @@ const usesByObject = new WeakMap<object, Map<string, SharedObject>>()
 /** Most programs share nothing, and then need no lookup for each event. */
 let isAnyShared = false
 
-/** Returns a fold's initial state for an input, which is identified by its key. Without a key, the input counts as new. */
-export function initialStateOf<S, E extends EventType>(fold: Fold<S, E>, input?: string): S {
+/** Returns a fold's initial state for an input, which is identified by its key. */
+export function initialStateOf<S, E extends EventType>(fold: Fold<S, E>, input: string): S {
   if (sharedByFold.get(fold) === NOTHING) return fold.initial()
   // The state comes from the last call, because the program may keep a reference to what that returns.
   const other = fold.initial()
   if (!isObject(other)) return other
   const state = fold.initial()
-  const shared = commonObjects(state, other).map((object) => useOf(fold, object, input ?? {}))
+  const shared = commonObjects(state, other).map((object) => useOf(fold, object, input))
   sharedByFold.set(fold, shared.length === 0 ? NOTHING : shared)
   refuseMisuse(fold, shared)
   return state
@@ -126,7 +126,7 @@ function commonObjects(state: unknown, other: object): object[] {
   return common
 }
 
-function useOf(fold: { readonly apply: unknown }, object: object, input: unknown): SharedObject {
+function useOf(fold: { readonly apply: unknown }, object: object, input: string): SharedObject {
   const text = String(fold.apply)
   const uses = usesByObject.get(object) ?? new Map<string, SharedObject>()
   const use = uses.get(text) ?? new SharedObject(object, input)

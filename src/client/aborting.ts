@@ -1,6 +1,6 @@
 // What a command's signal does once the command has decided. While no request can have arrived, the command rejects with
 // the signal's reason, which always means that nothing is stored. Otherwise it gets one more second.
-import { CodedError } from '../base/coded-error.js'
+import { afterAppend } from '../base/coded-error.js'
 import { ABORT_GRACE_MS, commandAborted } from '../base/command-aborted.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 
@@ -35,9 +35,7 @@ export async function unlessAbandoned<T>(
   } catch (error) {
     if (cutoff?.signal.aborted)
       throw written ? commandAborted(signal?.reason, written) : signal?.reason
-    throw written === true && error instanceof CodedError
-      ? Object.assign(error, { written })
-      : error
+    throw written === true ? afterAppend(error) : error
   } finally {
     clearTimeout(timer)
     offAbort(signal, check)

@@ -4,6 +4,7 @@ import { applyEvent } from '../base/apply-event.js'
 import { CodedError, invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
 import { unlessAborted } from '../base/loop/abort.js'
+import { initialStateOf } from '../base/shared-objects.js'
 import { changeDetector } from '../base/state-changes.js'
 import {
   boolean,
@@ -79,6 +80,9 @@ function inputOf(fold: Fold<unknown>, over: unknown): Input {
     : { match: encodeMatch(over, 'over') }
 }
 
+const initialOf = (fold: Fold<unknown>, input: Input): unknown =>
+  initialStateOf(fold, jsonOf(input, 'over'))
+
 const hasId = (event: unknown): boolean => Object(event).id !== undefined
 
 /** Returns the events of a decision, which must not name another entity than the command's. */
@@ -121,7 +125,10 @@ export class Commands {
   async load(fold: Fold<unknown>, over: unknown, options: unknown = {}): Promise<object> {
     const input = inputOf(fold, over)
     const { asOf, partial } = readFields(options, 'options', ['asOf', 'partial'])
-    return this.#fold(fold, input, fold.initial(), { asOf: timeOf(asOf, 'options.asOf'), partial })
+    return this.#fold(fold, input, initialOf(fold, input), {
+      asOf: timeOf(asOf, 'options.asOf'),
+      partial,
+    })
   }
 
   async execute(
@@ -184,7 +191,7 @@ export class Commands {
       receipt,
     })
     const replay = (bounds: Pick<FoldRequest, 'asOf' | 'signal'>) =>
-      this.#fold(fold, input, fold.initial(), { ...reading, ...bounds })
+      this.#fold(fold, input, initialOf(fold, input), { ...reading, ...bounds })
     const repeated = async (receipt: Receipt, signal: AbortSignal | undefined) => {
       const { state, version, head } = await replay({ signal })
       return result(state, version ?? head, receipt)
@@ -197,7 +204,7 @@ export class Commands {
         headers ??= guard === null ? {} : { [GUARD]: guard }
       }
       let last: number | undefined
-      const loaded = await this.#fold(fold, input, fold.initial(), {
+      const loaded = await this.#fold(fold, input, initialOf(fold, input), {
         ...reading,
         command,
         onResponse,
@@ -228,7 +235,7 @@ export class Commands {
         await confirm()
         if (!isChanged) return result(loaded.state, offset)
         return result(
-          last === undefined ? fold.initial() : (await replay({ asOf: last })).state,
+          last === undefined ? initialOf(fold, input) : (await replay({ asOf: last })).state,
           offset,
         )
       }

@@ -177,7 +177,10 @@ export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
    * `ERR_CONDITION_FAILED`. With 1, `decide` runs at most once. Default: 10.
    */
   readonly attempts?: number | undefined
-  /** Aborting it before the append stops the command, which rejects with `signal.reason`. */
+  /**
+   * Aborting it before the append is sent rejects the command with `signal.reason`, and nothing is stored. Afterwards, the
+   * command waits one more second for its outcome, and then rejects with `ERR_ABORTED`.
+   */
   readonly signal?: AbortSignal | undefined
   /** Decides on the remaining events if others have expired or were lost. See {@link LoadOptions.partial}. */
   readonly partial?: boolean | undefined

@@ -1,6 +1,6 @@
 // Detects a saved state that was made by a different fold with the same name. A fingerprint records the shape of the
 // initial state, and the source text of the fold's functions. The text depends on the compiler, so it is compared only
-// within one process. Folds with the same text are left to namesakes.ts.
+// within one process. Folds with the same text are left to shared-names.ts.
 
 import { kindOf } from '../../base/contents.js'
 import { perProcess, randomUUID } from '../../base/platform.js'

@@ -36,7 +36,7 @@ const comparisons = perProcess(() => new WeakMap<NameInUse, readonly [Comparison
 const ambiguousNames = perProcess(() => new WeakSet<NameInUse>())
 
 /** Whether a saved state must not be used, because different folds have its name and another object has made it. */
-export async function mayBeOfNamesake<S, E extends EventType>(
+export async function mayBeOfOtherFold<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
