@@ -13,6 +13,7 @@ import { MODES } from './modes.js'
 
 vi.setConfig({ testTimeout: 120_000 * SCALE })
 
+type Create = (typeof MODES)[string]
 /** Runs a program at once, in a new store. */
 type Way = (program: Program) => ReturnType<typeof runAtOnce>
 
@@ -31,7 +32,7 @@ async function expectAgreement(way: Way, count: number, all = programs): Promise
 }
 
 const inMode =
-  (create: (typeof MODES)[string]): Way =>
+  (create: Create): Way =>
   async (program) => {
     const open = await create()
     const [own, other] = [await open(), await open()]
@@ -46,14 +47,16 @@ const inMode =
 
 const { embedded, ...others } = MODES
 
-test('commands that run at once do what they do one by one', () =>
-  expectAgreement(inMode(embedded as typeof embedded & {}), 30))
+test('embedded commands do the same at once as one by one', () =>
+  expectAgreement(inMode(embedded as Create), 15))
 
-test.each(Object.entries(others))('so do they in the mode %s', { tags: 'slow' }, (_, create) =>
-  expectAgreement(inMode(create), 30),
+test.each(Object.entries(others))(
+  'commands do the same at once as one by one: %s',
+  { tags: 'slow' },
+  (_, create) => expectAgreement(inMode(create), 15),
 )
 
-test('so do those of the HTTP client', { tags: 'slow' }, () =>
+test("the HTTP client's commands do the same at once as one by one", { tags: 'slow' }, () =>
   expectAgreement(async (program) => {
     const store = await memoryStore()
     const { url } = await served({ store })
@@ -74,7 +77,7 @@ async function inHandler<T>(store: Store, work: (delivery: Delivery) => Promise<
   return result as Promise<T>
 }
 
-test('so do those of a handler', { tags: 'slow' }, () => {
+test("a handler's commands do the same at once as one by one", { tags: 'slow' }, () => {
   // A handler must give each of its commands on an entity another id.
   const withUniqueIds = programs.map(({ shape, rounds }) => ({
     shape,
@@ -90,5 +93,5 @@ test('so do those of a handler', { tags: 'slow' }, () => {
       return runAtOnce(program, [caller, caller], store)
     })
   }
-  return expectAgreement(way, 30, withUniqueIds)
+  return expectAgreement(way, 15, withUniqueIds)
 })

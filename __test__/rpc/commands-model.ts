@@ -264,25 +264,24 @@ export function runAtOnce(
 }
 
 /**
- * Waits for each command before it calls the next, and has each replay its entity. An abort during a command races with
- * it, so that either outcome is right. `atOnce` says which commands have lost that race, and those must have had no effect.
+ * Waits for each command before it calls the next, with a fold that has no name and so replays its entity. An abort during
+ * a command races with it, and either may win. `atOnce` says which commands have lost, and those must have had no effect.
  */
 export function runOneByOne(
   program: Program,
   store: Store,
   atOnce: readonly Observed[],
 ): Promise<Observed[]> {
-  const unnamed = foldOf(program.shape)
+  const fold = foldOf(program.shape)
   return run(program, store, async ({ commands }, round) => {
     const outcomes: Outcome[] = []
     for (const [nth, command] of commands.entries()) {
-      const name = `${round}/${nth}`
-      // Only a named fold's `decide` may change its argument. No state is kept or saved under a new name.
-      const fold = command.changesItsArgument ? { ...unnamed, name, snapshotEvery: 1e6 } : unnamed
       const wasWithdrawn = atOnce[round]?.outcomes[nth]?.error === WITHDRAWN
-      const abort = wasWithdrawn ? 'before the call' : undefined
-      const settled: Command = isRace(command) ? { ...command, abort } : command
-      outcomes.push(await call(store, fold, settled, name))
+      const raced = wasWithdrawn ? 'before the call' : undefined
+      const abort = isRace(command) ? raced : command.abort
+      // A named fold's `decide` gets a copy, so changing that must be the same as leaving it alone.
+      const plain: Command = { ...command, abort, changesItsArgument: false }
+      outcomes.push(await call(store, fold, plain, `${round}/${nth}`))
     }
     return outcomes
   })
