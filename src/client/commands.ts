@@ -155,11 +155,13 @@ export class Commands {
     // Concurrent commands on one input would only make each other retry, so they take turns.
     const key = jsonOf(input, 'over')
     const turns = this.#turns.get(key) ?? { newest: undefined, length: 0 }
-    const turn = turns.newest && sleep(turns.length * TURN_MS, signal, turns.newest)
+    const before = turns.newest
+    const turn = before && sleep(turns.length * TURN_MS, signal, before)
     const done = Promise.all([appends, turn]).then(() =>
       this.#decideUntilStored(fold, input, decide as never, token, given),
     )
-    turns.newest = done
+    // A command that is aborted while it waits must not let the next one overtake the earlier ones.
+    turns.newest = done.catch(() => signal?.aborted && before)
     turns.length++
     this.#turns.set(key, turns)
     return done.finally(() => --turns.length === 0 && this.#turns.delete(key))
