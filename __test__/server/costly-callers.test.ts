@@ -83,7 +83,7 @@ test('conditions may not make the writer search the log over and over', {
 })
 
 test('HTTP and gRPC share one budget for large requests, which small ones do not need', async () => {
-  const { raw, call, url } = await served({ limits: { allBodyBytes: 300_000 } })
+  const { raw, call, url, metric } = await served({ limits: { allBodyBytes: 300_000 } })
   const client = grpc.clientOf(url.replace('localhost', '127.0.0.1'))
   const append = (count: number) => {
     const events = Array.from({ length: count }, () =>
@@ -93,13 +93,11 @@ test('HTTP and gRPC share one budget for large requests, which small ones do not
   }
   const large = { body: { ...PLACED, payload: 'x'.repeat(100_000) } }
   const head = 'POST /events HTTP/1.1\r\nHost: localhost\r\nContent-Length: 300000\r\n\r\n'
-  let holder = raw(head + ' '.repeat(250_000))
-  await eventually(async () => {
-    // The holder is the one that is refused if it comes second.
-    if (holder.got() !== '') holder = raw(head + ' '.repeat(250_000))
-    expect((await call('/events', large)).json.detail).toContain('bytes in bodies')
-    expect(await append(2)).toBe('UNAVAILABLE')
-  })
+  const holder = raw(head + ' '.repeat(250_000))
+  // Otherwise the holder could come second, and be the one that is refused.
+  await eventually(async () => expect(await metric('reserved_memory_bytes')).toBe(250_000))
+  expect((await call('/events', large)).json.detail).toContain('bytes in bodies')
+  expect(await append(2)).toBe('UNAVAILABLE')
   expect([(await call('/events', { body: PLACED })).status, await append(1)]).toEqual([201, 'OK'])
   holder.socket.destroy()
   await eventually(async () => expect(await append(2)).toBe('OK'))
