@@ -9,7 +9,7 @@ export function commandAborted(reason: unknown, written: true | 'unknown'): Erro
   const message =
     written === true
       ? 'The command was aborted while it was reading its new state. Its events are stored.'
-      : 'The command was aborted after its append was sent, and may be stored: repeat it with the same id.'
-  const fields = { code: 'ERR_ABORTED', message, written, retryable: true }
+      : 'The command was aborted after its append was sent, and may be stored: repeat it only if it has an id, and otherwise read its events first.'
+  const fields = { code: 'ERR_ABORTED', message, written, retryable: written !== true }
   return new CodedError(fields, {}, { cause: reason })
 }

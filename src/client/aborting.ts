@@ -11,7 +11,7 @@ export interface Storing {
   onWritten(written: boolean | 'unknown'): void
 }
 
-export async function unlessAbandoned<T>(
+export async function withAbortGrace<T>(
   signal: AbortSignal | undefined,
   store: (storing: Storing) => Promise<T>,
 ): Promise<T> {

@@ -16,7 +16,7 @@ import {
 } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
 import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
-import { unlessAbandoned } from './aborting.js'
+import { withAbortGrace } from './aborting.js'
 import { filtersFrom, receiptOf } from './decode.js'
 import {
   checkUuid,
@@ -227,7 +227,7 @@ export class Commands {
       const earlier = loaded.receipt
       if (earlier) return confirm().then(() => repeated(receiptOf(earlier), reading.signal))
       const offset = (loaded.version ?? loaded.head) as number
-      // As in a `Store`, what `decide` does to the state of a named fold over an entity has no effect.
+      // A `Store` would pass a copy. Here, a state that `decide` has changed is loaded again for the caller.
       const isNamed = isEntity && fold.name !== undefined
       const hasChanged = isNamed ? changeDetector(loaded.state) : undefined
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
@@ -249,7 +249,7 @@ export class Commands {
         : `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
       const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
       try {
-        return await unlessAbandoned(reading.signal, async ({ signal, onWritten }) => {
+        return await withAbortGrace(reading.signal, async ({ signal, onWritten }) => {
           const receipt = await this.#send(
             path,
             events,

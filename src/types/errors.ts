@@ -112,8 +112,8 @@ export interface ErrorDetails {
   /** The server at `url` did not respond. */
   ERR_UNREACHABLE: { url: string }
   /**
-   * The `signal` of an append was aborted, and its reason is the `cause`. `written` says whether the events may have
-   * been stored anyway.
+   * The `signal` of an append was aborted, or that of a command whose append was sent. Its reason is the `cause`.
+   * `written` says whether the events may have been stored anyway.
    */
   ERR_ABORTED: Record<never, never>
   /**

@@ -113,6 +113,14 @@ export interface FoldInput<E extends EventType> {
   isConflict(error: TetralogError): boolean
 }
 
+/** Returns those of an entity's events that its fold needs. */
+export function neededOf<T extends { readonly fact: string }>(
+  { facts }: Pick<FoldInput<EventType>, 'facts'>,
+  events: readonly T[],
+): readonly T[] {
+  return facts ? events.filter(({ fact }) => facts.includes(fact)) : events
+}
+
 abstract class Input<E extends EventType> {
   readonly facts: readonly string[] | undefined
   readonly hasPlaintext: boolean

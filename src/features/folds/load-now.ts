@@ -6,7 +6,7 @@ import type { EventType, Fold } from '../../types/index.js'
 import { warnOfRules } from './expiry-warnings.js'
 import { applyEvents } from './fold.js'
 import { initialOf } from './initial.js'
-import type { FoldInput } from './input.js'
+import { type FoldInput, neededOf } from './input.js'
 import { keepState } from './keeping.js'
 import type { LoadedState } from './load.js'
 import { RECENT_EVENTS } from './snapshots.js'
@@ -21,7 +21,7 @@ export function loadNow<S, E extends EventType>(
   partial: boolean,
 ): LoadedState<S> | undefined {
   const { session } = context
-  const { entity, facts } = input
+  const { entity } = input
   if (entity === undefined || session.keys !== undefined || fold.decrypt === false) return undefined
   const key = fold.name === undefined ? undefined : input.stateKey(fold.name)
   if (key && ((kept?.events ?? 0) >= RECENT_EVENTS || context.state.snapshotNow(key) !== undefined))
@@ -34,7 +34,7 @@ export function loadNow<S, E extends EventType>(
     (native.hasExpired && native.newestExpiredNow?.(entity, -1, undefined, undefined) !== -1)
   )
     return undefined
-  const events = facts ? all.filter(({ fact }) => facts.includes(fact)) : all
+  const events = neededOf(input, all)
   const last = all.at(-1)
   const sizes = new EventSizes()
   sizes.addAll(events)

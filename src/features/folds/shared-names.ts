@@ -20,7 +20,7 @@ import { applyRead } from './fold.js'
 import { initialOf } from './initial.js'
 import type { FoldInput } from './input.js'
 
-/** How many states that cannot be compared are met before the comparison is given up. */
+/** The comparison is given up after this many inconclusive attempts. */
 const MAX_ATTEMPTS = 10
 
 type Saved = Pick<SavedState, 'state' | 'version' | 'forgettings' | 'madeBy'> &

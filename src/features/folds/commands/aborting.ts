@@ -6,7 +6,7 @@ import { systemTime, type Timer } from '../../../base/loop/time.js'
 import type { DecisionAppend } from './decision-append.js'
 
 /** Settles like the outcome of an append, unless its signal ends the wait. */
-export function unlessAbandoned<S, T>(append: DecisionAppend<S>, outcome: Promise<T>): Promise<T> {
+export function withAbortGrace<S, T>(append: DecisionAppend<S>, outcome: Promise<T>): Promise<T> {
   const { signal } = append
   if (signal === undefined) return outcome
   const { queue } = append.request.context

@@ -5,6 +5,7 @@ import { syncResult } from '../../../base/validate/options.js'
 import type { RecentState } from '../../../log/recent-states.js'
 import type { Fold, Receipt, RecordedEvent } from '../../../types/index.js'
 import type { Clone } from '../cloning.js'
+import { neededOf } from '../input.js'
 import type { Basis } from './basis.js'
 import { PendingEvent } from './pending-events.js'
 import type { CommandRequest } from './request.js'
@@ -45,8 +46,7 @@ export function advance<S>(
   if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
   // An entity on which commands queue is worth keeping.
   own.admit()
-  const { facts } = input
-  const needed = facts ? events.filter(({ fact }) => facts.includes(fact)) : events
+  const needed = neededOf(input, events)
   const applied = applyPending(fold, own.entry.state, needed)
   for (const event of needed) own.entry.sizes.add(PendingEvent.contentBytes(event))
   const clone = applied && own.copyChanged(applied.state, needed.length)

@@ -1,7 +1,8 @@
 // One decision of a command.
 //
 // A `decide` that returns a promise neither leads followers nor counts as one. All reads of the store are asynchronous, so
-// a decision that reads sees every event that its state has.
+// a decision that stands has seen every event that its state has, in whatever it has read.
+import { isAsyncFunction } from 'node:util/types'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { isThenable } from '../../../base/thenable.js'
 import type { Turn } from '../../../log/decision-locks.js'
@@ -17,7 +18,10 @@ export interface Decider<S> extends CommandRequest<S> {
   readonly refuseOtherLog: () => void
 }
 
-/** It ends with an append, or a failure, or neither if there is nothing to append. */
+/** Any other function shows only when it is called whether it returns a promise. */
+export const isKnownAsync = (decide: unknown): boolean => isAsyncFunction(decide)
+
+/** One call of `decide`. It results in an append, a failure, or neither if there is nothing to append. */
 export class CommandAttempt<S> {
   readonly basis: Basis<S>
   /** For a follower, the last append before it. Its basis has the events of that append. */
@@ -48,8 +52,7 @@ export class CommandAttempt<S> {
       if (!isThenable(decision)) this.#queue(decision, turn.next !== undefined)
       else {
         this.promise = decision
-        // A follower's promise is discarded, because what it reads would lack the pending events.
-        if (previous !== undefined) decision.then(undefined, () => {})
+        if (this.isDiscarded) decision.then(undefined, () => {})
       }
       // `decide` may change its copy, and the own state may have moved on by the time that the command ends.
       if (this.append === undefined && basis.own) this.state = basis.own.copy()
@@ -58,7 +61,12 @@ export class CommandAttempt<S> {
     }
   }
 
-  /** Waits for a leader's promise, and queues the append. It never rejects. */
+  /** Whether a follower has returned a promise. What its `decide` reads would lack the pending events. */
+  get isDiscarded(): boolean {
+    return this.promise !== undefined && this.previous !== undefined
+  }
+
+  /** Waits for a leader's promise, and queues an append that no command can follow. It never rejects. */
   async awaitDecision(): Promise<void> {
     try {
       this.#queue(await unlessAborted(this.promise, this.#command.options.signal), false)

@@ -16,7 +16,7 @@ const MAX_MS = 4
 export interface QueuedCommand<S> extends Claim, CommandRequest<S> {
   /** Whether its node has to catch up with the journal first. */
   readonly mustCatchUp: boolean
-  /** It must not throw, because the leader's append is already queued. Nor must the two methods. */
+  /** Whether it can decide on pending events. Neither this nor the methods may throw, because the leader's append is already queued. */
   readonly mayFollow: boolean
   /** Decides on pending events, and queues the append. */
   follow(basis: Basis<S>, previous: DecisionAppend<S>, turn: Turn): CommandAttempt<S>
@@ -45,7 +45,7 @@ export function runFollowers<S>(
     const basis = basisOf(own, offset + advance.events.length, false)
     turn.takeNext()
     const attempt = next.inContext(() => next.follow(basis, last, turn))
-    if (attempt.promise !== undefined) return
+    if (attempt.isDiscarded) return
     if (attempt.append === undefined) continue
     author = next
     last = attempt.append

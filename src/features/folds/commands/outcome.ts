@@ -8,7 +8,7 @@ import type { Receipt, RecordedEvent } from '../../../types/index.js'
 import { newestNeeded } from '../../snapshots/expired.js'
 import { isUndisturbed } from '../../snapshots/stamps.js'
 import { applyEvents, applyRead } from '../fold.js'
-import type { StateAtOffset } from '../input.js'
+import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
 import type { DecisionAppend } from './decision-append.js'
 import { firstCopy } from './own-state.js'
@@ -58,8 +58,7 @@ function outcomeAfter<S>(
   if (own?.take() === false) return loadAfter(request, receipt)
 
   const stored = append.storedEvents(receipt)
-  const { facts } = input
-  const needed = facts ? stored?.filter(({ fact }) => facts.includes(fact)) : stored
+  const needed = stored && neededOf(input, stored)
   const isComplete = stored?.length === receipt.count && !stored.some(isRedacted)
   // Events that need neither data keys nor further filtering can do without a cursor.
   const isPlain = context.session.keys === undefined && fold.decrypt !== false

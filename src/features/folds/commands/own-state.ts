@@ -1,4 +1,4 @@
-// The state of a named fold over an entity, for the length of a turn. There is only one, and `apply` gets each event once.
+// The state of a named fold over an entity, for the length of a turn. There is only one, and each event is applied to it once.
 // It is out of the cache while it changes, and the turn's last append puts it back, so a failure needs no undoing.
 //
 // Only `apply` sees this state. `decide` and the caller get copies, whether or not the cache has room for it.
