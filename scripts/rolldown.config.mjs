@@ -103,6 +103,13 @@ const CLIENT = {
   platform: 'neutral',
   onLog: (_level, log, report) => report('error', log),
   output: { file: 'dist/src/client/index.js', comments: false, minify: true },
+  plugins: [
+    {
+      name: 'only-own-synonyms',
+      load: (path) =>
+        path.endsWith('store-synonyms.js') ? 'export const STORE_MEANINGS = {}' : null,
+    },
+  ],
 }
 
 // biome-ignore lint/style/noDefaultExport: rolldown requires one.

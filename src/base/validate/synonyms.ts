@@ -1,4 +1,5 @@
 // Maps the terms of other event stores, databases and CloudEvents to the names used here.
+import { STORE_MEANINGS } from './store-synonyms.js'
 
 const MEANINGS: Readonly<Record<string, string>> = {
   // Fields of events and filters. `type` appears twice, because it may also mean the content type.
@@ -31,24 +32,11 @@ const MEANINGS: Readonly<Record<string, string>> = {
   all: 'and every allof',
   exact: 'equals literal is eq',
   prefix: 'startswith beginswith like',
-  // Options of stores.
+  // Options of calls.
   durability: 'sync fsync synchronous flush',
-  readOnly: 'mode',
-  maxPayloadBytes: 'maxeventsize maxpayload maxpayloadsize maxeventbytes',
-  segmentMaxBytes: 'segmentsize maxsegmentsize maxsegmentbytes maxfilesize',
-  maxInFlightBytes: 'maxinflight maxpending maxpendingbytes highwatermark',
-  compressAfterBytes: 'compress compression compressed compressafter zstd gzip',
-  cacheBytes: 'cache cachesize blockcache',
-  fsyncIntervalMs: 'flushinterval flushintervalms syncinterval syncintervalms',
-  lockTimeoutMs: 'timeout timeoutms waitms busytimeout locktimeout',
   signal: 'abortsignal abort abortcontroller',
-  onProgress: 'progress',
-  // Options of consumers.
   attempts: 'retries maxretries maxattempts retrycount tries',
-  concurrency: 'parallelism parallel maxconcurrency workers',
-  retryDelayMs: 'backoff delay delayms retrydelay',
-  due: 'dueat runat startafter schedule timer',
-  afterMs: 'after delay delayms offset offsetms',
+  ...STORE_MEANINGS,
   // Values: expected versions, durabilities and orders.
   none: 'nostream emptystream notexists new off never async false',
   exists: 'streamexists',

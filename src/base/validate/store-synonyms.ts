@@ -1,0 +1,18 @@
+// The synonyms of options that only a `Store` has. The bundle of 'tetralog/client' leaves them out.
+
+export const STORE_MEANINGS: Readonly<Record<string, string>> = {
+  readOnly: 'mode',
+  maxPayloadBytes: 'maxeventsize maxpayload maxpayloadsize maxeventbytes',
+  segmentMaxBytes: 'segmentsize maxsegmentsize maxsegmentbytes maxfilesize',
+  maxInFlightBytes: 'maxinflight maxpending maxpendingbytes highwatermark',
+  compressAfterBytes: 'compress compression compressed compressafter zstd gzip',
+  cacheBytes: 'cache cachesize blockcache',
+  fsyncIntervalMs: 'flushinterval flushintervalms syncinterval syncintervalms',
+  lockTimeoutMs: 'timeout timeoutms waitms busytimeout locktimeout',
+  onProgress: 'progress',
+  // Options of consumers.
+  concurrency: 'parallelism parallel maxconcurrency workers',
+  retryDelayMs: 'backoff delay delayms retrydelay',
+  due: 'dueat runat startafter schedule timer',
+  afterMs: 'after delay delayms offset offsetms',
+}
