@@ -146,6 +146,35 @@ test('a silent bucket fails the call in time, and holds up no other', {
   expect(await slow).toMatchObject({ ...STORED_LOCALLY, reason: 'unreachable' })
 })
 
+test.each([
+  [0, { value: { state: 1 } }],
+  [5000, { reason: { code: 'ERR_ABORTED', written: 'unknown' } }],
+])(
+  'an aborted command still waits briefly for an upload of %i ms',
+  { tags: 'slow' },
+  async (ms, outcome) => {
+    const url = moduleWith(`${IN_MEMORY}
+      const put = async (key, body) => {
+        if (key.startsWith('increments/')) await new Promise((done) => setTimeout(done, ${ms}))
+        return backend.put(key, body)
+      }
+      export default { ...backend, put }`)
+    const store = await openStore(temporaryFolder(), { bucket: { url } })
+    await store.upload()
+    const controller = new AbortController()
+    // `apply` runs once the event is stored locally.
+    const aborting: Fold<number> = {
+      initial: () => 0,
+      apply(events) {
+        controller.abort()
+        return events + 1
+      },
+    }
+    const command = store.execute(aborting, 'a', decide, { ...BUCKET, signal: controller.signal })
+    expect(await Promise.allSettled([command])).toMatchObject([outcome])
+  },
+)
+
 test.each(['an option', 'the default'])(
   '%s works over HTTP, and for limited tokens',
   { tags: 'slow' },

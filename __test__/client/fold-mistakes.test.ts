@@ -28,3 +28,12 @@ test("an error of apply for a command's own event says that the event is written
   const error = { name: 'RangeError', written: true }
   await expect(client.execute(fold, 'a', added)).rejects.toMatchObject(error)
 })
+
+test('the version of a partial load counts expired events, as in a store', async () => {
+  const { store, url } = await served()
+  const count: Fold<number> = { name: 'count', initial: () => 0, apply: (events) => events + 1 }
+  const event = { entity: 'a', fact: 'measured', clock: new Date('2020-01-01') }
+  await store.append([event, event])
+  await store.retention.set({ name: 'old', match: { entity: 'a' }, maxAgeMs: 1e8, ageOf: 'clock' })
+  expect(await connect(url).load(count, 'a', { partial: true })).toEqual({ state: 0, version: 1 })
+})

@@ -151,6 +151,35 @@ describe('sharing alone is no mistake:', () => {
     expect(settings.size).toBe(2)
   })
 
+  test('projections whose functions come from one helper may fill one object', async () => {
+    const tables = { a: 0, b: 0 }
+    const counting = (key: 'a' | 'b') => ({
+      initial: () => tables,
+      apply: () => void tables[key]++,
+    })
+    await store.append([
+      { entity: 'a', fact: 'counted' },
+      { entity: 'b', fact: 'counted' },
+    ])
+    for (const entity of ['a', 'b'] as const)
+      await store.project(counting(entity), { entity, fact: 'counted' }).upTo()
+    expect(tables).toEqual({ a: 1, b: 1 })
+  })
+
+  test("a projection with the program's own map can be started again with another filter", async () => {
+    const seen = new Set<string>()
+    const fold: Fold<typeof seen> = { initial: () => seen, apply: (all, { fact }) => all.add(fact) }
+    await store.append([
+      { entity: 'a', fact: 'first' },
+      { entity: 'a', fact: 'second' },
+    ])
+    for (const fact of [['first'], ['first', 'second']]) {
+      const projection = store.project(fold, { fact })
+      expect([...(await projection.upTo())]).toEqual(fact)
+      await projection.close()
+    }
+  })
+
   test('two projections may each fill their part of one object', async () => {
     const tables = { a: 0, b: 0 }
     const initial = () => tables

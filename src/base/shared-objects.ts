@@ -30,7 +30,7 @@ class SharedObject {
   #original: unknown[] | undefined
   /** The first input whose state has it. */
   #input: string
-  #hasOtherInputs = false
+  hasOtherInputs = false
   #credit = FIRST_CREDIT
 
   constructor(object: object, input: string) {
@@ -43,14 +43,14 @@ class SharedObject {
   }
 
   get isMisused(): boolean {
-    return this.isChanged && this.#hasOtherInputs
+    return this.isChanged && this.hasOtherInputs
   }
 
   noteInput(input: string): void {
     if (input === this.#input) return
     // The program may have emptied it to use it again, as tests do.
     const isReset = this.#original && isSameContents(this.#original, contentsOf(this.object))
-    this.#hasOtherInputs = !isReset
+    this.hasOtherInputs = !isReset
     if (!isReset) return
     this.#original = undefined
     this.#input = input
@@ -82,14 +82,29 @@ const usesByObject = new WeakMap<object, Map<string, SharedObject>>()
 /** Most programs share nothing, and then need no lookup for each event. */
 let isAnyShared = false
 
-/** Returns a fold's initial state for an input, which is identified by its key. */
-export function initialStateOf<S, E extends EventType>(fold: Fold<S, E>, input: string): S {
-  if (sharedByFold.get(fold) === NOTHING) return fold.initial()
+/**
+ * Returns a fold's initial state for an input, which is identified by its key. Two projections with different fold
+ * objects never count as one fold, because a helper may have given their functions the same text.
+ */
+export function initialStateOf<S, E extends EventType>(
+  fold: Fold<S, E>,
+  input: string,
+  isProjection?: boolean,
+): S {
+  const known = sharedByFold.get(fold)
+  if (known === NOTHING) return fold.initial()
   // The state comes from the last call, because the program may keep a reference to what that returns.
   const other = fold.initial()
   if (!isObject(other)) return other
   const state = fold.initial()
-  const shared = commonObjects(state, other).map((object) => useOf(fold, object, input))
+  const shared = commonObjects(state, other).map((object) => {
+    const use =
+      known?.find((one) => one.object === object) ??
+      (isProjection ? new SharedObject(object, input) : useOf(String(fold.apply), object, input))
+    isAnyShared = true
+    use.noteInput(input)
+    return use
+  })
   sharedByFold.set(fold, shared.length === 0 ? NOTHING : shared)
   refuseMisuse(fold, shared)
   return state
@@ -126,14 +141,17 @@ function commonObjects(state: unknown, other: object): object[] {
   return common
 }
 
-function useOf(fold: { readonly apply: unknown }, object: object, input: string): SharedObject {
-  const text = String(fold.apply)
+function useOf(text: string, object: object, input: string): SharedObject {
   const uses = usesByObject.get(object) ?? new Map<string, SharedObject>()
   const use = uses.get(text) ?? new SharedObject(object, input)
   usesByObject.set(object, uses.set(text, use))
-  isAnyShared = true
-  use.noteInput(input)
   return use
+}
+
+/** Lets a later projection of a fold take over the objects of one that has stopped. */
+export function releaseShared(fold: object): void {
+  if (!sharedByFold.get(fold)?.some(({ hasOtherInputs }) => hasOtherInputs))
+    sharedByFold.delete(fold)
 }
 
 /** Returns the objects that a fold's initial states share, and whether `apply` has been seen to change each. */

@@ -83,6 +83,7 @@ export interface FoldInput<E extends EventType> {
   readonly ownFilters: readonly CheckedFilter[] | undefined
   /** Whether its events may have decrypted payloads. */
   readonly hasPlaintext: boolean
+  readonly isProjection?: boolean
   /** Set for a projection, which skips undecryptable events. A load rejects, because commands depend on it. */
   readonly skipped?: SkippedEvents | undefined
   /** Creates a cursor that reads the input's events. */
@@ -251,6 +252,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   readonly key: string
   readonly given: readonly CheckedFilter[]
   override readonly filters: readonly CheckedFilter[]
+  isProjection = false
   skipped: SkippedEvents | undefined
 
   /** A server passes the `key` that its client computed. */

@@ -77,7 +77,7 @@ async function equalsReplay<S, E extends EventType>(
 ): Promise<boolean | undefined> {
   const { session } = context
   const { entity, filters, facts, hasPlaintext } = input
-  const before = { state: initialOf(fold, input.key), sizes: undefined }
+  const before = { state: initialOf(fold, input), sizes: undefined }
   // A replay would apply events to the program's own object a second time.
   const changesShared = sharedObjectsOf(fold).some(({ isChanged }) => isChanged)
   if (fold.upgrade !== undefined || changesShared) return undefined
@@ -95,7 +95,9 @@ async function equalsReplay<S, E extends EventType>(
     hasPlaintext,
     ...(filters && { filters }),
   })
-  if (isDeepStrictEqual(copyOf(replay.state), copyOf(state))) return true
+  // Different folds agree on events that neither of them counts.
+  if (isDeepStrictEqual(copyOf(replay.state), copyOf(state)))
+    return isDeepStrictEqual(copyOf(state), copyOf(fold.initial())) ? undefined : true
   // Events may have been deleted, expired or erased during the replay.
   const origin = { forgettings, version, facts, ...(filters && { filters }) }
   const isDisturbed =

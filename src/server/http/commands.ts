@@ -6,6 +6,7 @@ import { eventsOfDecision } from '../../features/folds/commands/decision.js'
 import { idempotencyKeyOfCommand } from '../../features/folds/commands/execute.js'
 import { checkFactsOf } from '../../features/folds/fold.js'
 import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../features/folds/input.js'
+import { skipExpired } from '../../features/snapshots/expired.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
 import { checkFilters } from '../../log/read/filter.js'
@@ -74,6 +75,9 @@ export async function sendFoldEvents(call: Call): Promise<void> {
     const receipt = key && (await receiptFor(context.session, key, entity))
     const awaitsBucket = key !== undefined && context.durability.level === 'default'
     if (awaitsBucket && receipt) await context.durability.after(() => receipt)
+    // As in `load()`, the version of a partial state includes the expired events.
+    if (partial && !key && entity !== undefined && (await hiddenIn(context, input, name, bounds)))
+      offset = await skipExpired(context.session, entity, offset, bounds.asOf)
     return {
       ...(key !== undefined && call.right === 'read' && { mayAppend: false }),
       ...(awaitsBucket && { durability: 'bucket' }),

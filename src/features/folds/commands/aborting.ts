@@ -5,6 +5,26 @@ import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { systemTime, type Timer } from '../../../base/loop/time.js'
 import type { DecisionAppend } from './decision-append.js'
 
+/** Runs the wait for the bucket with a signal that is aborted one second after the command's. */
+export async function withDelayedAbort<T>(
+  signal: AbortSignal | undefined,
+  work: (signal: AbortSignal | undefined) => Promise<T>,
+): Promise<T> {
+  if (signal === undefined) return await work(undefined)
+  const delayed = new AbortController()
+  let timer: Timer | undefined
+  const abort = (): void => {
+    timer = systemTime.after(ABORT_GRACE_MS, () => delayed.abort(signal.reason))
+  }
+  onAbort(signal, abort)
+  try {
+    return await work(delayed.signal)
+  } finally {
+    timer?.cancel()
+    offAbort(signal, abort)
+  }
+}
+
 /** Settles like the outcome of an append, unless its signal ends the wait. */
 export function withAbortGrace<S, T>(append: DecisionAppend<S>, outcome: Promise<T>): Promise<T> {
   const { signal } = append

@@ -5,8 +5,9 @@
 import type { RecentState } from '../../../log/recent-states.js'
 import type { Receipt } from '../../../types/index.js'
 import { isUndisturbed } from '../../snapshots/stamps.js'
-import { type Clone, cloneState, cloneToFold, cloneTree, retainedBy } from '../cloning.js'
+import { type Clone, cloneState, cloneToFold, cloneTree } from '../cloning.js'
 import { isDue, saveIfDue } from '../keeping.js'
+import { retainedBy } from '../retained.js'
 import { type CommandRequest, guardsDeletions } from './request.js'
 
 /**
@@ -103,7 +104,7 @@ export class OwnState<S> {
     const { entry } = this
     if (!this.#isAdmitted) return
     if (!this.isPrivate && guardsDeletions(context))
-      context.recentStates.set(entry, retainedBy(clone, entry.sizes))
+      context.recentStates.set(entry, retainedBy(entry.state, clone, entry.sizes))
     else context.recentStates.delete(entry.key)
   }
 }
