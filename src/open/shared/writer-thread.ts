@@ -6,11 +6,12 @@ import { type ErrorData, toData } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { wait } from '../../base/platform.js'
 import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
+import { commitLoneAppends } from '../../log/append/lone-appends.js'
 import type { NativeStore } from '../../native/binding.js'
 import { runWithProgress } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
 import { openFiles } from '../bucket/cold.js'
-import { end, endRequested, parent } from '../parent-thread.js'
+import { end, endRequested, parent, quickCommitMs } from '../parent-thread.js'
 import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
 
@@ -83,6 +84,7 @@ async function write(): Promise<WriterMessage> {
   if (native === undefined) return { is: 'ended' }
   try {
     await announce()
+    commitLoneAppends(quickCommitMs)
     const { writeForAll } = await import('./writing.js')
     const hasResigned = await writeForAll(
       native,
