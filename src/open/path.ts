@@ -20,7 +20,7 @@ export function openPath(path: string, { shared, ...options }: OpenOptions): Pro
   return tracedOpening(path, options.readOnly, async () => {
     if (options.bucket !== undefined) await restoreIfVacant(path, { ...options, shared })
     if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
-    const context = await (shared ? openShared : openUnshared)(path, options, false)
+    const context = await (shared ? openShared(path, options) : openUnshared(path, options, false))
     warnIfEphemeral(path, options)
     return context
   })
@@ -36,7 +36,7 @@ export function openForCommand(
 ): Promise<StoreContext> {
   return openUnshared(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
-    return openShared(path, options, true)
+    return openShared(path, options, { joinsAny: true })
   })
 }
 
