@@ -82,6 +82,28 @@ test('whoever has seen the effect of a deletion or an expiry also sees its count
   expect([versions(await read(reader, 'b')), own.expiries]).toEqual([[1], 1])
 })
 
+test('a reader that is too far behind to learn of a deletion at once does so soon', async () => {
+  const { writer, own } = await pair()
+  await writer.append({ entity: 'a', fact: 'f', payload: new Uint8Array(1 << 20) })
+  await writer.delete('a')
+  expect(own.changeCountNow()).toBeNaN()
+  await expect.poll(() => own.deletionEpoch).toBe(1)
+})
+
+test('values come from the writer, and from the files once it has closed', async () => {
+  const { folder, writer, reader, borrowed } = await pair()
+  const asked = vi.spyOn(borrowed, 'stateGet')
+  await writer.meta.set('name', 1)
+  expect([await reader.meta.get('name'), asked.mock.calls.length]).toEqual([1, 1])
+  await writer.close()
+  const next = await openStore(folder)
+  await next.meta.set('name', 2)
+  await next.append(eventsOf('a', 1))
+  await next.snapshots.save('a', { version: 0, state: 'saved' })
+  expect(await reader.meta.get('name')).toBe(2)
+  expect(await reader.snapshots.load('a')).toMatchObject({ state: 'saved' })
+})
+
 test('a writer that does not show yet what the files have is not asked', async () => {
   const { writer, reader, borrowed } = await pair()
   await writer.append(eventsOf('a', 2))

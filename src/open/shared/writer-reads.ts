@@ -1,8 +1,8 @@
 // Lets a server read through the writer's engine, while that is in the same process. Its own engine, the reader, would
 // first have to index each new event again, and would do so before the response to that event's append.
 //
-// Only calls that end at once go to the writer's engine. Open reads and followers stay with the reader, so a change of
-// writer disturbs none of them. See docs/internals/rpc.md.
+// Only calls that leave nothing open go to the writer's engine, and the reader repeats any that fail. Open reads and
+// followers stay with the reader, so a change of writer disturbs none of them. See docs/internals/rpc.md.
 
 import { isLast } from '../../log/read/batch.js'
 import { allSpec, asSelfContained } from '../../log/read/spec.js'
@@ -12,49 +12,64 @@ import { SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 /** The reader catches up in the background once it is this many events behind, so that its next read has little to do. */
 const MAX_LAG = 128
 
-/** Replaces the methods of `reader` that end at once. `writerOf` returns the writer's engine, if this process has it. */
+/** Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. */
 export function readThroughWriter(
   reader: NativeStore,
-  writerOf: () => NativeStore | null | undefined,
+  writerOf: () => NativeStore | undefined,
 ): void {
   const own: NativeStore = Object.getPrototypeOf(reader)
   const noEvents = new Uint8Array(allSpec({}, 0))
-  let [indexed, isCatchingUp] = [-1, false]
+  let indexed = -1
+  let isCatchingUp = false
 
-  function limitLag(head: number): void {
-    if (isCatchingUp || head - indexed < MAX_LAG) return
-    ;[indexed, isCatchingUp] = [head, true]
+  function catchUpSoon(head: number): void {
+    if (isCatchingUp) return
+    indexed = head
+    isCatchingUp = true
     const end = (): void => {
       isCatchingUp = false
     }
-    // The next read reports what has gone wrong.
+    // The reader's next read reports what has gone wrong.
     reader.head().then(end, end)
   }
 
-  /**
-   * Returns the writer's answer if the reader would give the same, and otherwise undefined. The writer shows events just
-   * after the files do, but deletions just before, so the former are compared first, and the latter afterwards.
-   */
+  /** Returns undefined if the writer has ended, or has met an error that is for the reader to report. */
   function ask<T>(call: (writer: NativeStore) => T): T | undefined {
     const writer = writerOf()
-    if (!writer) return undefined
     try {
-      const head = reader.newest()
-      if (writer.newest() < head) return undefined
-      limitLag(head)
-      const answer = call(writer)
-      const hidesSame =
-        writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
-      return hidesSame ? answer : undefined
+      return writer && call(writer)
     } catch {
-      // The writer has ended, or the reader will meet the same error and report it.
       return undefined
     }
   }
 
-  /** Like `ask()`, for a call that a closed engine would answer with its last state. Any read makes that engine throw. */
+  /**
+   * Like `ask()`, but also returns undefined unless both engines show the same log. The writer shows new events just after
+   * the files do, but deletions just before. So the former are compared first, and the latter afterwards.
+   */
+  const askOfLog = <T>(call: (writer: NativeStore) => T): T | undefined =>
+    ask((writer) => {
+      const head = reader.newest()
+      if (writer.newest() < head) return undefined
+      const answer = call(writer)
+      const hidesSame =
+        writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
+      if (!hidesSame || head - indexed >= MAX_LAG) catchUpSoon(head)
+      return hidesSame ? answer : undefined
+    })
+
+  /** Like `askOfLog()`, for a call that a closed engine would answer from its last state. Any read makes that engine throw. */
   const askIfOpen = <T>(call: (writer: NativeStore) => T): T | undefined =>
-    ask((writer) => (writer.countNow(noEvents) === 0 ? call(writer) : undefined))
+    askOfLog((writer) => (writer.countNow(noEvents) === 0 ? call(writer) : undefined))
+
+  /** All reads of the state log go to one engine, so that none returns an older value than the one before it. */
+  function askOfState<Name extends 'stateGet' | 'stateGetMany' | 'stateList'>(name: Name) {
+    return ((...given: unknown[]): Promise<unknown> => {
+      const askReader = () => Reflect.apply(own[name], reader, given)
+      const writer = writerOf()
+      return writer ? Reflect.apply(writer[name], writer, given).catch(askReader) : askReader()
+    }) as NativeStore[Name]
+  }
 
   Object.assign(reader, {
     catchUpNow: () => askIfOpen(() => true) ?? own.catchUpNow.call(reader),
@@ -63,12 +78,20 @@ export function readThroughWriter(
     costlyConditions: (submission) =>
       askIfOpen((writer) => writer.costlyConditions(submission)) ??
       own.costlyConditions.call(reader, submission),
+    isUnusedNow: (id, limits) =>
+      askOfLog((writer) => writer.isUnusedNow(id, limits)) ||
+      own.isUnusedNow.call(reader, id, limits),
+    readNow: (spec, out) =>
+      askOfLog((writer) => readWhole(writer, spec, out)) ?? own.readNow.call(reader, spec, out),
+    // A link never changes, so either engine will do.
     linkStart: (position) =>
       ask((writer) => writer.linkStart(position)) ?? own.linkStart.call(reader, position),
-    isUnusedNow: (id, limits) =>
-      ask((writer) => writer.isUnusedNow(id, limits)) || own.isUnusedNow.call(reader, id, limits),
-    readNow: (spec, out) =>
-      ask((writer) => readWhole(writer, spec, out)) ?? own.readNow.call(reader, spec, out),
+    // A closed engine says that it would have to wait, and the caller then uses `stateGet()`.
+    snapshotNow: (name, out) =>
+      writerOf()?.snapshotNow(name, out) ?? own.snapshotNow.call(reader, name, out),
+    stateGet: askOfState('stateGet'),
+    stateGetMany: askOfState('stateGetMany'),
+    stateList: askOfState('stateList'),
   } satisfies Partial<NativeStore>)
 }
 
