@@ -61,7 +61,7 @@ export async function measureHot(suite: Suite, way: Placement) {
 }
 
 export async function measureCold(suite: Suite, way: Placement) {
-  for (const { name, callers } of selected(suite, subjects.cold, way, [manyCallers])) {
+  for (const { name, callers } of selected(suite, subjects.cold, way, callerCounts)) {
     await using cleanup = new Cleanup()
     const tetralog = await plainTetralog(orders, suite.folder, way, cleanup)
     const rivals = (await openRivals<OrderEvent>(suite, way, cleanup))(callers)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { variantName, variants } from '../commands/names.js'
 import type { Kind } from '../measurement.js'
-import { commandsTable } from './commands.js'
+import { commandsTable, latencyTable } from './commands.js'
 
 const header = {
   date: '2027-01-01T00:00:00.000Z',
@@ -67,4 +67,27 @@ test('rates that are nearly equal have no winner', () => {
 test('a measurement without another store says so, and other subjects are left out', () => {
   const rows = rowsOf(['orders', 'Tetralog', 300], ['coupons', 'Tetralog', 200])
   expect(rows).toEqual([expect.stringContaining('| orders | 300 commands/s | not measured |')])
+})
+
+test("a single caller's rates become times, in which the shorter one wins", () => {
+  const rates: [string, string, number, number][] = [
+    ['orders, connected, 64 callers', 'Tetralog', 9000, 9000],
+    ['orders, connected, 1 caller', 'Tetralog', 2000, 2100],
+    ['orders, connected, 1 caller', 'PostgreSQL 15, pool of 8', 1000, 1100],
+    ['orders, connected, 1 caller', 'PostgreSQL 15, pool of 24', 500, 600],
+    ['orders, connected, 1 caller', 'Redis 7', 1000, 2050],
+  ]
+  const results = rates.map(([measurement, contender, median, highest]) => {
+    const kind: Kind = contender === 'Tetralog' ? 'tetralog' : 'peer'
+    const spread: [number, number] = [median, highest]
+    return { measurement, contender, median, spread, kind, unit: 'commands/s', size: '' } as const
+  })
+  expect(
+    latencyTable({ ...header, results })
+      .split('\n')
+      .slice(4),
+  ).toEqual([
+    '| orders, connected | **0.50 ms** | PostgreSQL 15, pool of 8 | 1.00 ms | 2.0 times faster |',
+    '| | 0.50 ms | Redis 7 | 1.00 ms | tied |',
+  ])
 })

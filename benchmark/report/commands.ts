@@ -1,5 +1,5 @@
 // The tables of the suite `commands`. Each other store has a row, with the best of its setups.
-import { productOf, variants } from '../commands/names.js'
+import { subjects as allSubjects, productOf, variants } from '../commands/names.js'
 import type { StoredResult } from '../compare/results.js'
 import { best } from '../measurement.js'
 import type { Measured } from '../program.js'
@@ -7,7 +7,11 @@ import { byMeasurement, cellOf, describeRun, type Row, table } from './tables.js
 import { bestRival, verdict } from './verdict.js'
 
 /** Builds the table of the measurements whose names begin with one of `subjects`. */
-export function commandsTable(suite: Measured, subjects: readonly string[]): string {
+export function commandsTable(
+  suite: Measured,
+  subjects: readonly string[],
+  theirs = 'its rate',
+): string {
   const rows = byMeasurement(suite).flatMap(([measurement, results]): Row[] => {
     const guided = results.find(({ contender }) => contender.endsWith(variants.guided))
     const rest = results.filter((result) => result !== guided)
@@ -20,8 +24,29 @@ export function commandsTable(suite: Measured, subjects: readonly string[]): str
       ...(guided ? rowsOf(`${measurement}, ${variants.guided}`, guided, [plain]) : []),
     ]
   })
-  const names = ['', 'Tetralog', 'compared with', 'its rate', 'Tetralog is']
+  const names = ['', 'Tetralog', 'compared with', theirs, 'Tetralog is']
   return [describeRun(suite), table(names, rows)].join('\n\n')
+}
+
+/** Builds the table of the time that one call takes. A single caller's rate is the inverse of that time's mean. */
+export function latencyTable(suite: Measured): string {
+  const { orders, cold, coupons, loneCalls } = allSubjects
+  const isSingle = ({ measurement }: StoredResult): boolean =>
+    measurement.startsWith(loneCalls) || measurement.endsWith(ONE_CALLER)
+  const results = suite.results.filter(isSingle).map(asTime)
+  return commandsTable({ ...suite, results }, [orders, cold, coupons, loneCalls], 'its time')
+}
+
+const ONE_CALLER = ', 1 caller'
+
+function asTime({ measurement, median, spread, ...rest }: StoredResult): StoredResult {
+  return {
+    ...rest,
+    measurement: measurement.replace(ONE_CALLER, ''),
+    unit: 'ms',
+    median: 1000 / median,
+    ...(spread && { spread: [1000 / spread[1], 1000 / spread[0]] }),
+  }
 }
 
 function rowsOf(title: string, ours: StoredResult, others: readonly StoredResult[]): Row[] {

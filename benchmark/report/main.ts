@@ -9,7 +9,7 @@ import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
 import { inProject, resultsFolder, run } from '../options.js'
 import type { Measured } from '../program.js'
 import { REBUILD } from '../sql/names.js'
-import { commandsTable } from './commands.js'
+import { commandsTable, latencyTable } from './commands.js'
 import { headline } from './headline.js'
 import { overTimeTable } from './over-time.js'
 import { type Drawings, growthPlots } from './plots.js'
@@ -53,6 +53,7 @@ function makeReport(): Map<string, string> {
   const { orders, hot, cold, turns, coupons } = subjects
   const overview = {
     commands: commandsTable(commands, [orders, hot, cold, turns, coupons]),
+    latency: latencyTable(commands),
     comparison: comparisonTable(comparison),
     link: suite('link', 'embedded'),
     cluster: suite('cluster', 'no journal'),
@@ -76,7 +77,6 @@ function makeReport(): Map<string, string> {
     entities: entitiesTable(entities),
     'over-time': overTimeTable(overTime),
     'by-hand': commandsTable(commands, [subjects.byHand]),
-    'lone-calls': commandsTable(commands, [subjects.loneCalls]),
   }
   const drawings = [...growthPlots(growth)]
   const files = drawings.map(([name, svg]) => [join(resultsFolder, name), svg] as const)
