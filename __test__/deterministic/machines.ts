@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { type Personal, Store } from '../../index.js'
 import { AcceptGate } from '../../src/base/loop/accept-gate.js'
 import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
+import { commitLoneAppends } from '../../src/log/append/lone-appends.js'
 import { Share } from '../../src/rpc/share.js'
 import { RpcService } from '../../src/server/rpc-service.js'
 import { SimulatedJournal } from './journal.js'
@@ -114,6 +115,8 @@ const opened = (
 })
 
 function serve(store: Store, host: string): RpcService {
+  // The server commits no lone append itself, those that its rule allows, or all of them.
+  commitLoneAppends(pick([0, undefined, Number.POSITIVE_INFINITY]))
   const service = new RpcService(store, new AcceptGate(), new MemoryBudget(1 << 30))
   const caller = { store, right: 'admin', share: new Share(false) } as const
   listeners.set(host, {

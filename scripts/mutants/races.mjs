@@ -15,9 +15,16 @@ const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
 const REGISTRY = 'features/folds/projection-registry.ts'
 const DECISION_APPEND = 'features/folds/commands/decision-append.ts'
 const STATE = 'features/consumers/state/state.ts'
+const SUBMISSIONS = 'log/append/submissions.ts'
 
 /** @type {readonly Race[]} */
 export const races = [
+  {
+    name: 'node-commits-a-lone-append-itself',
+    workload: 'commands',
+    mode: 'nodes',
+    edits: [[SUBMISSIONS, '!this.#isNode && !native.hasCold', '!native.hasCold']],
+  },
   {
     name: 'erasure-trusts-a-looser-declaration',
     workload: 'declarations',

@@ -6,7 +6,17 @@ import type {
   NativeStore,
 } from '../../../src/native/addon.js'
 import { chance, pick } from '../random.js'
-import { hooks, Lane, latency, note, type Process, schedule, sim, sleep } from '../scheduler.js'
+import {
+  fail,
+  hooks,
+  Lane,
+  latency,
+  note,
+  type Process,
+  schedule,
+  sim,
+  sleep,
+} from '../scheduler.js'
 import { addon, awaitKilled, closeKilled, inSteps, type Job, Jobs } from './jobs.js'
 
 type Method = (this: unknown, ...args: unknown[]) => unknown
@@ -130,7 +140,7 @@ for (const [className, { prototype }] of Object.entries(classes)) {
     prototype[name] = scheduled(name, real)
 }
 
-const { stateSet, stateList } = methodsOf<NativeStore>('NativeStore')
+const { appendSync, stateSet, stateList } = methodsOf<NativeStore>('NativeStore')
 const nodeStores = new WeakSet<NativeStore>()
 const staged = new WeakMap<NativeStore, Buffer[]>()
 
@@ -140,6 +150,16 @@ const overrides: Partial<NativeStore> & ThisType<NativeStore> = {
     // This throws if the store is closed.
     this.newest()
     if (bytes.length > 0) engine().submit(this, Buffer.from(bytes))
+  },
+  appendSync(bytes, out) {
+    if (nodeStores.has(this)) {
+      fail("a node's thread waits for its journal")
+      throw new Error(KILLED)
+    }
+    note('commit on this thread')
+    const outcome = appendSync.call(this, bytes, out)
+    engine().jobs.settle()
+    return outcome
   },
   stage(part) {
     staged.set(this, [...(staged.get(this) ?? []), Buffer.from(part)])
