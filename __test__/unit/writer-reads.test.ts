@@ -104,10 +104,10 @@ test('values come from the writer, and from the files once it has closed', async
   expect(await reader.snapshots.load('a')).toMatchObject({ state: 'saved' })
 })
 
-test('a writer that does not show yet what the files have is not asked', async () => {
+test.each([0, 2])('a writer whose log ends at %i, unlike the files, is not asked', async (end) => {
   const { writer, reader, borrowed } = await pair()
   await writer.append(eventsOf('a', 2))
-  vi.spyOn(borrowed, 'newest').mockReturnValue(0)
+  vi.spyOn(borrowed, 'newest').mockReturnValue(end)
   const asked = vi.spyOn(borrowed, 'readNow')
   expect(versions(await read(reader, 'a'))).toEqual([0, 1])
   expect(asked).not.toHaveBeenCalled()

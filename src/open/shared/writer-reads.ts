@@ -50,7 +50,7 @@ export function readThroughWriter(
   const askOfLog = <T>(call: (writer: NativeStore) => T): T | undefined =>
     ask((writer) => {
       const head = reader.newest()
-      if (writer.newest() < head) return undefined
+      if (writer.newest() !== head) return undefined
       const answer = call(writer)
       const hidesSame =
         writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
