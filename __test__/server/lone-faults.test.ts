@@ -78,7 +78,7 @@ test('connections, open reads and new reads go on while no writer can sync, and 
 
   await server.clearFaults()
   await eventually(() => client.append({ entity: 'later', fact: 'recovered' }))
-  expect((await delivered).value.fact).toBe('recovered')
+  expect((await delivered).value?.fact).toBe('recovered')
   await eventually(() => expect(followed()).toContain('recovered'))
   expect(relay.passages).toHaveLength(1)
   await subscribed.return?.()

@@ -57,9 +57,9 @@ test('a long read and a subscription go on after the writer has closed', async (
   const [stream, subscription] = iterators
   for (let version = 1; version < 20_000; version++)
     for (const iterator of iterators)
-      if ((await iterator.next()).value.version !== version) expect.unreachable()
+      if ((await iterator.next()).value?.version !== version) expect.unreachable()
   expect((await stream?.next())?.done).toBe(true)
-  expect((await subscription?.next())?.value.version).toBe(20_000)
+  expect((await subscription?.next())?.value?.version).toBe(20_000)
   await subscription?.return?.()
 })
 

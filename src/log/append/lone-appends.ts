@@ -22,11 +22,11 @@ export class LoneAppends {
   #averageMs = DOUBTED_MS
   /** When the lone append that is being committed arrived. */
   #beganAt: number | undefined
-  /** Appends that arrive while this thread commits are read in one turn of its event loop, which reveals their overlap. */
-  #hasBegunInTurn = false
+  /** Appends that arrive while this thread commits are never pending together, but they are read in one turn of its event loop. */
+  #hasCommittedInTurn = false
 
   readonly #endTurn = (): void => {
-    this.#hasBegunInTurn = false
+    this.#hasCommittedInTurn = false
   }
 
   /**
@@ -36,14 +36,15 @@ export class LoneAppends {
   begin(isAlone: boolean): boolean {
     const { quickMs } = thread
     if (quickMs === 0) return false
-    if (!isAlone || this.#hasBegunInTurn) {
+    if (!isAlone || this.#hasCommittedInTurn) {
       this.#averageMs = Math.max(this.#averageMs, DOUBTED_MS)
       return false
     }
-    this.#hasBegunInTurn = true
-    setImmediate(this.#endTurn)
     this.#beganAt = now()
-    return this.#averageMs < quickMs
+    if (this.#averageMs >= quickMs) return false
+    this.#hasCommittedInTurn = true
+    setImmediate(this.#endTurn)
+    return true
   }
 
   /** Call this when outcomes are ready, whichever thread has committed their appends. */
