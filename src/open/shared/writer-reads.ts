@@ -11,6 +11,8 @@ import { SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 
 /** The reader catches up in the background once it is this many events behind, so that its next read has little to do. */
 const MAX_LAG = 128
+/** It also catches up after this many calls without a new event. It then answers by itself, which needs no comparisons. */
+const MAX_IDLE_CALLS = 32
 
 /** Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. */
 export function readThroughWriter(
@@ -21,6 +23,7 @@ export function readThroughWriter(
   const noEvents = new Uint8Array(allSpec({}, 0))
   let indexed = -1
   let isCatchingUp = false
+  const idle = { head: -1, calls: 0 }
 
   function catchUpSoon(head: number): void {
     if (isCatchingUp) return
@@ -44,17 +47,19 @@ export function readThroughWriter(
   }
 
   /**
-   * Like `ask()`, but also returns undefined unless both engines show the same log. The writer shows new events just after
-   * the files do, but deletions just before. So the former are compared first, and the latter afterwards.
+   * Like `ask()`, but also returns undefined if the reader is up to date, or unless both engines show the same log. The
+   * writer shows new events just after the files do, but deletions just before. So the former are compared first, and the latter afterwards.
    */
   const askOfLog = <T>(call: (writer: NativeStore) => T): T | undefined =>
     ask((writer) => {
-      const head = reader.newest()
-      if (writer.newest() !== head) return undefined
+      const head = writer.newest()
+      if ((head === indexed && !isCatchingUp) || reader.newest() !== head) return undefined
+      idle.calls = head === idle.head ? idle.calls + 1 : 0
+      idle.head = head
       const answer = call(writer)
       const hidesSame =
         writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
-      if (!hidesSame || head - indexed >= MAX_LAG) catchUpSoon(head)
+      if (!hidesSame || head - indexed >= MAX_LAG || idle.calls >= MAX_IDLE_CALLS) catchUpSoon(head)
       return hidesSame ? answer : undefined
     })
 
