@@ -8,7 +8,8 @@ import { eventsOf, openStore, temporaryFolder, versions } from '../helpers/store
 
 const engineOf = (store: Store) => contextOf(store, 'test').session.addon
 
-async function pair() {
+/** By default, every call follows a lone commit. */
+async function pair(commitsOf?: () => number) {
   const folder = temporaryFolder()
   const writer = await Store.open(folder, { durability: 'none' })
   onTestFinished(() => writer.close())
@@ -24,7 +25,8 @@ async function pair() {
       return false
     }
   }
-  readThroughWriter(own, () => borrowed)
+  let calls = 0
+  readThroughWriter(own, () => borrowed, commitsOf ?? (() => ++calls))
   return { folder, writer, reader, borrowed, own, hasIndexed }
 }
 
@@ -37,6 +39,19 @@ test('a short stream and the status need no second index, and events are complet
   expect([own.catchUpNow(), own.changeCountNow(), own.newest()]).toEqual([true, 3, 2])
   expect(own.linkStart(2)).toEqual(engineOf(writer).linkStart(2))
   expect(hasIndexed(0)).toBe(false)
+})
+
+test('the writer is asked about the log only shortly after a lone commit', async () => {
+  let commits = 0
+  const { writer, reader, borrowed } = await pair(() => commits)
+  const asked = vi.spyOn(borrowed, 'readNow')
+  await writer.append(eventsOf('a', 1))
+  await read(reader, 'a')
+  expect(asked).not.toHaveBeenCalled()
+  commits++
+  for (let nth = 0; nth < 100; nth++) expect(await read(reader, 'a')).toHaveLength(1)
+  expect(asked.mock.calls.length).toBeGreaterThan(0)
+  expect(asked.mock.calls.length).toBeLessThanOrEqual(32)
 })
 
 test('the reader does not fall far behind', async () => {

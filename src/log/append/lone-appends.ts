@@ -11,12 +11,15 @@ const AVERAGED = 32
 /** The average at the start and after an overlap, so that a series of quick lone appends has to come first. */
 const DOUBTED_MS = 1.25
 
-const thread = perProcess(() => ({ quickMs: 0 }))
+const thread = perProcess(() => ({ quickMs: 0, commits: 0 }))
 
 /** Lets this thread commit lone appends. Never call it on the program's thread, which must not wait for the disk. */
 export function commitLoneAppends(quickMs = QUICK_MS): void {
   thread.quickMs = quickMs
 }
+
+/** Counts the appends that this thread has committed itself. */
+export const loneCommits = (): number => thread.commits
 
 export class LoneAppends {
   #averageMs = DOUBTED_MS
@@ -42,6 +45,7 @@ export class LoneAppends {
     }
     this.#beganAt = now()
     if (this.#averageMs >= quickMs) return false
+    thread.commits++
     this.#hasCommittedInTurn = true
     setImmediate(this.#endTurn)
     return true

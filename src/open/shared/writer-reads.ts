@@ -11,19 +11,27 @@ import { SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 
 /** The reader catches up in the background once it is this many events behind, so that its next read has little to do. */
 const MAX_LAG = 128
-/** It also catches up after this many calls without a new event. It then answers by itself, which needs no comparisons. */
-const MAX_IDLE_CALLS = 32
+/**
+ * How many calls after a lone commit may go to the writer's engine. Comparing the engines for each call pays only while the
+ * reader would have to index a single event for it. With concurrent appends or none, the reader is quicker.
+ */
+const CALLS_AFTER_COMMIT = 32
 
-/** Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. */
+/**
+ * Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. `commitsOf` counts the
+ * lone appends that this thread has committed.
+ */
 export function readThroughWriter(
   reader: NativeStore,
   writerOf: () => NativeStore | undefined,
+  commitsOf: () => number,
 ): void {
   const own: NativeStore = Object.getPrototypeOf(reader)
   const noEvents = new Uint8Array(allSpec({}, 0))
   let indexed = -1
   let isCatchingUp = false
-  const idle = { head: -1, calls: 0 }
+  let commits = 0
+  let callsLeft = 0
 
   function catchUpSoon(head: number): void {
     if (isCatchingUp) return
@@ -34,6 +42,12 @@ export function readThroughWriter(
     }
     // The reader's next read reports what has gone wrong.
     reader.head().then(end, end)
+  }
+
+  function followsLoneCommit(): boolean {
+    if (commitsOf() !== commits) callsLeft = CALLS_AFTER_COMMIT
+    commits = commitsOf()
+    return callsLeft-- > 0
   }
 
   /** Returns undefined if the writer has ended, or has met an error that is for the reader to report. */
@@ -47,21 +61,21 @@ export function readThroughWriter(
   }
 
   /**
-   * Like `ask()`, but also returns undefined if the reader is up to date, or unless both engines show the same log. The
-   * writer shows new events just after the files do, but deletions just before. So the former are compared first, and the latter afterwards.
+   * Like `ask()`, but also returns undefined unless it follows a lone commit, and both engines show the same log.
+   * The writer shows new events just after the files do, but deletions just before. So the former are compared first, and the latter afterwards.
    */
-  const askOfLog = <T>(call: (writer: NativeStore) => T): T | undefined =>
-    ask((writer) => {
-      const head = writer.newest()
-      if ((head === indexed && !isCatchingUp) || reader.newest() !== head) return undefined
-      idle.calls = head === idle.head ? idle.calls + 1 : 0
-      idle.head = head
+  function askOfLog<T>(call: (writer: NativeStore) => T): T | undefined {
+    if (!followsLoneCommit()) return undefined
+    return ask((writer) => {
+      const head = reader.newest()
+      if (writer.newest() !== head) return undefined
       const answer = call(writer)
       const hidesSame =
         writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
-      if (!hidesSame || head - indexed >= MAX_LAG || idle.calls >= MAX_IDLE_CALLS) catchUpSoon(head)
+      if (!hidesSame || head - indexed >= MAX_LAG) catchUpSoon(head)
       return hidesSame ? answer : undefined
     })
+  }
 
   /** Like `askOfLog()`, for a call that a closed engine would answer from its last state. Any read makes that engine throw. */
   const askIfOpen = <T>(call: (writer: NativeStore) => T): T | undefined =>
