@@ -101,7 +101,8 @@ test('a reader that is too far behind to learn of a deletion at once does so soo
   const { writer, own } = await pair()
   await writer.append({ entity: 'a', fact: 'f', payload: new Uint8Array(1 << 20) })
   await writer.delete('a')
-  expect(own.changeCountNow()).toBeNaN()
+  // The call starts a catch-up on the thread pool, which may finish before the call does.
+  expect([Number.NaN, 2]).toContainEqual(own.changeCountNow())
   await expect.poll(() => own.deletionEpoch).toBe(1)
 })
 
