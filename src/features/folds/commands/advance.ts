@@ -2,6 +2,9 @@
 import { applyEvent } from '../../../base/apply-event.js'
 import { perProcess } from '../../../base/platform.js'
 import { syncResult } from '../../../base/validate/options.js'
+import { eventRequest } from '../../../log/read/event-request.js'
+import { PlainReading } from '../../../log/read/reading.js'
+import { allSpec } from '../../../log/read/spec.js'
 import type { RecentState } from '../../../log/recent-states.js'
 import type { Fold, Receipt, RecordedEvent } from '../../../types/index.js'
 import type { Clone } from '../cloning.js'
@@ -77,17 +80,33 @@ function applyPending<S>(
 
 /**
  * Whether events are stored as they were applied. Their versions differ if the entity's newest events were deleted, and
- * their payloads if a server's schema has changed them. `stored` has what a server sent with the receipt.
+ * their payloads if a server's schema has changed them. `sent` has what a server sent with the receipt.
  */
 export function isStoredAsApplied<S>(
-  { context, fold }: CommandRequest<S>,
+  request: CommandRequest<S>,
   { events }: Advance<S>,
   receipt: Receipt,
-  stored: readonly RecordedEvent[] | undefined,
-): boolean {
+  sent: readonly RecordedEvent[] | undefined,
+): boolean | Promise<boolean> {
+  const { context, fold } = request
   if (receipt.duplicate || receipt.version !== events[0]?.version) return false
   if (!context.session.isRemote) return true
-  if (stored?.length !== events.length) return false
+  if (sent !== undefined) return hasSamePayloads(fold, events, sent)
+  // A busy server omits the events. If they cannot be read either, a load reports why.
+  const window = { from: receipt.position, asOf: receipt.lastPosition, decrypt: false }
+  const spec = () => allSpec(window, undefined)
+  return new PlainReading(eventRequest(context.session, window, spec)).toArray().then(
+    (stored) => hasSamePayloads(fold, events, stored),
+    () => false,
+  )
+}
+
+function hasSamePayloads(
+  fold: object,
+  events: readonly PendingEvent[],
+  stored: readonly RecordedEvent[],
+): boolean {
+  if (stored.length !== events.length) return false
   const changed = stored.find(
     (event, nth) => !PendingEvent.hasPayloadOf(events[nth] as PendingEvent, event),
   )

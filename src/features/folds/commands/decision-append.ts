@@ -34,6 +34,7 @@ export class DecisionAppend<S> implements CommandAppend {
   isLast = true
   /** A closing store either waits for this command to finish, or refuses its append. */
   readonly #end: () => void
+  #isStoredAsApplied: boolean | Promise<boolean> | undefined
 
   /** Queues the append. It fails unless `previous` succeeds. */
   constructor(
@@ -73,11 +74,11 @@ export class DecisionAppend<S> implements CommandAppend {
   }
 
   /** Whether the events that were applied in advance are those that are stored. */
-  isStoredAsApplied(receipt: Receipt): boolean {
+  isStoredAsApplied(receipt: Receipt): boolean | Promise<boolean> {
+    if (this.advance === undefined) return false
     const sent = this.readBack && this.storedEvents(receipt)
-    return (
-      this.advance !== undefined && isStoredAsApplied(this.request, this.advance, receipt, sent)
-    )
+    this.#isStoredAsApplied ??= isStoredAsApplied(this.request, this.advance, receipt, sent)
+    return this.#isStoredAsApplied
   }
 
   /** Returns the stored events if they came with the receipt, or can be read at once. A query gets only its own. */

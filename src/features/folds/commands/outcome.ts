@@ -10,6 +10,7 @@ import { isUndisturbed } from '../../snapshots/stamps.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
+import type { Advance } from './advance.js'
 import type { DecisionAppend } from './decision-append.js'
 import { firstCopy } from './own-state.js'
 import type { CommandRequest, Outcome } from './request.js'
@@ -50,10 +51,10 @@ function outcomeAfter<S>(
   if (receipt.duplicate) return loadForDuplicate(request, receipt)
   if (isGuess) context.recentStates.noteUse(true)
   if (advance !== undefined) {
-    if (!append.isStoredAsApplied(receipt)) return loadAfter(request, receipt)
-    if (advance.snapshot) own?.saveIfDue(advance.snapshot, receipt)
-    if (append.isLast) own?.putBack(advance.clone, receipt)
-    return { state: advance.clone.state, offset: receipt.lastVersion, receipt }
+    const isSame = append.isStoredAsApplied(receipt)
+    return typeof isSame === 'boolean'
+      ? afterAdvance(append, advance, receipt, isSame)
+      : isSame.then((is) => afterAdvance(append, advance, receipt, is))
   }
   if (own?.take() === false) return loadAfter(request, receipt)
 
@@ -66,6 +67,19 @@ function outcomeAfter<S>(
     return readAndApply(append, receipt, needed, isComplete)
   own?.entry.sizes.addAll(needed)
   return applied(append, receipt, applyEvents(fold, stateBefore(append), needed), needed.length)
+}
+
+/** The events were applied before they were stored, which is of use only if they are stored as they were applied. */
+function afterAdvance<S>(
+  { request, basis: { own }, isLast }: DecisionAppend<S>,
+  { clone, snapshot }: Advance<S>,
+  receipt: Receipt,
+  isStoredAsApplied: boolean,
+): Outcome<S> | Promise<Outcome<S>> {
+  if (!isStoredAsApplied) return loadAfter(request, receipt)
+  if (snapshot) own?.saveIfDue(snapshot, receipt)
+  if (isLast) own?.putBack(clone, receipt)
+  return { state: clone.state, offset: receipt.lastVersion, receipt }
 }
 
 const isRedacted = ({ redacted }: RecordedEvent): boolean => redacted
