@@ -20,7 +20,7 @@ describe('the decision', () => {
   /** Returns whether a lone append in a new turn is committed by this thread. */
   async function commits(lone: LoneAppends, work?: () => Promise<unknown>): Promise<boolean> {
     await nextTurn()
-    const isHere = lone.begin(true)
+    const isHere = lone.begin(true, () => true)
     if (work) await work()
     lone.end()
     return isHere
@@ -63,7 +63,7 @@ describe('the decision', () => {
   ])('an append %s is an overlap, after which quick ones must come first', async (_, isAlone) => {
     const lone = await trusting()
     if (!isAlone) await nextTurn()
-    expect(lone.begin(isAlone)).toBe(false)
+    expect(lone.begin(isAlone, () => true)).toBe(false)
     for (let nth = 0; nth < 7; nth++) expect(await commits(lone)).toBe(false)
   })
 })
@@ -131,15 +131,45 @@ describe('a submission', () => {
 
   test('is rejected as a whole if the engine has closed, so that it is sent again', async () => {
     const store = await Store.memory()
-    const { append, pack, blocked } = await submitting(store)
+    const { append, pack, blocked, native } = await submitting(store)
     const bytes = await pack(EVENT)
+    vi.spyOn(native, 'isWriterIdle').mockReturnValue(true)
     await embeddedContextOf(store).addon.close()
     await expect(append(bytes)).rejects.toMatchObject({ code: 'ERR_CLOSED' })
     expect(blocked).toHaveBeenCalledOnce()
     await store.close().catch(() => {})
   })
 
-  test.each(['is long', 'goes to a node', 'may need a cold segment'])(
+  test('whose conditions search the log is left to the commit threads', async () => {
+    const store = await memoryStore()
+    await store.append(Array(5000).fill({ ...EVENT, payload: { n: 0 } }))
+    const { append, pack, blocked } = await submitting(store)
+    await append(await pack(EVENT, { unless: Array(30).fill({ match: { payload: { n: 1 } } }) }))
+    expect(blocked).not.toHaveBeenCalled()
+    await nextTurn()
+    await append(await pack(EVENT, { unless: { match: { entity: 'b' } } }))
+    expect(blocked).toHaveBeenCalledOnce()
+  })
+
+  test('finds the writer busy while that works for another caller', async () => {
+    const store = await memoryStore()
+    await store.append(Array(5000).fill({ ...EVENT, payload: { n: 0 } }))
+    const { native } = await submitting(store)
+    const unless = Array(30).fill({ match: { payload: { n: 1 } } })
+    // This thread may be suspended for as long as one such append takes.
+    await expect
+      .poll(async () => {
+        const busy = store.append(EVENT, { unless })
+        await nextTurn()
+        const isIdle = native.isWriterIdle()
+        await busy
+        return isIdle
+      })
+      .toBe(false)
+    await expect.poll(() => native.isWriterIdle()).toBe(true)
+  })
+
+  test.each(['is long', 'goes to a node', 'may need a cold segment', 'meets a busy writer'])(
     'that %s is left to the commit threads',
     async (reason) => {
       const isNode = reason === 'goes to a node'
@@ -147,6 +177,7 @@ describe('a submission', () => {
       const { append, pack, blocked, native } = await submitting(store)
       if (reason === 'may need a cold segment')
         Object.defineProperty(native, 'hasCold', { value: true })
+      if (reason === 'meets a busy writer') vi.spyOn(native, 'isWriterIdle').mockReturnValue(false)
       const payload = new Uint8Array(reason === 'is long' ? 100_000 : 1)
       expect((await append(await pack({ ...EVENT, payload }))).failed).toBe(false)
       expect(blocked).not.toHaveBeenCalled()

@@ -725,6 +725,8 @@ export interface NativeStore {
    * returned if it is too long.
    */
   appendSync(submission: Uint8Array, out: Uint8Array): Uint8Array | null
+  /** Whether `appendSync()` would begin at once, instead of waiting behind the work of other threads. */
+  isWriterIdle(): boolean
   /** Keeps the process alive until `unref()`, so that outcomes can arrive. */
   ref(): void
   /** Lets the process exit without waiting for outcomes. */

@@ -151,6 +151,8 @@ const overrides: Partial<NativeStore> & ThisType<NativeStore> = {
     this.newest()
     if (bytes.length > 0) engine().submit(this, Buffer.from(bytes))
   },
+  // The real answer depends on the timing of the engine's threads.
+  isWriterIdle: () => true,
   appendSync(bytes, out) {
     if (nodeStores.has(this)) {
       fail("a node's thread waits for its journal")

@@ -9,7 +9,7 @@ const QUICK_MS = 1
 /** The average is exponential, and covers about this many appends. */
 const AVERAGED = 32
 /** The average at the start and after an overlap, so that a series of quick lone appends has to come first. */
-const DOUBTED_MS = 1.25
+const RESET_MS = 1.25
 
 const thread = perProcess(() => ({ quickMs: 0, commits: 0 }))
 
@@ -22,7 +22,7 @@ export function commitLoneAppends(quickMs = QUICK_MS): void {
 export const loneCommits = (): number => thread.commits
 
 export class LoneAppends {
-  #averageMs = DOUBTED_MS
+  #averageMs = RESET_MS
   /** When the lone append that is being committed arrived. */
   #beganAt: number | undefined
   /** Appends that arrive while this thread commits are never pending together, but they are read in one turn of its event loop. */
@@ -33,18 +33,19 @@ export class LoneAppends {
   }
 
   /**
-   * Call this for every submission. `isAlone` says that it has one short append, and that no other is pending. Returns whether to
-   * commit it on this thread.
+   * Call this for every submission. Returns whether to commit it on this thread. `isAlone` says that it has one short append, and
+   * that no other is pending. `needsOnlySync` is asked last, whether the thread would wait for nothing but the disk.
    */
-  begin(isAlone: boolean): boolean {
+  begin(isAlone: boolean, needsOnlySync: () => boolean): boolean {
     const { quickMs } = thread
     if (quickMs === 0) return false
-    if (!isAlone || this.#hasCommittedInTurn) {
-      this.#averageMs = Math.max(this.#averageMs, DOUBTED_MS)
+    const isQuick = this.#averageMs < quickMs
+    if (!isAlone || this.#hasCommittedInTurn || (isQuick && !needsOnlySync())) {
+      this.#averageMs = Math.max(this.#averageMs, RESET_MS)
       return false
     }
     this.#beganAt = now()
-    if (this.#averageMs >= quickMs) return false
+    if (!isQuick) return false
     thread.commits++
     this.#hasCommittedInTurn = true
     setImmediate(this.#endTurn)

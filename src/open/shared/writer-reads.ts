@@ -28,14 +28,14 @@ export function readThroughWriter(
 ): void {
   const own: NativeStore = Object.getPrototypeOf(reader)
   const noEvents = new Uint8Array(allSpec({}, 0))
-  let indexed = -1
+  let caughtUpTo = -1
   let isCatchingUp = false
   let commits = 0
   let callsLeft = 0
 
   function catchUpSoon(head: number): void {
     if (isCatchingUp) return
-    indexed = head
+    caughtUpTo = head
     isCatchingUp = true
     const end = (): void => {
       isCatchingUp = false
@@ -62,7 +62,8 @@ export function readThroughWriter(
 
   /**
    * Like `ask()`, but also returns undefined unless it follows a lone commit, and both engines show the same log.
-   * The writer shows new events just after the files do, but deletions just before. So the former are compared first, and the latter afterwards.
+   * The writer shows an event just after `HEAD` does, so the heads are compared before the call. It shows a deletion just
+   * before the files do, so deletions are compared after it.
    */
   function askOfLog<T>(call: (writer: NativeStore) => T): T | undefined {
     if (!followsLoneCommit()) return undefined
@@ -70,14 +71,14 @@ export function readThroughWriter(
       const head = reader.newest()
       if (writer.newest() !== head) return undefined
       const answer = call(writer)
-      const hidesSame =
+      const hasSameDeletions =
         writer.deletionEpoch === reader.deletionEpoch && writer.expiries === reader.expiries
-      if (!hidesSame || head - indexed >= MAX_LAG) catchUpSoon(head)
-      return hidesSame ? answer : undefined
+      if (!hasSameDeletions || head - caughtUpTo >= MAX_LAG) catchUpSoon(head)
+      return hasSameDeletions ? answer : undefined
     })
   }
 
-  /** Like `askOfLog()`, for a call that a closed engine would answer from its last state. Any read makes that engine throw. */
+  /** Like `askOfLog()`, for a call that a closed engine would answer with stale data. It first tries an empty read, which then throws. */
   const askIfOpen = <T>(call: (writer: NativeStore) => T): T | undefined =>
     askOfLog((writer) => (writer.countNow(noEvents) === 0 ? call(writer) : undefined))
 

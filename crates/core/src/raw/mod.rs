@@ -167,6 +167,10 @@ impl RawStore {
         waiter.wait()
     }
 
+    pub(crate) fn is_writer_idle(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.is_idle())
+    }
+
     pub(crate) fn latest(&self, entity: &str) -> Result<Option<Vec<u8>>> {
         check_entity(entity)?;
         self.with_view(|view| match view.newest_of(entity)? {

@@ -187,6 +187,11 @@ impl Writer {
         }
     }
 
+    /// Whether no append is waiting or being validated.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.sequencer.is_locked() && self.queue.is_empty()
+    }
+
     /// Records features in the manifest, so that releases which lack them refuse to open the store.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
         self.maintenance.note_features(features)
