@@ -23,7 +23,7 @@ export const races = [
     name: 'node-commits-a-lone-append-itself',
     workload: 'commands',
     mode: 'nodes',
-    edits: [[SUBMISSIONS, '!this.#isNode && !native.hasCold', '!native.hasCold']],
+    edits: [[SUBMISSIONS, 'this.#isNode || native.hasCold', 'native.hasCold']],
   },
   {
     name: 'erasure-trusts-a-looser-declaration',
