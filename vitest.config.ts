@@ -9,8 +9,11 @@ import { testFiles } from './scripts/tests/vitest.mjs'
 
 const ALL = testFiles()
 
-/** Mocks and open sockets belong to the whole process. */
-const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo/
+/**
+ * Mocks and open sockets belong to the whole process. So do the messages of EventStoreDB's client, which replace those of
+ * KurrentDB's client in one global variable.
+ */
+const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo|from '@eventstore\/db-client'/
 
 /** Test files share processes, because loading the package takes longer than most of them. These get one each. */
 const ISOLATED = ALL.filter(
