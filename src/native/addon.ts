@@ -775,6 +775,8 @@ export interface NativeStore {
   statsNow(): string | null
   /** The asynchronous form of `statsNow()`. */
   stats(): Promise<string>
+  /** Rejects with the reason why the store cannot write now. Returns false if the writer is too busy to tell. */
+  probeWriter(): Promise<boolean>
   /** Waits until everything that was submitted is synced. */
   sync(): Promise<void>
   /** Copies the store to a directory. Returns the result as JSON. */

@@ -84,6 +84,11 @@ pub enum Kind {
     File,
 }
 
+/// The first line of a lock file. Its length is fixed, so that it overwrites the previous holder's.
+fn holder_line(pid: Option<u32>) -> String {
+    format!("{:<20}\n", pid.map(|pid| pid.to_string()).unwrap_or_default())
+}
+
 /// The error that a read-only file system returns for every change.
 pub(crate) fn refused<T>() -> io::Result<T> {
     Err(io::Error::from(io::ErrorKind::ReadOnlyFilesystem))
@@ -267,6 +272,11 @@ pub trait File: Send + Sync + Debug {
     /// written to until a later check succeeds.
     fn check_location(&self) -> io::Result<()> {
         Ok(())
+    }
+    /// Writes the id of the process that holds this lock file, or clears it. On a disk, `check_location`
+    /// then also fails once another holder has written its own.
+    fn note_lock_holder(&self, pid: Option<u32>) -> io::Result<()> {
+        self.write_at(holder_line(pid).as_bytes(), 0)
     }
     /// Maps the whole file for reading. Returns `None` where reading makes a copy anyway.
     fn map(&self) -> io::Result<Option<Map>>;

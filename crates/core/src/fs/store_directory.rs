@@ -3,6 +3,9 @@
 //!
 //! An operator may rename or delete the directory, restore a backup over it, change a link to it, or mount a
 //! volume over it. The path then resolves to other files or to none, and writes to the open files would be lost.
+//!
+//! It also detects a second writer, which can take the lock if the directory is shared through a file system whose
+//! locks do not reach the other side, such as FUSE or 9p.
 
 use std::fs;
 use std::io;
@@ -12,9 +15,10 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use super::OpenMode;
 use super::permissions::FilePermissions;
 use super::removals::{self, KEEPS_USED_FILES};
-use super::system::{Folder, Identity, WORKING_DIRECTORY};
+use super::system::{self, Folder, Identity, WORKING_DIRECTORY};
 
 /// The directory of an open store.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub(super) struct StoreDirectory {
     kept: &'static [&'static str],
     /// Identities of those that exist, by name.
     held: Mutex<Vec<(PathBuf, Identity)>>,
+    /// The name of the lock file and what this process wrote into it, while it holds the lock.
+    lock_note: Mutex<Option<(PathBuf, String)>>,
     /// Whether the last check found the directory or a file of it gone.
     lost: AtomicBool,
     /// The permissions for new files. They are loaded lazily, because readers do not need them.
@@ -53,6 +59,7 @@ impl StoreDirectory {
             path,
             kept,
             held: Mutex::default(),
+            lock_note: Mutex::default(),
             lost: AtomicBool::new(false),
         })
     }
@@ -120,11 +127,37 @@ impl StoreDirectory {
     }
 
     /// Fails if the directory, or a file that only this process may replace, is no longer where it
-    /// was.
+    /// was, or if another process has taken the lock.
     pub(super) fn check_unmoved(&self) -> io::Result<()> {
         check_identity((&WORKING_DIRECTORY, &self.path), self.identity, "the store's directory")?;
-        let Some(held) = self.held.try_lock() else { return Ok(()) };
-        held.iter().try_for_each(|(name, identity)| self.check_file(name, *identity))
+        if let Some(held) = self.held.try_lock() {
+            held.iter().try_for_each(|(name, identity)| self.check_file(name, *identity))?;
+        }
+        self.check_lock_note(self.lock_note.lock().as_ref())
+    }
+
+    pub(super) fn expect_lock_note(&self, name: &Path, note: String) {
+        *self.lock_note.lock() = Some((name.to_owned(), note));
+    }
+
+    /// Stops checking the lock file, and fails if it is no longer this process's.
+    pub(super) fn forget_lock_note(&self) -> io::Result<()> {
+        self.check_lock_note(self.lock_note.lock().take().as_ref())
+    }
+
+    /// Fails if the lock file has other contents. An error in reading it proves nothing, and is ignored.
+    fn check_lock_note(&self, expected: Option<&(PathBuf, String)>) -> io::Result<()> {
+        let Some((name, note)) = expected else { return Ok(()) };
+        let mut bytes = [0; 64];
+        // The file is opened again each time, because that makes such file systems drop their cached pages.
+        let read = (self.folder.open(name, OpenMode::Read))
+            .and_then(|file| system::read_at(&file, &mut bytes, 0));
+        match read {
+            Ok(length) if !bytes.get(..length).unwrap_or_default().starts_with(note.as_bytes()) => {
+                Err(displaced())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Fails if a name in the directory resolves to a different file. A lookup through the directory handle
@@ -172,6 +205,15 @@ fn gone(name: &str) -> io::Error {
             "{name} was renamed, removed or replaced while the store was open: put it back, or close the store and \
              open it again"
         ),
+    )
+}
+
+fn displaced() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::StaleNetworkFileHandle,
+        "another process has opened the store for writing, or has copied files over it: close the store. Locks do \
+         not reach across a folder that is shared with a container or a virtual machine, so use such a folder from \
+         one side only",
     )
 }
 

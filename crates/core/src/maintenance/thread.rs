@@ -212,6 +212,11 @@ impl MaintenanceThread {
         Ok(Spare { size, ..spare })
     }
 
+    /// Keeps a file from [`Self::take_spare`] that was not used, for the next call.
+    pub(crate) fn return_spare(&self, spare: Spare) {
+        self.state.lock().spare = Some(spare);
+    }
+
     /// Creates a segment's file and lists it in the manifest. A file from an earlier attempt is
     /// replaced atomically and never removed first, because a power cut must not leave a sealed
     /// segment without a successor.

@@ -84,6 +84,9 @@ pub(crate) struct RawStore {
     pub(crate) node: ReplicationState,
 }
 
+/// How long a check waits for the writer to finish what it is doing.
+const BUSY_WRITER_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+
 impl RawStore {
     /// Returns the writer, and starts its threads if they are not running.
     pub(crate) fn working_writer(&self) -> Result<Option<&Arc<Writer>>> {
@@ -368,6 +371,11 @@ impl RawStore {
     /// Serialises deletions, so that each counts exactly the events that it hides.
     pub(crate) fn lock_deletions(&self) -> MutexGuard<'_, ()> {
         self.tombstone.lock()
+    }
+
+    /// See [`crate::Store::probe_writer`].
+    pub(crate) fn probe_writer(&self) -> Result<()> {
+        self.writer.as_ref().map_or(Ok(()), |writer| writer.probe(BUSY_WRITER_WAIT))
     }
 
     /// Lets pending appends finish, syncs, and gives up the lock.

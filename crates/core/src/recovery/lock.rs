@@ -21,7 +21,7 @@ impl Lock {
     /// Takes the lock, and writes this process's id into it.
     pub(crate) fn take(fs: &dyn Fs, directory: &Path) -> Result<Self> {
         let mut lock = Self::take_unnoted(fs, directory, false)?;
-        lock.note(&std::process::id().to_string()).at(&directory.join(LOCK))?;
+        lock.file.note_lock_holder(Some(std::process::id())).at(&directory.join(LOCK))?;
         lock.is_noted = true;
         Ok(lock)
     }
@@ -53,17 +53,13 @@ impl Lock {
             repairing,
         })
     }
-
-    fn note(&self, holder: &str) -> std::io::Result<()> {
-        self.file.write_at(format!("{holder:<20}\n").as_bytes(), 0)
-    }
 }
 
 impl Drop for Lock {
     /// Clears the process id, because the next holder may not write its own.
     fn drop(&mut self) {
         if self.is_noted {
-            let _ = self.note("");
+            let _ = self.file.note_lock_holder(None);
         }
     }
 }

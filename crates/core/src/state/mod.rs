@@ -106,6 +106,12 @@ impl StateSlot {
         self.change(StateStatus::Closed);
     }
 
+    /// Checks the state log's writer, if the state log is open.
+    pub(crate) fn probe_writer(&self) -> Result<()> {
+        let found = self.found.lock().clone();
+        if let StateStatus::Open(open) = found { open.store.probe_writer() } else { Ok(()) }
+    }
+
     /// Closes the state log that is open, before another one can be opened in its place.
     fn change(&self, next: StateStatus) {
         let mut found = self.found.lock();

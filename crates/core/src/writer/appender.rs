@@ -43,6 +43,15 @@ enum WriteMode {
     Map,
 }
 
+/// A request for disk space.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SpaceRequest {
+    /// For the active segment, up to this offset.
+    Reserve(u64),
+    /// For the next segment, with room for a frame of this many bytes.
+    Segment(u64),
+}
+
 /// Writes frames at the end of the log.
 #[derive(Debug)]
 pub(super) struct Appender {
@@ -62,6 +71,8 @@ pub(super) struct Appender {
     /// Whether an append asked for `Interval` durability, which may be stronger than the store's.
     pub(super) asked_interval: bool,
     pub(super) spare_requested: bool,
+    /// What the last attempt to get disk space asked for, if it failed.
+    pub(super) unmet: Option<SpaceRequest>,
     /// Time of the last check that the store's files are still at their location.
     location_checked_ns: u64,
     /// Error of the check, if the files were moved or replaced. Nothing can be written then.
@@ -93,6 +104,7 @@ impl Appender {
             writes_zeros: false,
             asked_interval: false,
             spare_requested: false,
+            unmet: None,
             location_checked_ns: 0,
             location_error: None,
         }
@@ -119,9 +131,23 @@ impl Appender {
         }
         let segment = self.end.segment();
         let end = (upto + ZEROS_BYTES).next_multiple_of(BLOCK_BYTES).min(self.size);
+        self.unmet = Some(SpaceRequest::Reserve(upto));
         segment.file()?.reserve(self.zeros_end.max(self.end.offset())..end).at(&segment.path)?;
+        self.unmet = None;
         self.zeros_end = end;
         Ok(())
+    }
+
+    /// Repeats the last request for disk space if it failed, to learn whether it still does.
+    pub(super) fn check_space(&mut self) -> Result<()> {
+        self.maintenance.check_unwritten_tails()?;
+        match self.unmet {
+            Some(SpaceRequest::Reserve(upto)) => self.reserve(upto),
+            Some(SpaceRequest::Segment(bound)) => {
+                self.take_spare(bound).map(|spare| self.maintenance.return_spare(spare))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Frees the active segment's unused end. The next append allocates it again.

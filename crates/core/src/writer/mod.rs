@@ -34,6 +34,7 @@ mod waiter;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -342,6 +343,13 @@ impl Writer {
         let mut sequencer = self.sequencer.lock();
         sequencer.appender.check_location();
         sequencer.appender.location_error().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Fails with the error that keeps appends from being written, if there is one. It fails with
+    /// [`Error::WouldWait`] if the writer stays busy for longer than `patience`.
+    pub(crate) fn probe(&self, patience: Duration) -> Result<()> {
+        let mut sequencer = self.sequencer.try_lock_for(patience).ok_or(Error::WouldWait)?;
+        sequencer.probe()
     }
 
     /// Syncs the log, and stops the maintenance thread even if that fails.

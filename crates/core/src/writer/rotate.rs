@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::appender::Appender;
+use super::appender::{Appender, SpaceRequest};
 use super::release::Release;
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{self, FrameHeader, FrameKind, Seal};
@@ -58,7 +58,7 @@ impl Appender {
 
     /// Returns the next segment's file, with room for a frame of `bound` bytes. It is smaller than
     /// usual if the disk has no space for the usual size.
-    fn take_spare(&self, bound: u64) -> Result<Spare> {
+    pub(super) fn take_spare(&mut self, bound: u64) -> Result<Spare> {
         let least = SEGMENT_MIN_BYTES.max(HEADER_PAGE + bound + self.seal_len());
         // If no frame is waiting, the segment may be nearly empty and sealed only for compaction.
         // The next one need not be larger then.
@@ -68,7 +68,10 @@ impl Appender {
         loop {
             match self.maintenance.take_spare(self.end.segment().header.number + 1, size) {
                 Err(Error::DiskFull { .. }) if size > least => size = (size / GROWTH).max(least),
-                made => return made,
+                made => {
+                    self.unmet = made.is_err().then_some(SpaceRequest::Segment(bound));
+                    return made;
+                }
             }
         }
     }

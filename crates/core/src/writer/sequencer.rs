@@ -229,6 +229,19 @@ impl Sequencer {
         }
     }
 
+    /// See [`super::Writer::probe`].
+    pub(super) fn probe(&mut self) -> Result<()> {
+        if let Some(error) = self.shared.poisoned() {
+            return Err(error);
+        }
+        // The files of a closed writer may belong to the next one already.
+        if self.stage == Stage::Finished {
+            return Ok(());
+        }
+        self.appender.check_location();
+        self.appender.location_error().cloned().map_or_else(|| self.appender.check_space(), Err)
+    }
+
     /// Writes and releases the group, and starts the next one.
     pub(super) fn commit(&mut self, delivery: &mut Delivery, release: &mut LazyReleaseLock<'_>) {
         let release = release.get();

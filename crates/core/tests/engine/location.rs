@@ -192,6 +192,32 @@ fn a_second_writer_that_a_deleted_lock_lets_in_is_left_alone() {
 }
 
 #[test]
+fn a_writer_stops_when_another_has_noted_itself_in_the_lock() {
+    // The other writer has the same process id, as it may in another container.
+    let note = format!("{:<20}\n0123456789abcdef\n", std::process::id());
+    let open = Open::new();
+    fs::write(open.directory.join("LOCK"), &note).unwrap();
+    assert_stale(open.store.probe_writer(), "the check");
+    let value =
+        StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), depends_on: None };
+    assert_stale(open.store.state().set(&[value]).map(|_| ()), "a value");
+    open.expect_stale();
+    assert_eq!(fs::read_to_string(open.directory.join("LOCK")).unwrap(), note);
+    assert_whole(&open.directory, 1);
+}
+
+#[test]
+fn a_moved_store_is_writable_again_when_it_is_back() {
+    let open = Open::new();
+    open.store.probe_writer().unwrap();
+    fs::rename(&open.directory, open.beside("moved")).unwrap();
+    assert_stale(open.store.probe_writer(), "the check");
+    fs::rename(open.beside("moved"), &open.directory).unwrap();
+    open.store.probe_writer().unwrap();
+    open.append().unwrap();
+}
+
+#[test]
 fn a_replaced_or_deleted_file_of_the_log_is_noticed() {
     for name in ["MANIFEST", "segments/0000000001.seg", "segments"] {
         let open = Open::new();
@@ -235,7 +261,8 @@ fn the_manifest_is_replaced_by_the_store_itself() {
 #[test]
 fn the_lock_names_its_writer_only_while_that_holds_it() {
     let directory = tempfile::tempdir().unwrap();
-    let noted = || fs::read_to_string(directory.path().join("LOCK")).unwrap().trim().to_owned();
+    let lock = directory.path().join("LOCK");
+    let noted = || fs::read_to_string(&lock).unwrap().lines().next().unwrap().trim().to_owned();
     let store = Store::open(directory.path(), StoreOptions::default()).unwrap();
     let value =
         StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), depends_on: None };

@@ -177,6 +177,7 @@ fn where_no_index_can_be_written_memory_stays_bounded_and_appends_go_on_once_the
         }
     }
     assert!(matches!(refused, Some(Error::DiskFull { .. })), "{refused:?}");
+    assert_eq!(store.probe_writer().unwrap_err().code(), "ERR_DISK_FULL");
     assert!((80..160).contains(&appended), "{appended} were kept in memory");
     assert_eq!(all(&store).unwrap().len(), appended);
     faults.no_indexes.store(false, Ordering::SeqCst);
