@@ -138,6 +138,8 @@ export type {
   PayloadIssue,
   Personal,
   PersonalFact,
+  Problem,
+  ProblemCode,
   Progress,
   Projection,
   ProjectOptions,

@@ -27,6 +27,7 @@ import { load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
 import { lineageOf } from './features/lineage/lineage.js'
+import { listProblems } from './features/problems/problems.js'
 import { snapshotsOf } from './features/snapshots/snapshots.js'
 import { backUpAndWarn } from './features/transfer/backup.js'
 import { exportEvents } from './features/transfer/export.js'
@@ -120,6 +121,7 @@ import type {
   NewEvent,
   OneOrMore,
   Personal,
+  Problem,
   Projection,
   ProjectOptions,
   Protected,
@@ -941,6 +943,23 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /** Returns the store's current counts and sizes, and the status of its backup and replication. */
   async stats(): Promise<StoreStats> {
     return await readStats(Store.#contextOf(this, 'stats'))
+  }
+
+  /**
+   * Lists what is wrong with the store now: its files, writer, bucket, journal, vault, consumers and projections. The
+   * list is empty when all is well. A part that this process cannot check is listed with the code `UNKNOWN`, and a
+   * writer that does not answer within five seconds as `WRITER_UNREACHABLE`. Lag is not judged.
+   *
+   * A limited token learns only of its own connection, vault and projections.
+   *
+   * @example
+   * ```ts
+   * await using store = await Store.memory()
+   * for (const { code, message } of await store.problems()) console.error(code, message)
+   * ```
+   */
+  async problems(): Promise<Problem[]> {
+    return await listProblems(Store.#contextOf(this, 'problems'))
   }
 
   /**

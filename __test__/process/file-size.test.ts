@@ -14,14 +14,17 @@ const PROGRAM = `
   for (; appended < 50; appended++) await append(100_000)
   const refused = await append(2_000_000).catch((error) => error)
   const read = (await store.stream('e').toArray()).length
+  const codes = async () => (await store.problems()).map(({ code }) => code)
+  const problems = [await codes()]
   allow('unlimited')
+  problems.push(await codes())
   await append(2_000_000)
   await store.close()
   const again = await Store.open(process.argv[1])
   const { ok, events } = await again.verify()
   await again.close()
   const { code, written } = refused
-  console.log(JSON.stringify({ code, written, missing: appended - read, ok, more: events - appended }))
+  console.log(JSON.stringify({ code, written, problems, missing: appended - read, ok, more: events - appended }))
 `
 
 test.runIf(process.platform === 'linux')(
@@ -29,7 +32,7 @@ test.runIf(process.platform === 'linux')(
   async () => {
     const ended = await run(PROGRAM, [temporaryFolder()])
     expect(ended).toMatchObject({ code: 0, stderr: '' })
-    const refused = { code: 'ERR_DISK_FULL', written: false }
+    const refused = { code: 'ERR_DISK_FULL', written: false, problems: [['WRITER_FAILING'], []] }
     expect(JSON.parse(ended.stdout)).toEqual({ ...refused, missing: 0, ok: true, more: 1 })
   },
 )

@@ -131,14 +131,16 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await expect.poll(() => tags.allTextContents(), POLLING).toEqual(['#gift', 'vip'])
   })
 
-  test('the overview reports a consumer that cannot run or save', async () => {
+  test("the overview lists the store's problems, until their cause is gone", async () => {
     const { store, page, open } = await visit()
+    await (await store.consume('mail', {}, () => {})).close()
     await store.append({ entity: 'e', fact: 'placed' })
-    const healthy = { name: 'bills', parked: 0, paused: false }
-    const json = [healthy, { ...healthy, name: 'mail', problem: 'The disk is full.' }]
-    await page.route('**/consumers', (route) => route.fulfill({ json }))
     await open('')
-    await sees(page, '1 consumer cannot handle some events: mail')
+    const notices = () => page.locator('.notice').allTextContents()
+    const [{ message }] = await store.problems()
+    await expect.poll(notices, POLLING).toEqual([`${message} Show the consumers`])
+    await store.consumers.delete('mail')
+    await expect.poll(notices, POLLING).toEqual([])
   })
 
   test('all facts look alike, and empty results say why they are empty', async () => {

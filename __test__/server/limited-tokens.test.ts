@@ -170,7 +170,7 @@ const HTTP: Record<number, string> = {
   200: `GET /events, GET /events/{position}, GET /events/{position}/lineage, GET /entities, GET /facts, GET /scopes, GET /tags,
     GET /events/count, GET /events/{position}/payload, GET /entities/{entity}/events,
     POST /queries, POST /queries/count, POST /queries/latest, POST /folds,
-    GET /session, POST /session, GET /health/live, GET /health/ready, GET /openapi.json, GET /, GET /console/*`,
+    GET /problems, GET /session, POST /session, GET /health/live, GET /health/ready, GET /openapi.json, GET /, GET /console/*`,
   201: 'POST /events, POST /commands/{id}',
   204: 'DELETE /session',
   403: `GET /indexes, PUT /indexes/{name}, DELETE /indexes/{name}, GET /stats, GET /metrics, GET /signed-head, GET /proofs/event,

@@ -16,8 +16,9 @@ import {
 } from '../helpers/journal-servers.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { hasTools, toolModule } from '../helpers/tools.js'
-import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { allowWarnings, nextWarning, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { blocks } from '../server/documented.js'
 import { eventually } from '../server/servers.js'
 import { counting, countSql, countsOf, RESET } from './databases.js'
@@ -39,6 +40,26 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     atEnd(() => pool.on('error', () => {}).end())
     return pool
   }
+
+  test('a projection that gets no connection from its pool says so', async () => {
+    const store = await memoryStore()
+    const pool = new pg.Pool({ connectionString: postgres.connectionString, max: 1 })
+    atEnd(() => pool.end())
+    const projection = await counting(store, pool)
+    const connection = await pool.connect()
+    shrinkTimeouts({ longWait: 100 })
+    const warning = nextWarning('TETRALOG_WAITING')
+    await store.append(eventsOf('a', 1))
+    expect(await warning).toContain('free connection')
+    const { problem } = await store.consumers.get(projection.consumer)
+    expect(await store.problems()).toEqual([
+      { code: 'PROJECTION_FAILING', name: projection.consumer, message: problem },
+    ])
+    connection.release()
+    await projection.upTo()
+    await expect.poll(() => store.problems()).toEqual([])
+    await projection.close()
+  })
 
   test.runIf(hasPooler)('processes that start together through PgBouncer reset once', async () => {
     const pooler = await startPooler(postgres, 2)

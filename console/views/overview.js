@@ -1,20 +1,20 @@
 // @ts-check
 // What is in the store, and how it grows.
 import { changed, to } from '../address.js'
-import { getEvents, getJson, getNames, NAME_OF } from '../api.js'
+import { getEvents, getNames, NAME_OF } from '../api.js'
 import { h, showing } from '../dom.js'
 import { eventRow, eventTable } from '../event-list.js'
-import { about, counted, number, size, visible } from '../format.js'
+import { about, counted, number, size } from '../format.js'
 import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
 import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
 import { backupsCard } from './backups.js'
 import { clusterCard } from './cluster.js'
+import { problemList } from './problems.js'
 
 /** @import { Name, Stats } from '../api.js' */
 /** @import { Point } from '../plot.js' */
-/** @import { ConsumerInfo } from '../../src/types/consumers.js' */
 
 const NEWEST = 6
 const RANKED = 6
@@ -48,6 +48,7 @@ async function read(identity, signal) {
   identity.replaceChildren('Store ', h('code', {}, stats.id), ' ')
   if (stats.readOnly) identity.append(badge('read only', 'plain'))
   if (stats.integrity) identity.append(' ', tamperEvidence(stats.integrity.from))
+  const problems = problemList(signal)
   const backups = backupsCard(stats, signal)
   const cluster = stats.cluster && clusterCard(stats.cluster, signal)
   if (stats.head < 0) {
@@ -58,9 +59,9 @@ async function read(identity, signal) {
       place.replaceChildren(await filled(await readStats(signal), signal))
       isFilled = true
     }, signal)
-    return [cluster, backups, place]
+    return [problems, cluster, backups, place]
   }
-  return [cluster, backups, await filled(stats, signal)]
+  return [problems, cluster, backups, await filled(stats, signal)]
 }
 
 /** @param {number} from The position of the first event that has a MAC. */
@@ -90,10 +91,8 @@ function emptyStore({ readOnly }) {
  * @param {AbortSignal} signal
  */
 async function filled(stats, signal) {
-  const troubles = h('div', { class: 'stack' })
   const ranks = h('div', { class: 'thirds' })
   const rows = h('tbody')
-  const showTroubles = showing(troubles, troublesOf)
   const showRanks = showing(
     ranks,
     (/** @type {Name[][]} */ [facts = [], scopes = [], tags = []]) => [
@@ -108,16 +107,9 @@ async function filled(stats, signal) {
   let [newestOf, ranksOf, ranksAt] = ['', '', 0]
 
   async function refresh() {
-    const { head, events, damage = [] } = pulse.stats ?? stats
+    const { head, events } = pulse.stats ?? stats
     const state = `${head} ${events}`
     await Promise.all([
-      // Damage may make the consumers unreadable. The rest of the page must still appear.
-      getJson('consumers', signal)
-        .catch(() => [])
-        .then((/** @type {ConsumerInfo[]} */ all) => {
-          const stuck = all.filter(({ parked, paused, problem }) => parked > 0 || paused || problem)
-          showTroubles({ damage: damage.length, stuck: stuck.map(({ name }) => name) })
-        }),
       // Keep the rows while the user navigates them by keyboard.
       state !== newestOf && !rows.matches(':focus-within') && readNewest(state),
       state !== ranksOf && Date.now() > ranksAt + NAMES_EVERY_MS && readRanks(state),
@@ -148,7 +140,7 @@ async function filled(stats, signal) {
     h('a', { href: to('events') }, 'All events'),
     eventTable(rows),
   )
-  return h('div', { class: 'stack' }, troubles, figures(stats, signal), newest, ranks)
+  return h('div', { class: 'stack' }, figures(stats, signal), newest, ranks)
 }
 
 /**
@@ -162,32 +154,6 @@ async function ownTags(query, signal) {
   if (start < 0) return first
   const rest = await getNames('tags', changed(query, { after: AFTER_INDEX_TAGS }), signal)
   return [...first.slice(0, start), ...rest].slice(0, NAMES_READ)
-}
-
-/** @param {{ damage: number, stuck: string[] }} troubles */
-function troublesOf({ damage, stuck }) {
-  const repair = [' Run ', h('code', {}, 'tetralog verify'), ' to learn what is affected.']
-  const names = stuck.map(visible).join(', ')
-  return [
-    damage > 0 &&
-      h(
-        'p',
-        { class: 'notice bad' },
-        `The store is damaged in ${counted(damage, 'place')}.`,
-        repair,
-      ),
-    stuck.length > 0 &&
-      h(
-        'p',
-        { class: 'notice warning' },
-        h(
-          'a',
-          { href: to('consumers') },
-          `${counted(stuck.length, 'consumer')} cannot handle some events`,
-        ),
-        `: ${names}`,
-      ),
-  ]
 }
 
 /**

@@ -28,6 +28,8 @@ export const TIMEOUTS = {
   projectionCatchUp: 30_000,
   /** How long a call with `durability: 'bucket'` waits for its upload. */
   confirmation: 30_000,
+  /** How long `problems()` waits for the writer. The consumers and the vault get twice as long. */
+  problems: 5000,
   /** The shortest time that a bucket's module gets to load. */
   moduleLoading: 10_000,
 }

@@ -7,7 +7,7 @@
 import { isRecord } from '../base/describe.js'
 import { bucketError } from '../base/errors.js'
 import { aborted, unlessAborted } from '../base/loop/abort.js'
-import { type Problem, Task } from '../base/loop/task.js'
+import { type Failures, Task } from '../base/loop/task.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
@@ -210,7 +210,7 @@ export class Lease {
     report: (error: unknown) => void,
   ): Promise<void> {
     const pause = Math.min(renewMs, retryMs)
-    const onFailure = ({ error }: Problem) => void (signal.aborted || report(error))
+    const onFailure = ({ error }: Failures) => void (signal.aborted || report(error))
     const task = new Task({ keeps: 'process', backoff: [pause, pause], onFailure })
     void aborted(signal).then(() => task.stop())
     return task.run(async () => {

@@ -42,10 +42,14 @@ const LAST_REPORT_MS = 1000
 const FINAL = 'final'
 
 /** Creates a task that runs only when it is woken. Each report does that, and so repeats what has failed. */
-function onDemandTask(what: string, step: () => Promise<void>): Task {
+function onDemandTask({ session }: DeletionContext, what: string, step: () => Promise<void>): Task {
   const text = `The node could not ${what}, and will try again:`
   const warning = { code: 'TETRALOG_NODE_UPKEEP', text } as const
-  const task = new Task({ backoff: [Infinity, Infinity], warning })
+  const task = new Task({
+    backoff: [Infinity, Infinity],
+    warning,
+    listedIn: session.health.failingTasks,
+  })
   void task.run(() => step().then(() => Infinity), Infinity)
   return task
 }
@@ -63,13 +67,9 @@ export class Cluster {
   /** With this much lag the node counts as unhealthy, even if no call has failed. */
   readonly #stalledMs: number
   readonly #ticker: NodeJS.Timeout
-  readonly #maintenance = onDemandTask('prune the journal', () => this.#maintain())
-  readonly #compaction = onDemandTask('remove from its files what another node has compacted', () =>
-    this.#compact(),
-  )
-  readonly #correction = onDemandTask('announce a snapshot that an older node has changed', () =>
-    this.#context.state.commit([newCorrection()], []),
-  )
+  readonly #maintenance: Task
+  readonly #compaction: Task
+  readonly #correction: Task
   #reporting: Promise<void> | undefined
   #reportedAt = Number.NEGATIVE_INFINITY
   #pruneAt = now() + PRUNE_MS.first
@@ -84,6 +84,17 @@ export class Cluster {
   ) {
     const { state } = context
     this.#context = context
+    this.#maintenance = onDemandTask(context, 'prune the journal', () => this.#maintain())
+    this.#compaction = onDemandTask(
+      context,
+      'remove from its files what another node has compacted',
+      () => this.#compact(),
+    )
+    this.#correction = onDemandTask(
+      context,
+      'announce a snapshot that an older node has changed',
+      () => state.commit([newCorrection()], []),
+    )
     this.#journal = nodeContext.journal
     this.#changes = new ClusterChanges(context.path as string)
     this.members = members

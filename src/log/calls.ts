@@ -1,6 +1,6 @@
 // Declares the calls that the log itself makes to the writer. Each feature declares its calls in its own calls.ts.
 
-import type { BucketStats, ClusterStats, StoreStats } from '../types/index.js'
+import type { BucketStats, ClusterStats, Problem, StoreStats } from '../types/index.js'
 import type { Call, CallDeclaration } from './writer.js'
 
 /** Takes a packed submission, and returns the packed outcomes. */
@@ -48,11 +48,20 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
   right: 'read',
 }
 
-/** Returns the statistics that only the writer has. */
+/** What the writer contributes to `problems()`. */
+export interface WriterReport {
+  readonly problems: readonly Problem[]
+  /** Whether the store was opened with `readOnly`, so that this is not really its writer. */
+  readonly isReadOnly?: boolean
+  readonly isBoundToVault?: boolean
+}
+
+/** Returns the statistics that only the writer has. With `'problems'` it adds its report, unless its release has none. */
 export const WRITER_STATS: CallDeclaration<
-  undefined,
+  'problems' | undefined,
   Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & {
     readonly bucket?: Omit<BucketStats, 'coldBytes'>
+    readonly report?: WriterReport
   }
 > = { name: 'unsettled', action: 'stats()', right: 'read' }
 

@@ -33,6 +33,7 @@ import { SharedLocks } from '../log/shared-lock.js'
 import { ShutdownSteps } from '../log/shutdown-steps.js'
 import { StateLog } from '../log/state/state-log.js'
 import { changesIntoEngine } from '../log/state/unchanged.js'
+import { StoppedProjections } from '../log/stopped-projections.js'
 import {
   type NativeOpening,
   type NativeStore,
@@ -141,6 +142,7 @@ export function newContext(
     shutdown,
     order: new CallOrder(session, queue, shutdown),
     ownProjections: new Set<OwnProjection>(),
+    stoppedProjections: new StoppedProjections(),
     ownConsumers: new Map(),
   }
 }

@@ -24,6 +24,7 @@ import { runProjection } from '../features/folds/running-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
+import { writerReport } from '../features/problems/of-writer.js'
 import { setValues } from '../features/snapshots/set-values.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import { withoutBucket } from '../log/bucket-durability.js'
@@ -114,9 +115,11 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(logCalls.NOTE_BACKUP, (context, appliedIndex) =>
     clusterOf(context).noteBackup(appliedIndex),
   ),
-  handle(logCalls.WRITER_STATS, async ({ addon, bucket }) => {
+  handle(logCalls.WRITER_STATS, async (context, wanted) => {
+    const { addon, bucket } = context
+    const report = wanted === 'problems' ? { report: await writerReport(context) } : undefined
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
-    return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
+    return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }), ...report }
   }),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
   handleOnce(REMOVE_NODE, (context, id, effect) =>

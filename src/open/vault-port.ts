@@ -6,19 +6,26 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { erasedAmong } from '../features/encryption/gate.js'
 import { ofVault } from '../features/encryption/vault.js'
 import { type VaultStatus, vaultStatus } from '../features/encryption/vault-status.js'
+import { vaultProblems } from '../features/problems/problems.js'
 import type { StoreContext } from '../log/context.js'
+import type { Problem } from '../types/index.js'
 
-type Question = { readonly subjects: readonly string[] } | { readonly boundTo: string | undefined }
+type Question =
+  | { readonly subjects: readonly string[] }
+  | { readonly boundTo: string | undefined }
+  | 'problems'
 type Reply<T> = { readonly value: T } | { readonly error: ErrorData }
 
-/** Returns a port for `askErased()` and `askStatus()`. It closes when the thread that it is transferred to ends. */
+/** Returns a port for the functions below. It closes when the thread that it is transferred to ends. */
 export function vaultPortOf(vault: StoreContext): MessagePort {
   const { port1, port2 } = new MessageChannel()
   port1.on('message', async ([question, reply]: [Question, MessagePort]) => {
     const asked =
-      'subjects' in question
-        ? erasedAmong(vault, question.subjects)
-        : vaultStatus(vault, question.boundTo)
+      question === 'problems'
+        ? vaultProblems(vault)
+        : 'subjects' in question
+          ? erasedAmong(vault, question.subjects)
+          : vaultStatus(vault, question.boundTo)
     const answer: Reply<unknown> = await asked.then(
       (value) => ({ value }),
       (error: unknown) => ({ error: toData(ofVault(error)) }),
@@ -43,3 +50,5 @@ export const askErased = (port: MessagePort, subjects: readonly string[]): Promi
 
 export const askStatus = (port: MessagePort, boundTo: string | undefined): Promise<VaultStatus> =>
   ask(port, { boundTo })
+
+export const askProblems = (port: MessagePort): Promise<Problem[]> => ask(port, 'problems')

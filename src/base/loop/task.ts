@@ -25,7 +25,7 @@ export const isTemporary = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL')
 
 /** A series of consecutive failures: the latest error, the time of the first, and their number. */
-export interface Problem {
+export interface Failures {
   readonly error: unknown
   readonly since: number
   readonly failures: number
@@ -47,6 +47,9 @@ export const longWait = (text: string, code: Warning['code'] = 'TETRALOG_WAITING
 
 const waitedSince = (time: number): string => `It has waited since ${new Date(time).toISOString()}.`
 
+/** Says why some background work is making no progress. */
+export type TaskStatus = Pick<Task, 'status'>
+
 export interface TaskSettings {
   /** The store's clock. Leave it out if the task waits for the world outside, which a fake clock does not move. */
   readonly time?: Time
@@ -58,13 +61,15 @@ export interface TaskSettings {
   /** Whether a backoff lasts its full time even if the task is woken. */
   readonly isPatient?: boolean
   readonly warning?: Warning
+  /** A set that has the task while it is failing. `problems()` lists the one in a store's `Health`. */
+  readonly listedIn?: Set<TaskStatus> | undefined
   /** Called after each failure. It may return a pause that replaces the backoff, or throw to end the task. */
-  onFailure?(problem: Problem): number | undefined | Promise<number | undefined>
+  onFailure?(problem: Failures): number | undefined | Promise<number | undefined>
 }
 
 export class Task {
   /** Why the task is making no progress. */
-  problem: Problem | undefined
+  problem: Failures | undefined
   readonly #settings: TaskSettings
   readonly #time: Time
   #stop: { readonly reason: unknown } | undefined
@@ -128,6 +133,7 @@ export class Task {
         return result
       } catch (error) {
         if (mayRetry(error)) await this.backOff(error)
+        else this.#settings.listedIn?.delete(this)
         if (!mayRetry(error) || this.isStopped) throw error
       }
     }
@@ -136,6 +142,7 @@ export class Task {
   /** Ends a series of failures. */
   succeeded(): void {
     this.problem = this.#warnedOf = undefined
+    this.#settings.listedIn?.delete(this)
   }
 
   /** Records a failure, warns of it if that is due, and returns the backoff. */
@@ -143,6 +150,7 @@ export class Task {
     const [error, at] = [fromNative(thrown), this.#time.now()]
     const { since = at, failures = 0 } = this.problem ?? {}
     this.problem = { error, since, failures: failures + 1 }
+    if (!this.isStopped) this.#settings.listedIn?.add(this)
     const { code, text, afterMs = 0 } = this.#settings.warning ?? {}
     const subject = afterMs > 0 ? code : messageOf(error)
     if (code && subject !== this.#warnedOf && at - since >= afterMs && !this.isStopped) {
@@ -159,7 +167,7 @@ export class Task {
     this.#isWoken = false
     this.#isDeaf = this.#settings.isPatient === true
     const usualMs = this.failed(error)
-    await this.sleep((await this.#settings.onFailure?.(this.problem as Problem)) ?? usualMs)
+    await this.sleep((await this.#settings.onFailure?.(this.problem as Failures)) ?? usualMs)
     this.#isDeaf = false
   }
 
@@ -181,6 +189,7 @@ export class Task {
 
   stop(reason?: unknown): void {
     this.#stop ??= { reason }
+    this.#settings.listedIn?.delete(this)
     this.#stopping?.abort(reason)
     this.#ring()
   }

@@ -1,12 +1,13 @@
 import { resolve } from 'node:path'
 import { bucketReason } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { listProblems } from '../../features/problems/problems.js'
 import { type BucketRecord, readBucketRecord } from '../../log/bucket-record.js'
 import { WRITER_STATS } from '../../log/calls.js'
 import type { UploadStats } from '../../log/upload.js'
 import { isServerUrl } from '../../rpc/address.js'
 import { contextOf, type Store } from '../../store.js'
-import type { ClusterStats } from '../../types/index.js'
+import type { ClusterStats, Problem } from '../../types/index.js'
 import { askWriter, reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT } from '../command.js'
 import { timeOf } from '../events.js'
@@ -45,6 +46,7 @@ which of the two you see.`,
       const path = isServerUrl(location) ? location : resolve(location)
       const { id, damage } = store
       const [cluster, bucket] = [await clusterOf(store), await bucketStatsOf(store)]
+      const problems = await problemsOf(store)
       if (cluster?.running === false)
         await warnWithoutKeys(store, terminal, 'The node was not asked whether it runs')
       const { integrity: keys, session } = contextOf(store, 'stats')
@@ -64,7 +66,9 @@ which of the two you see.`,
           coldBytes,
           segments,
         }
-        return terminal.line(stringifyJson({ ...all, damage, integrity, cluster, bucket }))
+        return terminal.line(
+          stringifyJson({ ...all, damage, integrity, cluster, bucket, problems }),
+        )
       }
       const macs = `from position ${integrity?.from}, with the key ids ${integrity?.keyIds.join(', ')}`
       const compressed =
@@ -97,6 +101,10 @@ which of the two you see.`,
         ...Object.entries(lines),
         ...(bucket ? bucketLines(bucket) : await idleBucketLines(store)),
         ...(cluster ? clusterLines(cluster) : []),
+        ...listed(
+          'problems',
+          problems.map(({ code, message }) => `${code}: ${message}`),
+        ),
       ]) {
         await terminal.text(`${name.padEnd(10)}${value}`)
       }
@@ -104,6 +112,20 @@ which of the two you see.`,
     return undefined
   },
 })
+
+/** Asks the process that writes the directory, if one does, because the files alone tell only a part. */
+async function problemsOf(store: Store): Promise<Problem[]> {
+  const context = contextOf(store, 'problems')
+  if (context.path === undefined) return await store.problems()
+  const live = await askWriter(store, (writer) => listProblems({ ...context, writer }))
+  return live ?? (await store.problems())
+}
+
+/** Returns one line for each value, with the name before the first. */
+const listed = (name: string, values: readonly string[]) =>
+  (values.length === 0 ? ['none'] : values).map(
+    (value, nth) => [nth === 0 ? name : '', value] as const,
+  )
 
 async function bucketRecordOf(store: Store): Promise<BucketRecord | undefined> {
   const { path } = contextOf(store, 'stats')
@@ -163,15 +185,11 @@ function clusterLines(cluster: ClusterStatus): (readonly [name: string, value: s
       const wrote = id === live?.writer ? 'wrote last, ' : ''
       return `${id.slice(0, 8)} ${url ?? `on ${host}`}: ${state}${wrote}had entry ${item} at ${textOf(new Date(reportedAt))}`
     })
-  const list = (name: string) =>
-    (others.length === 0 ? ['none'] : others).map(
-      (line, nth) => [nth === 0 ? name : '', line] as const,
-    )
   if (live === undefined) {
     return [
       ['node', 'stopped, unreachable or a backup; this status is from its files'],
       ['applied', `entry ${cluster.item}, or later`],
-      ...list('nodes'),
+      ...listed('nodes', others),
     ]
   }
   const { node, journal, item, lag, lagMs, writer, problem } = live
@@ -180,7 +198,7 @@ function clusterLines(cluster: ClusterStatus): (readonly [name: string, value: s
     ['journal', journal],
     ['applied', `entry ${item}`],
     ['lag', `${counted(lag, 'entry', 'entries')}; up to date ${(lagMs / 1000).toFixed(1)} s ago`],
-    ...list('others'),
+    ...listed('others', others),
     ['problem', problem === undefined ? 'none' : `${problem.reason}: ${problem.message}`],
   ]
 }

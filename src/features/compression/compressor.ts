@@ -13,7 +13,8 @@ const MAX_RETRY_MS = 600_000
 export function startCompressing(weak: Weak<Session>, afterBytes: number): void {
   const text = `A segment of the store at ${weak.deref()?.path} could not be compressed, and stays as it is:`
   const warning = { code: 'TETRALOG_COMPRESSION', text } as const
-  const task = new Task({ backoff: [CHECK_MS, MAX_RETRY_MS], warning })
+  const listedIn = weak.deref()?.health.failingTasks
+  const task = new Task({ backoff: [CHECK_MS, MAX_RETRY_MS], warning, listedIn })
   void task.run(async () => {
     const session = weak.deref()
     try {

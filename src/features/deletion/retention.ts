@@ -3,7 +3,7 @@
 
 import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { isTemporary, Task } from '../../base/loop/task.js'
+import { isTemporary, Task, type TaskStatus } from '../../base/loop/task.js'
 import type { Time } from '../../base/loop/time.js'
 import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
@@ -33,6 +33,8 @@ const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 /** How many times a rule runs within its `maxAgeMs`. */
 const RUNS_PER_MAX_AGE = 10
+const RULES_LOST =
+  'Retention rules may be lost, because state/ is damaged or older than the log, and are not applied: set them again. Store.repair() says which. A declaration of personal data may be lost too, so start the program that makes it before any other appends.'
 
 /** Keeps the rules alive for as long as their session is, even if only a subscription still refers to the store. */
 const inUse = new WeakMap<Session, RetentionRules>()
@@ -94,6 +96,8 @@ export class RetentionRules {
   #pauseTimer: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
   readonly #failed = new Set<string>()
+  /** The steps that failed when they last ran, as `problems()` lists them. */
+  readonly #failing = new Map<string, TaskStatus>()
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
   #hasWarnedOfLost = false
@@ -109,7 +113,14 @@ export class RetentionRules {
     const text = 'Could not read the retention rules, and will try again:'
     const warning = { code: 'TETRALOG_RETENTION_FAILED', text } as const
     const backoff = [MINUTE_MS, HOUR_MS] as const
-    this.#task = new Task({ time, kind: 'maintenance', keeps: 'nothing', backoff, warning })
+    this.#task = new Task({
+      time,
+      kind: 'maintenance',
+      keeps: 'nothing',
+      backoff,
+      warning,
+      listedIn: session.health.failingTasks,
+    })
     void this.#task.run(() => this.#applyAll(), Infinity)
   }
 
@@ -210,25 +221,35 @@ export class RetentionRules {
     const changes = this.#changes
     const isOutdated = () => this.#changes !== changes
     let pause: number | undefined
-    await this.#runOrWarn('note the retention rules in the log', () => this.anchor())
+    const obsolete = new Set(this.#failing.keys())
+    const run = (step: string, work: () => Promise<unknown>) => {
+      obsolete.delete(step)
+      return this.#runOrWarn(step, work)
+    }
+    await run('note the retention rules in the log', () => this.anchor())
     try {
       for await (const rules of this.#records.list()) {
         for (const rule of rules) {
           pause = Math.min(pause ?? Number.POSITIVE_INFINITY, intervalOf(rule))
           const task = `apply the retention rule '${rule.name}'`
-          await this.#runOrWarn(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
+          await run(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
         }
       }
     } catch (error) {
       if (pause === undefined && isTemporary(error)) throw error
       // `retention.list()` reports why some rules cannot be read. The readable ones keep running.
       pause ??= HOUR_MS
-      if (isStateLost(error)) this.#warnOfLostRules()
+      if (isStateLost(error)) {
+        obsolete.delete(RULES_LOST)
+        this.#setStatus(RULES_LOST, RULES_LOST)
+        this.#warnOfLostRules()
+      }
     }
     const took = now() - startedAt
     // Not awaited, because it may take long and must not delay the next run.
     const task = 'remove from the files what retention rules have hidden'
-    void this.#runOrWarn(task, () => this.#space.reclaim())
+    void run(task, () => this.#space.reclaim())
+    for (const step of obsolete) this.#setStatus(step, undefined)
     // The interval counts from the start of this run. A slow run is followed by an equally long pause, so rules take at
     // most half the time.
     return isOutdated() ? FIRST_RUN_MS : Math.max((pause ?? Infinity) - took, took)
@@ -285,24 +306,32 @@ export class RetentionRules {
   #warnOfLostRules(): void {
     if (this.#task.isStopped || this.#hasWarnedOfLost) return
     this.#hasWarnedOfLost = true
-    warn(
-      'TETRALOG_STATE_LOST',
-      'Retention rules may be lost, because state/ is damaged or older than the log, and are not applied: set them again. Store.repair() says which. A declaration of personal data may be lost too, so start the program that makes it before any other appends.',
-    )
+    warn('TETRALOG_STATE_LOST', RULES_LOST)
   }
 
   /** Runs a task, and warns the first time that it fails. The next run of the rules tries it again. */
   async #runOrWarn(task: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()
+      this.#setStatus(task, undefined)
     } catch (error) {
+      const status = `Could not ${task}, and will try again: ${(error as Error).message}`
+      this.#setStatus(task, status)
       if (this.#task.isStopped || this.#failed.has(task)) return
       this.#failed.add(task)
-      warn(
-        'TETRALOG_RETENTION_FAILED',
-        `Could not ${task}, and will try again: ${(error as Error).message}`,
-      )
+      warn('TETRALOG_RETENTION_FAILED', status)
     }
+  }
+
+  #setStatus(step: string, status: string | undefined): void {
+    const { failingTasks } = this.#session.health
+    const former = this.#failing.get(step)
+    if (former !== undefined) failingTasks.delete(former)
+    this.#failing.delete(step)
+    if (status === undefined) return
+    const entry = { status }
+    this.#failing.set(step, entry)
+    failingTasks.add(entry)
   }
 }
 

@@ -30,6 +30,7 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     keeps: 'nothing',
     backoff: [1000, 30_000],
     warning: { code: CODE, text },
+    listedIn: session.health.failingTasks,
   })
   let encrypted: FactField[] | undefined
   const record = async (): Promise<number> => {

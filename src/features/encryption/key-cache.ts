@@ -36,10 +36,7 @@ export class KeyCache implements DataKeys {
   readonly #listeners = new Set<(key: DataKey) => void>()
   #follower: Follower<EventType> | undefined
   /** Reports the followers' failures. It does not time their restarts, because any call may start the next one. */
-  readonly #task = new Task({
-    backoff: [RETRY_MS, RETRY_MS],
-    warning: longWait('The store cannot follow the erasures in its vault, and keeps trying.'),
-  })
+  readonly #task: Task
   /**
    * Where the next follower starts. After a failure it starts from the beginning, because the vault may have been
    * restored.
@@ -71,6 +68,11 @@ export class KeyCache implements DataKeys {
     this.#start = start
     this.#erasedUpTo = start
     this.#errorKeys = new ErrorKeys(gate)
+    this.#task = new Task({
+      backoff: [RETRY_MS, RETRY_MS],
+      warning: longWait('The store cannot follow the erasures in its vault, and keeps trying.'),
+      listedIn: gate.session.health.failingTasks,
+    })
   }
 
   get isFollowing(): boolean {

@@ -29,7 +29,7 @@ export interface Status {
 
 export interface LeaseHolder {
   readonly filters: readonly CheckedFilter[]
-  /** What it is waiting for, other than its database. */
+  /** What it has been waiting for, other than the next attempt after a failure of its database. */
   problem(): string | undefined
   status(): Status
   /** Receives the `plainAt` of the previous owner. */

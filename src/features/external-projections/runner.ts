@@ -69,6 +69,8 @@ export class Runner implements LeaseHolder {
   #skippedCounted = 0
   /** Whether the checkpoint has yet to be compared with the log. */
   #mustCheck = true
+  /** The last call to the database whose long wait has caused a warning. */
+  #warnedOf: Tables['pending']
 
   constructor(context: StoreContext, definition: Definition, tables: Tables) {
     this.filters = definition.filters
@@ -111,7 +113,27 @@ export class Runner implements LeaseHolder {
   }
 
   problem(): string | undefined {
-    return this.#confirming.status ?? this.task.status
+    return this.#confirming.status ?? this.task.status ?? this.#longWait()
+  }
+
+  /** Describes a call to the database that has neither failed nor returned for a long time. */
+  #longWait(): string | undefined {
+    const { pending } = this.#tables
+    if (pending === undefined || now() - pending.since < TIMEOUTS.longWait) return undefined
+    const cause = pending.hasBegunWork
+      ? 'Its transaction is still running: look for a slow statement or a lock.'
+      : 'Check that the database answers, and that the pool has a free connection: a request that holds one while it awaits upTo() can keep the projection from getting any.'
+    return `The projection '${this.#definition.name}' has waited for its database for over ${TIMEOUTS.longWait / 1000} seconds. ${cause}`
+  }
+
+  /** A transaction that has reached the program's code warns by itself. */
+  #warnOfLongWait(): void {
+    const { pending } = this.#tables
+    const problem =
+      pending?.hasBegunWork || pending === this.#warnedOf ? undefined : this.#longWait()
+    if (problem === undefined) return
+    this.#warnedOf = pending
+    warn('TETRALOG_WAITING', problem)
   }
 
   replaceMessage(substitute: string): void {
@@ -130,7 +152,10 @@ export class Runner implements LeaseHolder {
 
   /** Runs until the projection closes. Rejects with any error that a retry cannot fix. */
   async run(): Promise<void> {
-    const reports = setInterval(() => this.#lease?.report(), POLL_MS).unref()
+    const reports = setInterval(() => {
+      this.#lease?.report()
+      this.#warnOfLongWait()
+    }, POLL_MS).unref()
     try {
       const { onProgress } = this.#definition
       this.#progress =

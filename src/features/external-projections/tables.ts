@@ -60,6 +60,8 @@ export class Tables {
   ownPosition = -1
   /** Once this is set, no transaction is committed. */
   isClosing = false
+  /** The call to the database that is under way: when it began, and whether it has got as far as the program's code. */
+  pending: { readonly since: number; hasBegunWork: boolean } | undefined
   /** The undecryptable events that committed transactions have passed. */
   readonly skipped: SkippedEvents
   /** Undefined without encryption. */
@@ -261,18 +263,22 @@ export class Tables {
     return true
   }
 
-  /** The error rolls the transaction back. */
+  /** Called before and after the program's code. The error rolls the transaction back. */
   readonly #throwIfClosing = (): void => {
+    if (this.pending !== undefined) this.pending.hasBegunWork = true
     if (this.isClosing) throw projectionClosed()
   }
 
   /** Calls the database, and wraps its errors in a `TargetFailure`. */
   async #call<T>(call: () => Promise<T>): Promise<T> {
+    this.pending = { since: now(), hasBegunWork: false }
     try {
       return await call()
     } catch (error) {
       if (this.#target.isClosed) throw databaseClosed(this.#definition.name)
       throw new TargetFailure(error, this.#target.isOutage(error))
+    } finally {
+      this.pending = undefined
     }
   }
 

@@ -59,15 +59,17 @@ export class ProjectionRegistry {
   /** The starts that are not recorded yet, for example because the disk is full. */
   readonly #unstored = new Map<StateKey, ProjectionStart & { store(): Promise<void> }>()
   readonly #storing = new Locks()
-  readonly #registrar = new Task({
-    keeps: 'nothing',
-    backoff: [1000, 60_000],
-    warning: longWait(
-      'The start of a projection cannot be recorded, and retention rules wait for that.',
-    ),
-  })
+  readonly #registrar: Task
 
   constructor(session: Session, state: StateLog, info: StoreInfo, time: Time) {
+    this.#registrar = new Task({
+      keeps: 'nothing',
+      backoff: [1000, 60_000],
+      warning: longWait(
+        'The start of a projection cannot be recorded, and retention rules wait for that.',
+      ),
+      listedIn: session.health.failingTasks,
+    })
     this.#session = session
     this.#state = state
     this.#info = info

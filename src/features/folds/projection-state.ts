@@ -358,7 +358,14 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       `The projection '${this.fold}' cannot record that it is still running.`,
     )
     const backoff = [DAY_MS / 24, DAY_MS] as const
-    this.#heartbeat = new Task({ time, kind: 'maintenance', keeps: 'nothing', backoff, warning })
+    this.#heartbeat = new Task({
+      time,
+      kind: 'maintenance',
+      keeps: 'nothing',
+      backoff,
+      warning,
+      listedIn: this.#context.session.health.failingTasks,
+    })
     void this.#heartbeat.run(async () => {
       await writer.call(TOUCH_PROJECTION, key)
       return this.#maySave ? DAY_MS : Infinity

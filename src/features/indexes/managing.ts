@@ -105,7 +105,8 @@ export async function listIndexes({ session }: WriterContext): Promise<IndexInfo
 export function resumeIndexes(context: WriterContext): void {
   const weak = weakRef(context)
   const warning = longWait('The store is waiting to resume building its indexes.')
-  const task = new Task({ backoff: [RESUME_MS, 60 * RESUME_MS], warning })
+  const listedIn = context.session.health.failingTasks
+  const task = new Task({ backoff: [RESUME_MS, 60 * RESUME_MS], warning, listedIn })
   const resume = async () => {
     const alive = weak.deref()
     return alive?.indexLock.run(() => updateDefinitions(alive))

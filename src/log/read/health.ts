@@ -1,6 +1,6 @@
 import { messageOf } from '../../base/describe.js'
 import { bucketReason } from '../../base/errors.js'
-import { longWait, Task } from '../../base/loop/task.js'
+import { longWait, Task, type TaskStatus } from '../../base/loop/task.js'
 import type { BucketStats } from '../../types/index.js'
 
 const WAITS = 'A subscription, projection or consumer is waiting for cold events, and keeps trying.'
@@ -12,6 +12,8 @@ const WAITS = 'A subscription, projection or consumer is waiting for cold events
 export class Health {
   /** The id of the node that serves the reads, if the store is replicated. */
   node: string | undefined
+  /** The store's background tasks that are failing, and that no consumer or statistic reports. */
+  readonly failingTasks = new Set<TaskStatus>()
   #problem: string | undefined
   readonly #listeners = new Set<() => void>()
   /** The followers that are waiting for the bucket. They share one task, so that an outage causes one warning. */

@@ -4,7 +4,7 @@ import { memoryUsage } from 'node:process'
 import { MEMORY_LEVELS, type MemoryBudget } from '../../base/loop/memory-budget.js'
 import { printableInQuotes } from '../../base/printable.js'
 import type { Store } from '../../store.js'
-import type { BucketStats, ClusterStats, ConsumerInfo } from '../../types/index.js'
+import type { BucketStats, ClusterStats, ConsumerInfo, Problem } from '../../types/index.js'
 import type { Load } from '../core/admission.js'
 import { BUCKET_PROBLEMS, NODE_PROBLEMS } from '../core/readiness.js'
 
@@ -71,8 +71,12 @@ export class Metrics {
     this.#refusals.set(limit, (this.#refusals.get(limit) ?? 0) + 1)
   }
 
-  async text(store: Store): Promise<string> {
-    const [stats, consumers] = await Promise.all([store.stats(), store.consumers.list().toArray()])
+  async text(store: Store, listProblems: () => Promise<Problem[]>): Promise<string> {
+    const [stats, consumers, problems] = await Promise.all([
+      store.stats(),
+      store.consumers.list().toArray(),
+      listProblems(),
+    ])
     const labels = consumers.map(({ name }) => `{consumer="${printableInQuotes(name)}"}`)
     const ofConsumers = (
       read: (consumer: ConsumerInfo) => number | boolean | undefined,
@@ -83,6 +87,7 @@ export class Metrics {
       })
     const refusals = [...this.#refusals].map(([limit, n]): Sample => [`{limit="${limit}"}`, n])
     return [
+      ...ofProblems(problems),
       gauge('events', 'Events in the store.', stats.events),
       gauge('entities', 'Entities in the store.', stats.entities),
       gauge('head_position', 'Position of the newest event.', stats.head),
@@ -177,6 +182,18 @@ export class Metrics {
       [`_count{route="${route}"}`, counts.at(-1) as number],
     ])
   }
+}
+
+function ofProblems(problems: readonly Problem[]): string[] {
+  const counts = new Map<string, number>()
+  for (const { code, name = '' } of problems) {
+    const labels = `{code="${code}",name="${printableInQuotes(name)}"}`
+    counts.set(labels, (counts.get(labels) ?? 0) + 1)
+  }
+  return [
+    gauge('problems', 'Entries in the list of GET /problems.', problems.length),
+    gauge('problem', 'Entries in that list, by code and name.', [...counts]),
+  ]
 }
 
 function ofBucket({ position, lagMs, problem }: BucketStats): string[] {

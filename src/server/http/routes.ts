@@ -21,6 +21,7 @@ import { NAMES, NDJSON, readNames } from './reading.js'
 import type { Call, Parameter, Route } from './route.js'
 import { COUNT, listOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
+import { storeProblems } from './store-problems.js'
 import { VAULT_ROUTES } from './vault-routes.js'
 
 const STATS_WAIT_MS = 2000
@@ -73,6 +74,21 @@ export const ROUTES: readonly Route[] = [
       const stats = await store.stats()
       exchange.json(200, { id: store.id, ...stats, readOnly: store.readOnly, damage: store.damage })
     },
+  },
+  {
+    method: 'GET',
+    path: '/problems',
+    right: 'read',
+    allowsLimited: true,
+    id: 'problems',
+    summary: 'Lists what is wrong with the store',
+    answers: {
+      200: json(
+        'The result of store.problems(). It is empty when all is well.',
+        listOf(objectOf({ code: TEXT, message: TEXT, 'name?': TEXT })),
+      ),
+    },
+    answer: async (call) => call.exchange.json(200, await storeProblems(call)),
   },
   {
     method: 'GET',
@@ -160,8 +176,9 @@ export const ROUTES: readonly Route[] = [
     summary: 'Returns metrics for Prometheus',
     answers: { 200: text('The metrics, in the Prometheus text format.') },
     isProbe: true,
-    async answer({ store, exchange, metrics }) {
-      exchange.send(200, await metrics.text(store), { 'content-type': METRICS_TYPE })
+    async answer(call) {
+      const text = await call.metrics.text(call.store, () => storeProblems(call))
+      call.exchange.send(200, text, { 'content-type': METRICS_TYPE })
     },
   },
   {

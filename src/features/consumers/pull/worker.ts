@@ -98,7 +98,11 @@ export class Worker implements Consumer {
       reportsStart: true,
     }
     const warning = longWait(`A worker of the consumer '${name}' gets no events, and keeps trying.`)
-    this.#task = new Task({ backoff: [RETRY_MS, RETRY_MS], warning })
+    this.#task = new Task({
+      backoff: [RETRY_MS, RETRY_MS],
+      warning,
+      listedIn: context.session.health.failingTasks,
+    })
     this.#handlers = new RunningHandlers(name)
     this.#failures = new FailureReports(job)
     this.#leases = new HeldLeases(context, { name, worker: this.#identity }, (status) => {

@@ -1,0 +1,95 @@
+// The problems of a store's consumers, and of its SQL projections, which report their status as consumers do.
+
+import { hasCode } from '../../base/errors.js'
+import type { StoreContext } from '../../log/context.js'
+import { LogQuery } from '../../log/read/query.js'
+import { withoutSystemEvents } from '../../log/read/system-events.js'
+import type { ConsumerInfo, Problem, ProblemCode } from '../../types/index.js'
+import { GET_CONSUMERS } from '../consumers/calls.js'
+import { withReadableError } from '../consumers/encrypted-errors.js'
+import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
+
+/** A read-only store cannot tell whether a consumer is running. */
+export async function consumerProblems(
+  context: StoreContext,
+  isReadOnly = false,
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  for await (const page of context.state.listAll('consumer', '')) {
+    const names = page.map(({ name }) => name)
+    const infos = await context.writer.call(GET_CONSUMERS, names)
+    for (const [nth, { value }] of page.entries()) {
+      const saved = infos[nth]
+      if (saved === undefined) continue
+      // Problems end up in logs and alerts, so an encrypted message is left encrypted.
+      const [info, record] = [await withReadableError(undefined, saved), decodeConsumer(value)]
+      const isStopped = !info.running && !isReadOnly && (await hasWork(context, info, record))
+      problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
+    }
+  }
+  return problems
+}
+
+/** Whether the consumer would have something to do if it ran. One that was closed when it had finished has not. */
+async function hasWork(
+  { session, time }: StoreContext,
+  { unfinished, nextDueAt }: ConsumerInfo,
+  { filters, after }: ConsumerRecord,
+): Promise<boolean> {
+  if (unfinished > 0 || (nextDueAt !== undefined && +nextDueAt <= time.now())) return true
+  try {
+    for await (const events of new LogQuery(session, filters, { after, decrypt: false }).batches())
+      if (withoutSystemEvents(events, filters).length > 0) return true
+    return false
+  } catch (error) {
+    // The consumer has stopped because the log lacks its checkpoint.
+    if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED')) return true
+    throw error
+  }
+}
+
+const problemOf = ({ name, error }: ConsumerInfo, code: ProblemCode, text: string): Problem => ({
+  code,
+  name,
+  message: error === undefined ? text : `${text} Its last error: ${error}`,
+})
+
+function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerRecord): Problem[] {
+  const { name, problem, paused, parked, unfinished, error } = info
+  const found: Problem[] = []
+  const add = (code: ProblemCode, text: string) => found.push(problemOf(info, code, text))
+  if (problem !== undefined) found.push({ code: 'CONSUMER_FAILING', name, message: problem })
+  else if (isStopped)
+    add(
+      'CONSUMER_STOPPED',
+      `Events are waiting for the consumer '${name}', which no process runs. Start it, or remove it with consumers.delete().`,
+    )
+  else if (paused)
+    add(
+      'CONSUMER_PAUSED',
+      `No event of the consumer '${name}' succeeds. Fix its handler, or what the handler calls. It then resumes by itself.`,
+    )
+  else if (order === 'log' && unfinished > 0 && parked === 0 && error !== undefined)
+    add(
+      'CONSUMER_FAILING',
+      `The consumer '${name}' is retrying an event, which holds up all later ones. Fix the cause.`,
+    )
+  if (parked > 0)
+    add(
+      'DEAD_LETTERS',
+      `The consumer '${name}' has ${parked} dead ${parked === 1 ? 'letter' : 'letters'}. Read them with consumers.parked(), fix the cause, and call consumers.retry() or consumers.skip().`,
+    )
+  return found
+}
+
+function ofProjection(info: ConsumerInfo, isStopped: boolean): Problem[] {
+  const { name, problem, error } = info
+  if (problem !== undefined) return [{ code: 'PROJECTION_FAILING', name, message: problem }]
+  if (isStopped) {
+    const text = `The tables of '${name}' fall behind, because no process runs that projection. Start it, or remove its entry with consumers.delete().`
+    return [problemOf(info, 'PROJECTION_STOPPED', text)]
+  }
+  if (error === undefined) return []
+  const text = `The projection '${name}' fails, and keeps trying. Fix its apply() or its database.`
+  return [problemOf(info, 'PROJECTION_FAILING', text)]
+}

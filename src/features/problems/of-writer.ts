@@ -1,0 +1,74 @@
+// The problems that the writer of a store knows of.
+
+import { messageOf } from '../../base/describe.js'
+import { fromNative } from '../../base/errors.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
+import type { WriterReport } from '../../log/calls.js'
+import type { StoreContext, WriterContext } from '../../log/context.js'
+import type { Problem } from '../../types/index.js'
+import { readBinding } from '../encryption/binding-record.js'
+
+export const unknown = (name: string, message: string): Problem => ({
+  code: 'UNKNOWN',
+  name,
+  message,
+})
+
+const NOT_THE_WRITER = unknown(
+  'writer',
+  'The store was opened only for reading, so its writer, bucket and journal and its running consumers are unknown here. Ask a process that writes the store, shares it or is connected to it.',
+)
+
+export async function writerReport(context: WriterContext): Promise<WriterReport> {
+  const isReadOnly = !context.maySaveState
+  const [ofDisk, ofBucket, binding] = await Promise.all([
+    isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
+    isReadOnly ? [] : unusedBucketOf(context),
+    // A binding that cannot be read was lost to damage, which is reported as such.
+    readBinding(context).catch(() => undefined),
+  ])
+  const problems = [
+    ...damageOf(context),
+    ...ofDisk,
+    ...journalProblemOf(context),
+    ...ofBucket,
+    ...failingTasksOf(context),
+  ]
+  return { problems, isReadOnly, isBoundToVault: binding !== undefined }
+}
+
+export function damageOf({ info: { damage } }: StoreContext): Problem[] {
+  if (damage.length === 0) return []
+  const message = `The store is damaged, and refuses writes: ${damage[0]?.reason}. Run 'tetralog verify' to learn what is affected, and then repair or restore it.`
+  return [{ code: 'DAMAGED', message }]
+}
+
+export function journalProblemOf({ session: { health } }: StoreContext): Problem[] {
+  return health.problem === undefined ? [] : [{ code: 'JOURNAL_FAILING', message: health.problem }]
+}
+
+export const failingTasksOf = ({ session }: StoreContext): Problem[] =>
+  [...session.health.failingTasks].map((task) => ({
+    code: 'TASK_FAILING',
+    message: task.status ?? '',
+  }))
+
+async function diskProblemOf({ addon }: WriterContext): Promise<Problem[]> {
+  const failing = (why: string): Problem[] => [
+    { code: 'WRITER_FAILING', message: `The store cannot write. ${why}` },
+  ]
+  try {
+    if (await addon.probeWriter()) return []
+    return failing('One write has taken seconds, and has not finished yet. Check the disk.')
+  } catch (error) {
+    return failing(messageOf(fromNative(error)))
+  }
+}
+
+async function unusedBucketOf({ bucket, directory }: WriterContext): Promise<Problem[]> {
+  if (bucket !== undefined || directory === undefined) return []
+  const record = await readBucketRecord(directory).catch(() => undefined)
+  if (record === undefined) return []
+  const message = `Nothing is uploaded to ${record.url}, because the process that writes the store was opened without the option bucket. Give it that option, or delete the store's file BUCKET if the backup is no longer wanted.`
+  return [{ code: 'BUCKET_UNUSED', message }]
+}

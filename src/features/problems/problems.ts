@@ -1,0 +1,124 @@
+// Implements `problems()`. It keeps no record of its own, but asks the writer, the consumers' owners and the vault, and
+// adds what only this process knows. A part that does not answer is listed too, so an empty list means that every part
+// was checked.
+
+import { messageOf } from '../../base/describe.js'
+import { hasCode } from '../../base/errors.js'
+import { within } from '../../base/loop/time.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
+import { WRITER_STATS } from '../../log/calls.js'
+import type { StoreContext } from '../../log/context.js'
+import { readHead } from '../../log/read/single-events.js'
+import type { BucketStats, Problem } from '../../types/index.js'
+import { KeyCache } from '../encryption/key-cache.js'
+import { consumerProblems } from './of-consumers.js'
+import { damageOf, failingTasksOf, journalProblemOf, unknown } from './of-writer.js'
+
+/** Returns the problems of a vault that the store's own context lacks. */
+type AskVault = () => Promise<Problem[]>
+
+export async function listProblems(context: StoreContext, askVault?: AskVault): Promise<Problem[]> {
+  const { session } = context
+  session.refuseIfClosed()
+  const gate = session.keys instanceof KeyCache ? session.keys.gate : undefined
+  const ofVault = gate ? vaultProblems(gate.store, () => gate.verify()) : askVault?.()
+  const [shared, vault = []] = await Promise.all([
+    context.isLimited ? connectionProblems(context) : storeProblems(context, ofVault !== undefined),
+    ofVault && orUnknown('vault', 2 * TIMEOUTS.problems, ofVault),
+  ])
+  session.refuseIfClosed()
+  // A server's context for a limited token shares the tasks of the whole store.
+  const own =
+    context.limits === undefined
+      ? [...failingTasksOf(context), ...context.stoppedProjections.list()]
+      : []
+  // An embedded store is its own writer, and so finds its tasks twice.
+  const all = [...shared, ...vault, ...own]
+  return [...new Map(all.map((one) => [`${one.code} ${one.name} ${one.message}`, one])).values()]
+}
+
+/** Returns the problems of a vault as problems of its store. `verify` rejects if it is the wrong vault. */
+export async function vaultProblems(
+  vault: StoreContext,
+  verify?: () => Promise<void>,
+): Promise<Problem[]> {
+  const failing = (message: string): Problem => ({
+    code: 'VAULT_FAILING',
+    message: `In the vault: ${message}`,
+  })
+  try {
+    const found = await listProblems(vault)
+    if (found.length === 0) await verify?.()
+    return found.map(({ code, message }) =>
+      code === 'UNKNOWN' ? unknown('vault', `In the vault: ${message}`) : failing(message),
+    )
+  } catch (error) {
+    return [failing(messageOf(error))]
+  }
+}
+
+/** Returns the problems that every process of the store has alike. */
+async function storeProblems(context: StoreContext, hasVault: boolean): Promise<Problem[]> {
+  const answer = await askWriter((signal) =>
+    context.writer.call(WRITER_STATS, 'problems', { signal }),
+  )
+  if ('code' in answer) return [answer, ...damageOf(context)]
+  const { report, bucket } = answer
+  const { problems, isReadOnly, isBoundToVault } = report ?? {
+    problems: [...journalProblemOf(context), EARLIER_RELEASE],
+  }
+  return [
+    // A process that shares the directory reads the files itself, and may have found damage before the writer.
+    ...(problems.some(({ code }) => code === 'DAMAGED') ? [] : damageOf(context)),
+    ...problems,
+    ...bucketProblemOf(bucket?.problem ?? context.session.health.bucketProblem),
+    ...(isBoundToVault && !hasVault ? [NO_VAULT] : []),
+    ...(await orUnknown('consumers', 2 * TIMEOUTS.problems, consumerProblems(context, isReadOnly))),
+  ]
+}
+
+/** A limited token learns nothing about the rest of the store. */
+async function connectionProblems(context: StoreContext): Promise<Problem[]> {
+  const answer = await askWriter(async () => ({ head: await readHead(context.session) }))
+  return 'code' in answer ? [answer] : journalProblemOf(context)
+}
+
+/** Returns the writer's answer, or the problem that there is none. */
+async function askWriter<T>(ask: (signal: AbortSignal) => Promise<T>): Promise<T | Problem> {
+  const unreachable = (why: string): Problem => ({
+    code: 'WRITER_UNREACHABLE',
+    message: `The process that writes the store does not answer, so nothing else could be checked. Check that it runs and can be reached. ${why}`,
+  })
+  const abandoning = new AbortController()
+  try {
+    const silence = unreachable(`It was silent for ${TIMEOUTS.problems / 1000} seconds.`)
+    return await within(TIMEOUTS.problems, ask(abandoning.signal), silence)
+  } catch (error) {
+    if (hasCode(error, 'ERR_CLOSED')) throw error
+    return unreachable(messageOf(error))
+  } finally {
+    abandoning.abort()
+  }
+}
+
+async function orUnknown(part: string, ms: number, found: Promise<Problem[]>): Promise<Problem[]> {
+  const unchecked = (why: string) => [unknown(part, `The ${part} could not be checked. ${why}`)]
+  return await within(ms, found, unchecked(`No answer came within ${ms / 1000} seconds.`)).catch(
+    (error: unknown) => unchecked(messageOf(error)),
+  )
+}
+
+const bucketProblemOf = (problem: BucketStats['problem']): Problem[] =>
+  problem === undefined
+    ? []
+    : [{ code: 'BUCKET_FAILING', message: `The store cannot use its bucket. ${problem.message}` }]
+
+const EARLIER_RELEASE = unknown(
+  'writer',
+  'The process that writes the store runs an earlier release, which does not report on its disk and its background work. Upgrade it.',
+)
+
+const NO_VAULT = unknown(
+  'vault',
+  'The store has a vault, which this process has not opened. Check it in a process that has the option encryption, or as a store of its own.',
+)

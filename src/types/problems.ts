@@ -1,0 +1,48 @@
+// What `Store.problems()` reports.
+
+/**
+ * The kinds of {@link Problem}. Later releases may add others.
+ *
+ * - `DAMAGED`: a read has found damage, so the store refuses writes.
+ * - `WRITER_FAILING`: nothing can be written, for example because the disk is full or a sync has failed.
+ * - `WRITER_UNREACHABLE`: the server, or the process that writes the shared directory, does not answer.
+ * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
+ * - `BUCKET_UNUSED`: the store has a continuous backup, but its writer was opened without the bucket.
+ * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
+ * - `VAULT_FAILING`: the vault has one of these problems, or is not the store's.
+ * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
+ * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, or a failing event holds up all its others.
+ * - `CONSUMER_PAUSED`: none of a consumer's events succeed.
+ * - `DEAD_LETTERS`: a consumer has given up on some events.
+ * - `PROJECTION_STOPPED`: a projection has ended with an error, or events are waiting for a SQL projection that no
+ *   process runs.
+ * - `PROJECTION_FAILING`: a SQL projection is retrying, or has waited long for its database.
+ * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
+ * - `UNKNOWN`: this process cannot check some part of the store.
+ */
+export type ProblemCode =
+  | 'DAMAGED'
+  | 'WRITER_FAILING'
+  | 'WRITER_UNREACHABLE'
+  | 'BUCKET_FAILING'
+  | 'BUCKET_UNUSED'
+  | 'JOURNAL_FAILING'
+  | 'VAULT_FAILING'
+  | 'CONSUMER_STOPPED'
+  | 'CONSUMER_FAILING'
+  | 'CONSUMER_PAUSED'
+  | 'DEAD_LETTERS'
+  | 'PROJECTION_STOPPED'
+  | 'PROJECTION_FAILING'
+  | 'TASK_FAILING'
+  | 'UNKNOWN'
+
+/** Something that is wrong with a store now. See {@link Store.problems}. */
+export interface Problem {
+  /** The kind of problem. */
+  readonly code: ProblemCode
+  /** What is wrong, and what to do. It quotes no decrypted data. */
+  readonly message: string
+  /** The consumer or projection that has the problem. For `UNKNOWN`, it is the part that was not checked. */
+  readonly name?: string
+}
