@@ -209,7 +209,11 @@ fn run(steps: &[Step]) {
                     model.lost.remove(nth);
                 }
             }
-            Step::Compact => drop(store.compact(Compaction::All, false, &Unobserved).unwrap()),
+            Step::Compact => {
+                store.compact(Compaction::All, false, &Unobserved).unwrap();
+                // The name of a removed projection record may have personal data, so no trace of it stays.
+                model.set.retain(|nth, set| set.is_some() || VALUES[*nth].0 != StateKind::Model);
+            }
             Step::Restart | Step::Kill | Step::Damage { .. } => {
                 if !matches!(step, Step::Kill | Step::Damage { killed: true, .. }) {
                     store.close().unwrap();
@@ -238,6 +242,17 @@ fn a_second_damage_may_take_the_note_that_a_kind_was_set_after_the_first() {
         damage(14_347_467_612_885_206_813, 0, How::Cut),
         Step::Set(vec![(0, true)]),
         damage(12_912_720_851_596_686_132, 17_105_846_236_829_849_155, How::Zero(16)),
+    ]);
+}
+
+#[test]
+fn a_compaction_forgets_that_a_projection_record_was_removed_after_a_loss() {
+    let file = 14_347_467_612_885_206_813;
+    run(&[
+        Step::Set(vec![(0, false)]),
+        Step::Damage { killed: false, file, at: 0, how: How::Zero(4096) },
+        Step::Set(vec![(12, false)]),
+        Step::Compact,
     ]);
 }
 
