@@ -326,14 +326,12 @@ describe('without it, after the loss of the last writes', () => {
   })
 })
 
-test('a shared store has it as soon as a writer without a bucket has gone', {
+test('a shared store has it at once beside a process without a bucket', {
   tags: 'slow',
 }, async () => {
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const writer = await openStore(folder, { shared: true })
   const heir = await bucket.open({ shared: true, ...BUCKET }, folder)
-  await failsAs('unconfigured', () => heir.append(EVENT))
-  await writer.close()
-  await Promise.all([heir.append(EVENT), heir.execute(count, 'a', decide)])
+  await Promise.all([writer.append(EVENT), heir.execute(count, 'a', decide)])
   expect(await uploadedTo(bucket)).toBe(1)
 })

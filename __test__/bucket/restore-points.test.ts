@@ -130,7 +130,7 @@ test('deferPurge keeps them, also in a command, until a compaction without it', 
     expect((await tetralog(['compact', folder, '--bucket', bucket.url])).code).toBe(0)
   }
   expect(await survives(bucket, store, purge)).toBe(true)
-  const strict = await bucket.open({}, folder)
+  const strict = await bucket.open({ bucket: { ...bucket.quiet, deferPurge: false } }, folder)
   expect(await survives(bucket, strict, () => strict.compact())).toBe(false)
 })
 

@@ -77,7 +77,14 @@ function uploaderOf(
   const uploader = new Uploader(
     bucket,
     embeddedContextOf(store).addon,
-    { ...settings, intervalMs: 5, historyMs, localBytes: undefined, times },
+    {
+      ...settings,
+      intervalMs: 5,
+      given: { historyMs },
+      recordedSettings: {},
+      localBytes: undefined,
+      times,
+    },
     {
       report() {},
       onWait() {},

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Store } from '../../index.js'
 import type { Passage } from '../helpers/relay.js'
+import { openStore } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
@@ -175,6 +176,24 @@ test('openings that share the directory of a node write through it, and go on wh
   await other.store.append(EVENT)
   await expectEqual(second.store, other.store)
   expect(await numbersOf(other.store)).toEqual([0, 1, 2, 3, 4])
+})
+
+test("an opening without the journal is warned, and waits for the node's next process", {
+  tags: 'slow',
+}, async () => {
+  const journal = new MemoryJournal()
+  const { store: first, folder } = await nodeOf(journal, { shared: true })
+  let guest!: Store
+  const warnings = await warningsOf('TETRALOG_SETTINGS', async () => {
+    guest = await openStore(folder, { shared: true })
+  })
+  expect(warnings).toEqual([expect.stringContaining('this process has no journal')])
+  await first.close()
+  const appends = Promise.all(numbered(5).map((event) => guest.append(event)))
+  await sleep(300)
+  await Promise.all([appends, nodeOf(journal, { shared: true, folder })])
+  expect(await numbersOf((await nodeOf(journal)).store)).toEqual([0, 1, 2, 3, 4])
+  await guest.close()
 })
 
 test.each(['closes', 'loses the journal'])(

@@ -295,33 +295,38 @@ test('a timer that fails is retried, and holds up no other', async () => {
   expect(await store.consumers.get('c')).toMatchObject({ parked: 1, lag: 0, scheduled: 0 })
 })
 
-test('another due needs a reset, which schedules all timers again', async () => {
+test.each(KINDS)(
+  'after another due, the pending timers of %s keep their times',
+  async (_, kind) => {
+    const store = await memoryStore()
+    const later = Date.now() + DAY
+    await store.append(timer('old', later))
+    const { consumer } = await consuming(store, { ...DUE, ...kind })
+    await consumer.upTo()
+    await consumer.close()
+    const next = await consuming(store, { due: { at: 'payload.at', afterMs: -2 * DAY }, ...kind })
+    await next.consumer.upTo(await store.append(timer('new', later)))
+    expect(next.fired).toEqual(['new'])
+    expect(await next.info()).toMatchObject({ scheduled: 1, nextDueAt: new Date(later) })
+  },
+)
+
+test('leaving out due is refused while timers are pending, and a reset schedules them again', async () => {
   const store = await memoryStore()
   await store.append(Array.from({ length: 100 }, () => timer('a', Date.now() + DAY)))
   const { consumer } = await consuming(store)
   await consumer.upTo()
   await consumer.close()
-  const sooner = { due: { at: 'payload.at', afterMs: -DAY } }
-  for (const options of [sooner, {}, { order: 'none' } as const]) {
+  for (const options of [{}, { order: 'none' } as const]) {
     expect(
       (await rejectedArgument(() => consuming(store, options), 'options.due')).message,
     ).toContain('with from: 0,')
     await rejectedArgument(() => store.consumers.create('c', SET, options), 'options.due')
   }
   await store.consumers.reset('c', { from: 'start' })
-  const next = await consuming(store, sooner)
+  const next = await consuming(store, { due: { at: 'payload.at', afterMs: -DAY } })
   await next.consumer.upTo()
   expect(next.fired).toHaveLength(100)
-})
-
-test('a standby with another due warns that it cannot take over', async () => {
-  allowWarnings('TETRALOG_CONSUMER_TWICE')
-  const folder = temporaryFolder()
-  const start = async (afterMs: number) =>
-    consuming(await openStore(folder, { shared: true }), { due: { afterMs } })
-  await start(14 * DAY)
-  expect(await warningsOf('TETRALOG_DUE_DIFFERS', () => start(14 * DAY))).toEqual([])
-  expect(await warningsOf('TETRALOG_DUE_DIFFERS', () => start(10 * DAY))).toHaveLength(1)
 })
 
 test('a wrong due is refused', async () => {
@@ -380,10 +385,6 @@ testOfWriter('a retry fires no timer early whose field is missing', async () => 
   await wrong.consumer.close()
   await (await consuming(store, RENAMED)).consumer.close()
   await store.consumers.retry('c')
-  await rejectedArgument(
-    () => consuming(store, { due: { ...RENAMED.due, afterMs: 1 } }),
-    'options.due',
-  )
   for (const formerly of ['at', 'occurredAt'])
     await rejectedArgument(
       () => consuming(store, { due: { at: 'payload.on', formerly } }),

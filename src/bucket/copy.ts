@@ -28,7 +28,7 @@ export async function copyTo(
   isRollback: boolean,
 ): Promise<RestoredPoint> {
   const { signal } = plan.history
-  const { key, point, next, files, purgedMark } = plan.manifest
+  const { key, point, next, files, purgedMark, settings } = plan.manifest
   // The directory that wrote the history has no claim to a rollback of it.
   const directory = isRollback ? undefined : plan.manifest.directory
   const before = await greatestLease(target, signal)
@@ -76,7 +76,7 @@ export async function copyTo(
   const copied = files.map((file) => withoutLost(file, lost))
   await target.put(
     key,
-    encodeManifest({ point, next, directory, purgedMark, files: copied }),
+    encodeManifest({ point, next, directory, purgedMark, settings, files: copied }),
     signal,
   )
   await target.delete(UNFINISHED, signal).catch(() => {})

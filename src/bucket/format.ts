@@ -93,6 +93,16 @@ export interface RestoredPoint {
   readonly span: Span
 }
 
+/** The settings with which a store was last written. See recorded-settings.ts. */
+export interface RecordedSettings {
+  readonly historyMs?: number | undefined
+  readonly localBytes?: number | undefined
+  readonly segmentMaxBytes?: number | undefined
+  readonly deferPurge?: true | undefined
+  /** Whether its `durability` was 'bucket'. */
+  readonly isDefaultDurability?: true | undefined
+}
+
 export interface Manifest {
   readonly point: Point
   /** The number of the first increment after this manifest. */
@@ -104,6 +114,8 @@ export interface Manifest {
   readonly directory?: string | undefined
   /** While the store has this removal mark, the history holds nothing that the store has removed. */
   readonly purgedMark?: string | undefined
+  /** Earlier releases record none. */
+  readonly settings?: RecordedSettings | undefined
 }
 
 export interface AppendedRange extends Range {
@@ -293,7 +305,16 @@ const isSpan = shape({ manifest: (key) => isKeyIn('manifests/', key), end: isCou
 export const isRestoredPoint = (value: unknown): value is RestoredPoint =>
   shape({ point: isPoint, span: isSpan })(value)
 
+export const isRecordedSettings = shape({
+  historyMs: optional(isCount),
+  localBytes: optional(isCount),
+  segmentMaxBytes: optional(isCount),
+  deferPurge: optional(isFlag),
+  isDefaultDurability: optional(isFlag),
+})
+
 const isManifest = shape({
+  settings: optional(isRecordedSettings),
   point: isPoint,
   next: isCount,
   parent: optional(isSpan),

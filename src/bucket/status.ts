@@ -1,8 +1,11 @@
 // What the uploader reports to the store's thread.
 import type { ErrorData } from '../base/error-data.js'
 import { dateNow } from '../base/platform.js'
+import type { RecordedSettings } from './format.js'
 
 export interface UploadStatus {
+  /** The settings that the store had when the lease was last taken. */
+  readonly adoptedSettings?: RecordedSettings | undefined
   /** The position of the newest event in the bucket. */
   readonly position: number
   /** The same as of the last confirmation of the lease. Every later writer has these events. */

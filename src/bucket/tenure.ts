@@ -7,7 +7,7 @@ import type { Bucket } from './backends/bucket.js'
 import { HistoryClock } from './clock.js'
 import { lostObject } from './cold-reads.js'
 import { StoredFiles } from './files.js'
-import { encodeManifest, objectsOf, type Span } from './format.js'
+import { encodeManifest, objectsOf, type RecordedSettings, type Span } from './format.js'
 import { Collector, findGarbage } from './garbage.js'
 import { History, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
@@ -20,6 +20,12 @@ import {
   type LeaseWaitOptions,
 } from './lease.js'
 import { OffloadBatch } from './offloading.js'
+import {
+  DEFAULT_HISTORY_MS,
+  type GivenSettings,
+  laterSettings,
+  settingsAfter,
+} from './recorded-settings.js'
 import type { Moment } from './source.js'
 
 /** Matches the name of a log segment that a compaction has rewritten. */
@@ -44,8 +50,9 @@ export interface Purge {
 export interface Candidate extends LeaseWaitOptions, Claim {
   /** The random part of the lease's id. It stays the same until a tenure has begun. */
   readonly leaseSuffix: string
-  /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
-  readonly historyMs: number
+  readonly given: GivenSettings
+  /** The settings that its directory has recorded. */
+  readonly recordedSettings: RecordedSettings
   /** The `purgedMark` of a history that begins with this store. */
   readonly firstMark: string | undefined
   pin(): Promise<Moment>
@@ -61,11 +68,16 @@ export class Tenure {
   readonly collector: Collector
   /** The position of the newest event that the bucket had when the lease was taken. */
   readonly adoptedPosition: number
+  /** The settings that the store had when the lease was taken. */
+  readonly adoptedSettings: RecordedSettings
   /** Set if the last manifest names a cold segment whose object is gone. */
   loss: Error | undefined
   readonly #bucket: Bucket
   readonly #history: History
   readonly #candidate: Candidate
+  readonly #settings: RecordedSettings
+  /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
+  readonly #historyMs: number
   readonly #files: StoredFiles
   readonly #ending = new AbortController()
   /** The history that the bucket had before this tenure's first manifest. */
@@ -94,10 +106,18 @@ export class Tenure {
     candidate: Candidate,
     { head, point }: Admission,
   ) {
-    const { historyMs, times, warn, onCollection, firstMark } = candidate
+    const { given, holder, times, warn, onCollection, firstMark } = candidate
+    const { settings: ofBucket, directory } = head?.manifest ?? {}
+    const wasWriter = directory === holder.directory
+    this.adoptedSettings = laterSettings(candidate.recordedSettings, ofBucket, wasWriter)
+    const settings = settingsAfter(this.adoptedSettings, given)
+    // A command must not apply the default, because a service of an earlier release may keep more without recording it.
+    const historyMs = settings.historyMs ?? (given.isCommand ? undefined : DEFAULT_HISTORY_MS)
+    this.#settings = { ...settings, historyMs }
+    this.#historyMs = historyMs ?? Number.POSITIVE_INFINITY
     this.lease = lease
     this.increments = new Increments(bucket, lease.id, this.signal)
-    this.clock = new HistoryClock(bucket, point, historyMs, warn)
+    this.clock = new HistoryClock(bucket, point, this.#historyMs, warn)
     this.adoptedPosition = (head?.point.log.events ?? 0) - 1
     this.#bucket = bucket
     this.#history = new History(bucket, this.signal)
@@ -212,6 +232,7 @@ export class Tenure {
       ...(parent && !purges && { parent }),
       directory: holder.directory,
       purgedMark,
+      settings: this.#settings,
       files,
     }
     // A failed request may still arrive, so each attempt uses a new key.
@@ -274,7 +295,7 @@ export class Tenure {
 
   /** Whether `periods` times the usual time has passed since the last garbage collection. */
   isCollectionDue(periods = 1): boolean {
-    const { historyMs, times } = this.#candidate
+    const [historyMs, { times }] = [this.#historyMs, this.#candidate]
     if (historyMs === Number.POSITIVE_INFINITY) return false
     const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
     return Math.abs(dateNow() - this.lease.heritage.collectedAt) >= periods * everyMs
@@ -282,7 +303,7 @@ export class Tenure {
 
   /** Finds the garbage, and calls `onDone` once it is deleted. Call this only after `confirmManifest()`. */
   async collect(purge: Purge | undefined, onDone: () => void): Promise<void> {
-    const { historyMs, warn } = this.#candidate
+    const [historyMs, { warn }] = [this.#historyMs, this.#candidate]
     const { label, server } = this.#bucket
     const hasPurged = purge !== undefined && purge.number === this.#lastPurge
     const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)

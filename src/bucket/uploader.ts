@@ -30,7 +30,9 @@ import { firstStatus, type UploadStatus } from './status.js'
 import { type Candidate, type Purge, Tenure } from './tenure.js'
 import type { Times } from './times.js'
 
-export interface UploaderSettings extends Claim, Pick<Candidate, 'historyMs' | 'firstMark'> {
+export interface UploaderSettings
+  extends Claim,
+    Pick<Candidate, 'given' | 'recordedSettings' | 'firstMark'> {
   /** The store's id. */
   readonly store: string
   readonly intervalMs: number
@@ -247,6 +249,7 @@ export class Uploader {
     const tenure = await Tenure.begin(this.#bucket, {
       ...this.#settings,
       hasHeld: this.#standing.progress.hasHeld,
+      recordedSettings: this.#standing.progress.adoptedSettings ?? this.#settings.recordedSettings,
       leaseSuffix: this.#leaseSuffix,
       // After being displaced, wait even for a lease under this lock. The image of a running machine has the same one,
       // and the two would keep taking the lease from each other.
@@ -271,6 +274,7 @@ export class Uploader {
     this.#wasDisplaced = false
     this.#collectedPurge = this.#standing.progress.purged
     this.#engine.fence(undefined)
+    this.#standing.update({ adoptedSettings: tenure.adoptedSettings })
     this.#standing.tookLease(tenure.adoptedPosition)
     this.#starting.resolve(() => true)
     void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))

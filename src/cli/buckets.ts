@@ -24,7 +24,7 @@ export const UPLOADS = {
   'bucket-history': {
     type: 'string',
     value: 'TIME',
-    help: 'how far back a restore can go; default: 7d',
+    help: 'how far back a restore can go; default: what the store has recorded, or 7d',
   },
   'defer-purge': {
     type: 'boolean',

@@ -149,6 +149,13 @@ export function withoutJournal(path: string): JournalError {
   )
 }
 
+export function needsNodeProcess(path: string): JournalError {
+  return journalError(
+    'missing',
+    `The store at ${path} is a node of a cluster, and this process has no journal, so it can write only while a process with the journal has the store open. Pass the same journal, or --journal, to all processes.`,
+  )
+}
+
 export const isUnavailable = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'away'
 

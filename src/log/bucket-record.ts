@@ -22,10 +22,12 @@ export interface BucketRecord {
   readonly isRoutine?: boolean | undefined
   /** The previous prefix, and the purge that it still needs, in case the store returns to it. */
   readonly former?: Pick<BucketRecord, 'url' | 'purge' | 'isRoutine'> | undefined
-  /** The options with which the store was last opened. The command-line tools respect them. */
+  /** The directory's copy of the settings that its bucket records. See bucket/recorded-settings.ts. */
+  readonly historyMs?: number | undefined
   readonly localBytes?: number | undefined
   readonly segmentMaxBytes?: number | undefined
   readonly deferPurge?: true | undefined
+  readonly isDefaultDurability?: true | undefined
   /** The point in the bucket's history from which the directory was restored, and the lease that the restore acquired. */
   readonly origin?:
     | { readonly lease: string; readonly manifest: string; readonly end: number }

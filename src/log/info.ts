@@ -1,8 +1,8 @@
 // Provides the values of a store's properties, such as `id` and `damage`, and the result of `stats()`.
 
 import { fromNative, toDamage } from '../base/errors.js'
-import { parseJson, stringifyJson } from '../base/platform.js'
-import type { Damage, Recovery, StoreStats } from '../types/index.js'
+import { dateNow, parseJson, stringifyJson } from '../base/platform.js'
+import type { BucketStats, Damage, Recovery, StoreStats } from '../types/index.js'
 import { CLUSTER_STATS, WRITER_STATS } from './calls.js'
 import type { StoreContext } from './context.js'
 import type { Session } from './read/session.js'
@@ -99,7 +99,9 @@ export async function readStats({
   queue,
   writer,
   bucket,
+  bucketUrl,
   info,
+  openedAt,
 }: StoreContext): Promise<StoreStats> {
   try {
     const { native } = session
@@ -113,7 +115,8 @@ export async function readStats({
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
     // A server of an earlier release reports neither of these.
     const { diskBytes = stats.bytes, coldBytes = 0 } = stats
-    const { bucket: uploads, ...rest } = ofWriter ?? {}
+    const { bucket: ofUploader, ...rest } = ofWriter ?? {}
+    const uploads = ofUploader ?? (bucketUrl ? notUploading(bucketUrl, openedAt) : undefined)
     const problem = uploads?.problem ?? session.health.bucketProblem
     const own = { diskBytes, coldBytes, pendingAppends: queue.size }
     return {
@@ -126,6 +129,13 @@ export async function readStats({
   } catch (error) {
     throw fromNative(error)
   }
+}
+
+/** The status of a shared store whose writer has no bucket, and cannot give up its role. */
+function notUploading(url: string, since: number): Omit<BucketStats, 'coldBytes'> {
+  const message = `The process that writes the store has no bucket, so nothing is uploaded to ${url} until it ends.`
+  const lagMs = Math.max(dateNow() - since, 1)
+  return { url, position: -1, lagMs, problem: { reason: 'unconfigured', message } }
 }
 
 /** Whether a protected store was opened without its keys, which is possible only for reading. */

@@ -111,7 +111,7 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
       bucket: {
         ...bucketSettings(fields.bucket, 'options.bucket'),
         segmentMaxBytes,
-        isDefaultDurability,
+        isDefaultDurability: fields.durability === undefined ? undefined : isDefaultDurability,
       },
     }),
     ...(lockTimeoutMs !== undefined && {

@@ -5,8 +5,10 @@
 //
 // This module first fills an empty directory from a bucket or a peer, if the options name one, and then chooses the
 // mode.
-import { resolve } from 'node:path'
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { hasCode } from '../base/errors.js'
+import { BUCKET_FILE } from '../log/bucket-record.js'
 import type { StoreContext } from '../log/context.js'
 import { restoreIfVacant } from './bucket/restore.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
@@ -34,6 +36,12 @@ export function openForCommand(
   path: string,
   { shared: _, ...options }: OpenOptions,
 ): Promise<StoreContext> {
+  // Only a shared writer can give its role to a process that has the store's bucket. But it needs room for its `LINK`.
+  if (options.bucket === undefined && existsSync(join(path, BUCKET_FILE)))
+    return openShared(path, options, { joinsAny: true }).catch((error: unknown) => {
+      if (!hasCode(error, 'ERR_DISK_FULL')) throw error
+      return openUnshared(path, options, true)
+    })
   return openUnshared(path, options, true).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_LOCKED')) throw error
     return openShared(path, options, { joinsAny: true })

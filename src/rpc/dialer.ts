@@ -29,6 +29,8 @@ export interface Dialer {
   readonly hasAlternatives?: boolean
   /** Whether another process can take over as the writer. */
   readonly canTakeOver: boolean
+  /** Whether this process would write the store without a bucket. */
+  readonly lacksBucket?: boolean
   close(): Promise<void>
 }
 

@@ -79,7 +79,7 @@ export interface Due {
   readonly at?: string | readonly string[] | undefined
   /**
    * The path that the field had before it was renamed, such as `'payload.endsAt'`, or a list of such paths. An event
-   * that lacks `at` is due by the first of these that it has. Timers that are already scheduled need no reset.
+   * that lacks `at` is due by the first of these that it has.
    */
   readonly formerly?: string | readonly (string | readonly string[])[] | undefined
   /** Milliseconds to add to that time. A negative number fires the timer earlier. Default: 0. */

@@ -67,7 +67,8 @@ export interface ManualTime {
 }
 
 /**
- * The options of {@link Store.open}. They are not stored, so pass them each time you open the store.
+ * The options of {@link Store.open}. Pass them each time you open the store. `docs/reference/options.md` lists the few that
+ * are remembered.
  *
  * @typeParam P The type of `encryption.personal`, as in `StoreOptions<typeof personal>`.
  */
@@ -109,8 +110,8 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
    * Backs the store up continuously to S3 or another bucket. If the directory is empty, the store is first restored
    * from the bucket. A failing bucket does not stop appends.
    *
-   * Only the writing process uploads. With `shared`, set the option in every process, because any may become the
-   * writer. With `readOnly`, it is needed only to read events that `localBytes` has moved off the disk.
+   * Only the writing process uploads. With `shared`, a process that has this option takes that role from one that
+   * lacks it. With `readOnly`, it is needed only to read events that `localBytes` has moved off the disk.
    */
   readonly bucket?: BucketOptions | undefined
   /**

@@ -30,7 +30,7 @@ export interface BucketOptions extends BucketAddress {
   readonly intervalMs?: number | undefined
   /**
    * How far back a restore can go, in milliseconds. A {@link Store.compact} that purges deleted data ends the earlier
-   * restore points. Default: 7 days.
+   * restore points. Default: the value that the store has recorded, or else 7 days.
    */
   readonly historyMs?: number | undefined
   /**

@@ -3,7 +3,6 @@
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
 import { integer, readFields } from '../../base/validate/options.js'
 import { NS_PER_MS, readTime } from '../../base/validate/time.js'
 import { checkMemberPath, shownPath } from '../../log/read/member-path.js'
@@ -48,13 +47,6 @@ export function checkDue(value: unknown): CheckedDue | undefined {
       "is for a renamed field, so neither it nor due.at can be 'occurredAt'",
     )
   return { ...due, formerly: paths }
-}
-
-/** Whether the timers that were scheduled under the `stored` option are still right under the `next` one. */
-export function keepsTimers(stored: CheckedDue | undefined, next: CheckedDue | undefined): boolean {
-  if (stored === undefined || next === undefined) return stored === next
-  const paths = [next.at, ...(next.formerly ?? [])].map((path) => stringifyJson(path))
-  return stored.afterMs === next.afterMs && paths.includes(stringifyJson(stored.at))
 }
 
 /** Converts the option back to the form in which `consumers.get()` reports it. */

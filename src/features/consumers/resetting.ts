@@ -6,7 +6,7 @@ import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import { checkpointBefore } from '../../log/subscribe/follower.js'
 import { FLUSH_CONSUMER, RESET_CONSUMER, type ResetRequest } from './calls.js'
-import { listKeys, readRecord } from './state/records.js'
+import { listKeys, oldestTimerOf, readRecord } from './state/records.js'
 
 export async function resetConsumer(context: StoreContext, request: ResetRequest): Promise<void> {
   const { name, start } = request
@@ -28,10 +28,8 @@ async function oldestPending({ writer, state }: StoreContext, name: string): Pro
   // Only a pull consumer can be reset while it runs.
   if ((await readRecord(state, name))?.pull) await writer.call(FLUSH_CONSUMER, name)
   const record = await readRecord(state, name)
-  let oldest = Infinity
-  if (record === undefined) return oldest
-  for (const { minPosition } of record.timers?.runs ?? []) oldest = Math.min(oldest, minPosition)
-  for (const [, position] of record.timers?.entries ?? []) oldest = Math.min(oldest, position)
+  if (record === undefined) return Infinity
+  let oldest = oldestTimerOf(record)
   for await (const page of listKeys(state, name, record.since))
     for (const [, { position }] of page) oldest = Math.min(oldest, position)
   return oldest

@@ -12,6 +12,8 @@ import { Task } from '../../base/loop/task.js'
 import { within } from '../../base/loop/time.js'
 import { dateNow, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
+import type { RecordedSettings } from '../../bucket/format.js'
+import { lossesOf, settingsAfter } from '../../bucket/recorded-settings.js'
 import { firstStatus, type UploadStatus } from '../../bucket/status.js'
 import type { Purge } from '../../bucket/tenure.js'
 import { isVault } from '../../features/encryption/vault.js'
@@ -30,7 +32,7 @@ import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/upl
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
 import { claimOf } from './claim.js'
-import type { BucketSettings } from './options.js'
+import { type BucketSettings, settingsIn } from './options.js'
 import type { UploadSettings } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
@@ -92,28 +94,22 @@ class ThreadBackup implements BucketBackup {
   #isStarted = false
   /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
+  /** The warnings about dropped settings so far. The bucket's record usually gives the same ones as the directory's. */
+  readonly #losses = new Set<string>()
   #compactions = 0
   #purges = 0
   #closingMs = FOREVER_MS
 
   static async start(
     context: EmbeddedContext,
-    { location, ...settings }: BucketSettings,
+    { location, vaultChannel, intervalMs, ...given }: BucketSettings,
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
     const directory = context.directory as string
     const [found, url] = [await readBucketRecord(directory), location.label]
     const claim = await claimOf(directory, found, url)
-    const {
-      vaultChannel,
-      intervalMs,
-      historyMs,
-      localBytes,
-      segmentMaxBytes,
-      deferPurge,
-      isCommand = false,
-    } = settings
-    const record = { ...recordFor(url, found), localBytes, segmentMaxBytes, deferPurge }
+    const { localBytes, isCommand = false } = given
+    const recordedSettings = settingsIn(found)
     const { id: store, isNode } = context.info
     const own = {
       key: context.addon.key(),
@@ -122,14 +118,16 @@ class ThreadBackup implements BucketBackup {
       isCommand,
       firstMark: await removalMark(context, 0),
     }
-    const start = { ...own, ...claim, vaultChannel, intervalMs, historyMs, localBytes }
-    const backup = new ThreadBackup(
-      context,
-      location,
-      start,
-      record,
-      settings.isDefaultDurability === true,
-    )
+    const start = {
+      ...own,
+      ...claim,
+      vaultChannel,
+      intervalMs,
+      localBytes,
+      given,
+      recordedSettings,
+    }
+    const backup = new ThreadBackup(context, location, start, recordFor(url, found))
     const worker = backup.#worker
     // A crash is like any other outage of the bucket. The supervisor reports it, and starts a new thread.
     const started = worker.link
@@ -142,9 +140,11 @@ class ThreadBackup implements BucketBackup {
       await worker.end()
       throw error
     }
+    backup.#adopt(backup.#status.adoptedSettings ?? recordedSettings)
+    const record = backup.#record
     // Errors are ignored, because a store on a full disk must still open. A compaction writes the file again.
     if (stringifyJson(record) !== stringifyJson(found))
-      await writeBucketRecord(directory, record).catch(() => {})
+      void backup.#recording.run(() => backup.#write({})).catch(() => {})
     if (record.url !== url) warnOfOtherPrefix(record, url)
     if (record.purge) void backup.#purge()
     backup.#isStarted = true
@@ -159,14 +159,24 @@ class ThreadBackup implements BucketBackup {
     location: BucketSettings['location'],
     settings: UploadSettings,
     record: BucketRecord,
-    isDefaultDurability: boolean,
   ) {
-    this.isDefaultDurability = isDefaultDurability
+    this.isDefaultDurability = settings.given.isDefaultDurability === true
     this.#context = context
     this.#location = location
     this.#settings = settings
     this.#record = record
     this.#worker = this.#startThread()
+  }
+
+  /** Applies this process's settings to the recorded ones, and warns of what the store loses. Returns whether any has changed. */
+  #adopt(recorded: RecordedSettings): boolean {
+    const [before, { given }] = [this.#record, this.#settings]
+    for (const loss of lossesOf(recorded, given, this.#location.label)) {
+      if (!this.#losses.has(loss)) warn('TETRALOG_SETTINGS', loss)
+      this.#losses.add(loss)
+    }
+    this.#record = { ...before, ...settingsAfter(recorded, given) }
+    return stringifyJson(this.#record) !== stringifyJson(before)
   }
 
   #startThread(): BucketWorker {
@@ -195,7 +205,7 @@ class ThreadBackup implements BucketBackup {
   }
 
   #onThreadFailure(failure: ErrorData): void {
-    const { localBytes } = this.#record
+    const { localBytes } = this.#settings
     // Nothing offloads for now, so a compaction must not wait for that.
     if (localBytes !== undefined)
       this.#context.addon.noteOffloading(localBytes, {
@@ -280,6 +290,12 @@ class ThreadBackup implements BucketBackup {
   }
 
   #report(status: UploadStatus): void {
+    const { adoptedSettings } = status
+    // A store can open before its bucket has answered.
+    if (this.#isStarted && adoptedSettings && !this.#status.adoptedSettings)
+      this.#recording
+        .run(() => (this.#adopt(adoptedSettings) ? this.#write({}) : undefined))
+        .catch(() => {})
     this.#status = status
     if (!status.isBehind) this.#supervisor.succeeded()
     // If this write fails, the bucket is purged again when the store is next opened.

@@ -2,24 +2,17 @@
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { boolean, integer, readFields } from '../../base/validate/options.js'
+import { isRecordedSettings, type RecordedSettings } from '../../bucket/format.js'
 import { type BucketLocation, checkLocation } from '../../bucket/location.js'
-import { readBucketRecord } from '../../log/bucket-record.js'
+import type { GivenSettings } from '../../bucket/recorded-settings.js'
+import { type BucketRecord, readBucketRecord } from '../../log/bucket-record.js'
 
 const DAY_MS = 86_400_000
 
 /** The validated option. It is plain data, so that it can be sent to the store's threads. */
-export interface BucketSettings {
+export interface BucketSettings extends GivenSettings {
   readonly location: BucketLocation
   readonly intervalMs: number
-  readonly historyMs: number
-  readonly localBytes: number | undefined
-  readonly deferPurge?: true | undefined
-  /** The store's option, if it is set. */
-  readonly segmentMaxBytes?: number | undefined
-  /** Whether the store has `durability: 'bucket'`. */
-  readonly isDefaultDurability?: boolean
-  /** Whether a maintenance command opens the store. */
-  readonly isCommand?: boolean
   /** The name of the channel through which the store's vault is asked to upload first. */
   readonly vaultChannel?: string
 }
@@ -32,9 +25,9 @@ export function bucketSettings(given: unknown, argument: string): BucketSettings
     url,
     credentials,
     intervalMs = 1000,
-    historyMs = 7 * DAY_MS,
+    historyMs,
     localBytes,
-    deferPurge = false,
+    deferPurge,
   } = readFields(given, argument, [
     'url',
     'credentials',
@@ -43,29 +36,31 @@ export function bucketSettings(given: unknown, argument: string): BucketSettings
     'localBytes',
     'deferPurge',
   ])
+  const count = (value: unknown, name: string): number | undefined =>
+    value === undefined
+      ? undefined
+      : integer(value, `${argument}.${name}`, 0, Number.MAX_SAFE_INTEGER)
   return {
     location: checkLocation(url, credentials, argument),
     intervalMs: integer(intervalMs, `${argument}.intervalMs`, 1, DAY_MS),
-    historyMs: integer(historyMs, `${argument}.historyMs`, 0, Number.MAX_SAFE_INTEGER),
-    deferPurge: boolean(deferPurge, `${argument}.deferPurge`) || undefined,
-    localBytes:
-      localBytes === undefined
-        ? undefined
-        : integer(localBytes, `${argument}.localBytes`, 0, Number.MAX_SAFE_INTEGER),
+    historyMs: count(historyMs, 'historyMs'),
+    deferPurge:
+      deferPurge === undefined ? undefined : boolean(deferPurge, `${argument}.deferPurge`),
+    localBytes: count(localBytes, 'localBytes'),
   }
 }
 
-/** Returns the settings for a maintenance command, which keeps to those with which the service last opened the store. */
+/** Returns the settings that a directory has recorded. Invalid ones count as none. */
+export const settingsIn = (record: BucketRecord | undefined): RecordedSettings =>
+  record !== undefined && isRecordedSettings(record) ? record : {}
+
+/** Returns the settings for a maintenance command. It needs these two of the recorded ones before the bucket has answered. */
 export async function commandSettings(given: unknown, directory: string): Promise<BucketSettings> {
-  const settings = bucketSettings(given, 'options.bucket')
-  const { localBytes, segmentMaxBytes, deferPurge } = (await readBucketRecord(directory)) ?? {}
-  // A command does not know how much history the service keeps, so it never expires restore points.
+  const { localBytes, segmentMaxBytes } = settingsIn(await readBucketRecord(directory))
   return {
-    ...settings,
-    historyMs: Number.POSITIVE_INFINITY,
+    ...bucketSettings(given, 'options.bucket'),
     localBytes,
     segmentMaxBytes,
-    deferPurge,
     isCommand: true,
   }
 }

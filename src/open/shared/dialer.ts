@@ -1,16 +1,26 @@
 // Connects to the writer of a shared directory. While there is none, it tries to make this process the writer.
+// It also takes that role from a writer that would protect the store less: see `#replaces()`.
+import { existsSync } from 'node:fs'
 import { connect } from 'node:net'
+import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
 import { type ErrorData, fromData, toData, writerUnresponsive } from '../../base/error-data.js'
 import { fromSystem } from '../../base/errors.js'
-import { now, pause } from '../../base/platform.js'
+import { now, parseJson, pause } from '../../base/platform.js'
+import { isImprovement } from '../../bucket/recorded-settings.js'
+import { needsNodeProcess } from '../../cluster/errors.js'
 import { proxyJournal } from '../../cluster/journal-proxy.js'
+import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
+import { CONFIRM } from '../../log/calls.js'
+import type { Info } from '../../log/info.js'
 import type { NodeSettings } from '../../log/node-settings.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
-import { type EstablishedChannel, localHandshake } from '../../rpc/handshake.js'
+import { type EstablishedChannel, localHandshake, type Peer } from '../../rpc/handshake.js'
+import { encode, KIND } from '../../rpc/messages.js'
 import type { OpenProgress } from '../../types/index.js'
 import type { DirectoryOptions } from '../bucket/cold.js'
+import { settingsIn } from '../bucket/options.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
 import { OLDEST_SHARING_VERSION, tooOldToShare } from './releases.js'
@@ -20,12 +30,14 @@ export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
 /** An unreadable `LINK` becomes an error after this many attempts in a row. */
 const MAX_DENIALS = 100
-/** After being asked to give up the lock, a process leaves it to the others for this long. */
+/** A process leaves the lock to the others for this long, if it was asked to give it up or lacks the store's bucket. */
 const HOLD_BACK_MS = 500
 
 /** The options with which this process opens the engine if it gets the lock. */
 export interface WritingOptions extends DirectoryOptions {
   readonly node?: NodeSettings | undefined
+  /** Set for the program's own `open()`, as opposed to a command or a helper thread. */
+  readonly isProgram?: boolean
 }
 
 /** The thread with which this process competes for the lock, and which becomes the writer if it wins. */
@@ -55,6 +67,10 @@ export class LocalDialer implements Dialer {
   #failure: ErrorData | undefined
   #holdsBackUntil = 0
   #denials = 0
+  /** Set while the store is a node whose journal this process lacks, so that it has to wait for another writer. */
+  #lacksJournal = false
+  #isDialing = false
+  #hasJoined = false
   /** The directory's identity at the first connection, to detect that it was replaced. */
   #identity: string | undefined
 
@@ -66,8 +82,13 @@ export class LocalDialer implements Dialer {
     this.#joinsAny = joinsAny
   }
 
+  get lacksBucket(): boolean {
+    return this.#options.bucket === undefined
+  }
+
   silence(): ErrorData {
     const { found, locked } = this
+    if (this.#lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
     const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
     const isUnshared = !isShared && !this.#joinsAny
     return (
@@ -81,18 +102,49 @@ export class LocalDialer implements Dialer {
 
   async dial(signal: AbortSignal): Promise<EstablishedChannel> {
     this.#failure = undefined
+    this.#isDialing = true
+    if (this.#hasJoined && this.lacksBucket && existsSync(join(this.#directory, BUCKET_FILE)))
+      this.#holdsBackUntil = now() + HOLD_BACK_MS
     for (;;) {
       const established = await this.#join(signal)
-      if (established !== undefined) {
+      if (established !== undefined && (await this.#replaces(established.peer))) {
+        // Ask only once this process's thread is trying for the lock, so that it is ahead of the others.
+        if (this.locked !== undefined) established.channel.send(encode(KIND.call, 1, ['resign']))
+        established.channel.end()
+      } else if (established !== undefined) {
         if (this.#candidate !== undefined) Atomics.store(this.#candidate.stopFlag, 0, 1)
+        const { isNode } = parseJson(established.peer.status.info) as Info
+        // A command does not wait. Its attempt to take the lock reports that the node has stopped.
+        this.#lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
+        this.#isDialing = false
+        this.#hasJoined = true
         this.locked = undefined
         return established
       }
       signal.throwIfAborted()
       if (this.#failure !== undefined) throw fromData(this.#failure)
-      if (now() >= this.#holdsBackUntil) this.#candidate ??= this.#tryForLock()
+      if (now() >= this.#holdsBackUntil && !this.#lacksJournal)
+        this.#candidate ??= this.#tryForLock()
       await pause(TRY_MS)
     }
+  }
+
+  /**
+   * Whether this process should write instead of another. It should if only then the store is uploaded, or if it is
+   * opening with a protection that the writer lacks. A failover never compares settings, so the role cannot go in circles.
+   */
+  async #replaces({ canResign, status, version }: Peer): Promise<boolean> {
+    const { bucket, node, isProgram } = this.#options
+    // An older writer does not say whether it has a bucket.
+    if (bucket === undefined || !canResign || version < (CONFIRM.since as number)) return false
+    if (this.hasLock || (parseJson(status.info) as Info).isNode !== (node !== undefined))
+      return false
+    const record = await readBucketRecord(this.#directory).catch(() => undefined)
+    const isOwn = record?.url === bucket.location.label
+    // A command's bucket may come from the environment, and be that of another store.
+    if (status.bucket === undefined) return isOwn || !bucket.isCommand
+    const isOpening = isProgram === true && !this.#hasJoined
+    return isOpening && isOwn && isImprovement(settingsIn(record), bucket)
   }
 
   async #join(signal: AbortSignal): Promise<EstablishedChannel | undefined> {

@@ -111,16 +111,16 @@ export class OwnedConsumer implements Consumer {
 
   async #prepare(lost: AbortSignal): Promise<() => LogConsumer> {
     const job = this.#job
-    const prepared = await prepare(job, this.#standby, lost)
+    const prepared = await prepare(job, this.#unregister === undefined, this.#standby, lost)
     this.#standby = undefined
     const runnerOf = (consumer: LogConsumer) => new HandlerRunner(consumer, job, prepared)
     return () => new LogConsumer(prepared.state, job.options, runnerOf)
   }
 
   async #standBy(): Promise<void> {
-    this.#standby ??= await beginStandby(this.#job, this.#position < 0 ? undefined : this.#position)
-    if (this.#unregister === undefined)
-      await within(NOTE_TIMEOUT_MS, this.#standby.noted, undefined)
+    const [position, isNew] = [this.#position < 0 ? undefined : this.#position, !this.#unregister]
+    this.#standby ??= await beginStandby(this.#job, position, isNew)
+    if (isNew) await within(NOTE_TIMEOUT_MS, this.#standby.noted, undefined)
   }
 
   async upTo(target?: unknown, options?: unknown): Promise<void> {

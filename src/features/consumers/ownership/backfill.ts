@@ -9,8 +9,8 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import { LogQuery } from '../../../log/read/query.js'
 import { checkpointBefore } from '../../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../../types/index.js'
-import { keepsTimers } from '../due.js'
 import type { Job } from '../job.js'
+import { refuseWithoutDue } from '../run/regrouping.js'
 import { scheduleTimer } from '../run/timers.js'
 import { deliverable, keyOf, pendingAt } from '../state/key.js'
 import { type ConsumerRecord, listKeys, readRecord } from '../state/records.js'
@@ -31,27 +31,27 @@ export interface Standby {
   readonly noted?: Promise<void> | undefined
 }
 
-/** Records where a standby began to wait. `position` is how far this process ran the consumer itself, if it did. */
-export async function beginStandby(job: Job, position: number | undefined): Promise<Standby> {
+/**
+ * Records where a standby began to wait. `position` is how far this process ran the consumer itself, if it did. `isNew` is
+ * set while `consume()` can still reject.
+ */
+export async function beginStandby(
+  job: Job,
+  position: number | undefined,
+  isNew: boolean,
+): Promise<Standby> {
   const { context, name, filters, holder } = job
   const record = await readRecord(context.state, name).catch(() => undefined)
   if (record === undefined)
     return { since: undefined, after: positionOf(checkpointBefore(job.start)) }
+  if (isNew) refuseWithoutDue(name, record, job.options)
   const { since, holder: owner } = record
   const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
   if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
-  if (!keepsTimers(record.due, job.options.due)) warnOfOtherDue(name)
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = filtersIdOf(filters)
   if (waits === filtersIdOf(record.filters)) return { since, after }
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
-}
-
-function warnOfOtherDue(consumer: string): void {
-  warn(
-    'TETRALOG_DUE_DIFFERS',
-    `The consumer '${consumer}' is running elsewhere with a different option due. This standby will stop with an error when it takes over, if events are scheduled or waiting then. Stop the consumer everywhere, and reset it.`,
-  )
 }
 
 function warnOfOwnProcess(consumer: string): void {

@@ -54,12 +54,8 @@ export class PullRun {
         const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
         // `prepare()` saves under this lease, so it fails if another node has taken over.
         const nodeLease = await leaseOf()
-        const { state, origin, earlier } = await prepare({
-          ...definition,
-          context,
-          holder,
-          options,
-        })
+        const job = { ...definition, context, holder, options }
+        const { state, origin, earlier } = await prepare(job, definition.worker !== 'standby')
         const terms = { generation: origin.generation, nodeLease }
         return () => {
           const consumer = new LogConsumer(

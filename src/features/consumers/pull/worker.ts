@@ -155,8 +155,9 @@ export class Worker implements Consumer {
 
   async #standBy(): Promise<void> {
     if (this.#state === 'standby') return
+    const isNew = this.#state === 'new'
     this.#state = 'standby'
-    await (await beginStandby(this.#job, undefined)).noted
+    await (await beginStandby(this.#job, undefined, isNew)).noted
   }
 
   async #work(): Promise<void> {

@@ -1,8 +1,7 @@
-// Prepares a run, once this process owns the consumer's name: loads the saved state, checks that the options are
-// compatible with it, and saves the record with which the run starts.
+// Prepares a run, once this process owns the consumer's name: loads the saved state, adapts it to the
+// options, and saves the record with which the run starts.
 
 import { isUnknownCall } from '../../../base/error-data.js'
-import { invalidArgument } from '../../../base/errors.js'
 import { hostname, pid, randomUUID, timeOrigin } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
@@ -13,7 +12,6 @@ import { readHead, readVersion, readVersionWith } from '../../../log/read/single
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
-import { keepsTimers } from '../due.js'
 import { CrashDetector } from '../handler/crashes.js'
 import type { Origin } from '../handler/delivery.js'
 import type { Job } from '../job.js'
@@ -31,6 +29,7 @@ import {
 } from '../state/records.js'
 import type { SaveCall } from '../state/saving.js'
 import { ConsumerState } from '../state/state.js'
+import { needsRegrouping, refuseWithoutDue, regroup } from './regrouping.js'
 
 /** A pull consumer holds only positions in memory, so it can afford a larger window and more slow keys. */
 const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
@@ -68,10 +67,11 @@ export async function generationOf(session: Session, consumer: string): Promise<
 
 /**
  * Loads the state that the previous run left, and saves the new run's first record. Saves reject once `lost` is
- * aborted.
+ * aborted. The options are refused only if `isNew`, which means that the call that gave them can still reject.
  */
 export async function prepare(
   job: Job,
+  isNew: boolean,
   standby?: Standby,
   lost?: AbortSignal,
 ): Promise<PreparedRun> {
@@ -81,17 +81,20 @@ export async function prepare(
   const stored = await readRecord(context.state, name)
   await checkStart(context, stored?.after ?? start)
   const after = stored?.after ?? (await checkpointOf(context, start))
-  const since = stored?.since ?? randomUUID()
+  if (stored !== undefined && isNew) refuseWithoutDue(name, stored, options)
+  const regroups = stored !== undefined && (await needsRegrouping(context, name, stored, options))
+  const kept = regroups ? undefined : stored
+  const since = kept?.since ?? randomUUID()
   const record: ConsumerRecord = {
     ...stored,
-    ...{ after, since, order, filters, due, pull },
+    ...{ after, since, order, filters, due, pull, waiting: kept?.waiting, timers: kept?.timers },
     // Earlier releases did not store this field, so a record without it counts as caught up.
     hasCaughtUp: stored
       ? stored.hasCaughtUp !== false
       : positionOf(after) >= session.native.newest(),
     outage: stored?.outage ?? { isOn: false, firstSuccesses: 0 },
     holder: writer.isOverRpc ? holder : undefined,
-    leasing: pull && { ...stored?.leasing, leases: stored?.leasing?.leases ?? [], upTo: undefined },
+    leasing: pull && { ...stored?.leasing, leases: kept?.leasing?.leases ?? [], upTo: undefined },
   }
   const write: SaveCall = async (saved, needsCurrentWriter) => {
     lost?.throwIfAborted()
@@ -101,16 +104,19 @@ export async function prepare(
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
   const state = new ConsumerState({ context, name, stored, record, limits, write })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
-  if (stored !== undefined) await adoptSavedState(state, stored)
+  if (stored !== undefined && record.waiting === undefined) await removeUnusedPages(state)
+  const oldKeys = regroups ? await regroup(state, stored) : []
   if (due || stored?.due)
     state.pendingWrites.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
   const generation = await generationOf(session, name)
-  const handover = await readHandover(context.state, name, since)
+  const handover = await readHandover(context.state, name, stored?.since ?? since)
   const hasOtherFilters =
     stored !== undefined && filtersIdOf(stored.filters) !== filtersIdOf(filters)
   const ended = hasOtherFilters && (await periodOf(job, stored))
   if (hasOtherFilters) await backfill(job, state, stored, handover, standby)
+
+  const staleKeys = oldKeys.filter((key) => state.waiting.get(key) === undefined)
 
   const head = await readHead(session)
   const isQuiet = (): boolean => state.isQuiet(head, time.now())
@@ -118,34 +124,32 @@ export async function prepare(
   state.record = { ...record, run: pull ? undefined : crashes.marker }
   await state.save('always')
   if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
+  if (regroups) {
+    // The new `since` has discarded the handover, which standbys with other filters still need.
+    const previous = ended ? [[filtersIdOf(ended.filters), ended.upTo] as const] : []
+    for (const [waits, after] of [...handover.waiting, ...previous])
+      await sendNote(context, name, since, { waits, after })
+    for (const key of staleKeys) state.pendingWrites.keys.set(key, undefined)
+    await state.save()
+  }
   const origin = { context, name, generation, lineage: options.lineage }
   const finished = handover.finished.filter((one) => due || !state.schedule.isDone(positionOf(one)))
-  return { origin, state, crashes, finished, earlier: stored?.leasing }
+  return {
+    origin,
+    state,
+    crashes,
+    finished,
+    earlier: stored?.leasing && { ...stored.leasing, leases: kept?.leasing?.leases ?? [] },
+  }
 }
 
-/**
- * Rejects a change of `due` or `order` while events are still waiting under the old option. It also marks for removal
- * the queue pages that an interrupted save or an earlier release has left unused.
- */
-async function adoptSavedState(
-  { context, name, record, waiting, timers, pendingWrites }: ConsumerState,
-  stored: ConsumerRecord,
-): Promise<void> {
-  if (!keepsTimers(stored.due, record.due) && timers.size + waiting.size > 0) {
-    const { first = positionOf(stored.after) + 1 } = waiting.summary('memory')
-    const from = Math.min(timers.minPosition, first)
-    throw invalidArgument(
-      'options.due',
-      `differs from that of '${name}', which has events that are scheduled, waiting or parked. If the field was renamed, list its former path in due.formerly. To schedule them again, call consumers.reset() first, with from: ${from}, the position of the oldest one that is not parked. That drops any parked events before it, so resolve those first. Over HTTP, delete the consumer and create it with that from`,
-    )
-  }
-  if (stored.order !== record.order && waiting.size > 0) {
-    throw invalidArgument(
-      'options.order',
-      `is '${record.order}', but events of '${name}' still wait in the order '${stored.order}': let it finish them in that order, or use consumers.skip() or reset()`,
-    )
-  }
-  if (stored.waiting !== undefined) return
+/** Marks for removal the queue pages that an interrupted save, an earlier release or other options have left unused. */
+async function removeUnusedPages({
+  context,
+  name,
+  timers,
+  pendingWrites,
+}: ConsumerState): Promise<void> {
   const prefix = pageName(name, '')
   for await (const page of context.state.find('waiting', prefix)) {
     for (const own of page.map((entry) => entry.name.slice(prefix.length)))

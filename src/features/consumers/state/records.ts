@@ -141,6 +141,14 @@ export async function readRecord(
   return bytes && decodeConsumer(bytes)
 }
 
+/** Returns the lowest position among a record's pending timers, or Infinity. */
+export function oldestTimerOf({ timers }: ConsumerRecord): number {
+  let oldest = Infinity
+  for (const { minPosition } of timers?.runs ?? []) oldest = Math.min(oldest, minPosition)
+  for (const [, position] of timers?.entries ?? []) oldest = Math.min(oldest, position)
+  return oldest
+}
+
 /** Reads a consumer's record, and rejects if no consumer has the name. */
 export async function knownRecord(state: StateLog, name: string): Promise<ConsumerRecord> {
   return (await readRecord(state, name)) ?? Promise.reject(await unknownConsumer(state, name))

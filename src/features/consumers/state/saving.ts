@@ -50,8 +50,10 @@ export async function writeChanges(
     await write({ record: encodeConsumer({ ...stored, waiting: undefined }), restsOn })
   const [added, removed] = [pages.filter(([, page]) => page), pages.filter(([, page]) => !page)]
   for (const chunk of chunksOf(added)) await write({ pages: chunk, restsOn }, true)
-  for (const chunk of chunksOf(keys)) await write({ keys: chunk, restsOn })
-  await write({ record, restsOn }, needsCurrentWriter)
+  // The last keys share the record's commit, which `regroup()` relies on.
+  const [last = [], ...others] = chunksOf(keys.toReversed())
+  for (const chunk of others.reverse()) await write({ keys: chunk, restsOn })
+  await write({ keys: last, record, restsOn }, needsCurrentWriter)
   for (const chunk of chunksOf(removed)) await write({ pages: chunk, restsOn }, true)
 }
 

@@ -1,0 +1,179 @@
+// Processes of one store that disagree about its bucket, or leave out one of its settings.
+import { readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import { describe, expect, test, vi } from 'vitest'
+import { type BucketOptions, Store, type StoreOptions } from '../../index.js'
+import { storeOptions } from '../../src/open/options.js'
+import { openForCommand } from '../../src/open/path.js'
+import { storeOf } from '../../src/store.js'
+import { EVENT } from '../cluster/nodes.js'
+import { tetralog } from '../helpers/command.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { eventually } from '../server/servers.js'
+import { FolderBucket } from './backups.js'
+
+vi.setConfig({ testTimeout: 120_000 })
+
+const DAY = 86_400_000
+
+const recordedIn = (bucket: FolderBucket) =>
+  JSON.parse(readFileSync(join(bucket.path, bucket.keys('manifests/').at(-1) as string), 'utf8'))
+    .settings
+
+/** Opens a store, writes, compacts and closes it. Returns its warnings about settings. */
+const run = (
+  bucket: FolderBucket,
+  folder: string,
+  given: Partial<BucketOptions> = {},
+  options: StoreOptions = {},
+) =>
+  warningsOf('TETRALOG_SETTINGS', async () => {
+    await using store = await Store.open(folder, {
+      ...options,
+      bucket: { ...bucket.quiet, ...given },
+    })
+    await store.append(EVENT).then(() => store.compact())
+  })
+
+describe('historyMs', { tags: 'slow' }, () => {
+  test('is inherited by the directory, a replacement, a copy and another prefix', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await run(bucket, folder)
+    expect(recordedIn(bucket).historyMs).toBe(7 * DAY)
+    await run(bucket, folder, { historyMs: 90 * DAY })
+    expect(await run(bucket, folder)).toEqual([])
+    rmSync(join(folder, 'BUCKET'))
+    await run(bucket, folder)
+    const [replacement, copy, moved] = [temporaryFolder(), new FolderBucket(), new FolderBucket()]
+    await run(bucket, replacement)
+    await Store.restore(bucket.quiet, copy.quiet)
+    await run(copy, temporaryFolder())
+    allowWarnings('TETRALOG_BUCKET')
+    await run(moved, replacement)
+    for (const one of [bucket, copy, moved]) expect(recordedIn(one).historyMs).toBe(90 * DAY)
+  })
+
+  test.each(['a program', 'a command'])(
+    'that is shortened warns, and %s keeps to it',
+    async (who) => {
+      const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+      await run(bucket, folder, { historyMs: 90 * DAY })
+      expect(await run(bucket, folder, { historyMs: 1 })).toEqual([
+        expect.stringContaining('from 90 days to 1 ms'),
+      ])
+      await run(bucket, folder, { historyMs: 1 })
+      const before = bucket.keys('manifests/')[0]
+      await setTimeout(5)
+      if (who === 'a program') await run(bucket, folder)
+      else expect((await tetralog(['compact', folder, '--bucket', bucket.url])).code).toBe(0)
+      expect(bucket.keys('manifests/')).not.toContain(before)
+      expect(recordedIn(bucket).historyMs).toBe(1)
+    },
+  )
+
+  test('that was given while the bucket was away is kept', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await run(bucket, folder, { historyMs: DAY })
+    const bringBack = bucket.takeAway()
+    await (await bucket.open({ bucket: { ...bucket.quiet, historyMs: 90 * DAY } }, folder)).close()
+    bringBack()
+    await run(bucket, folder)
+    expect(recordedIn(bucket).historyMs).toBe(90 * DAY)
+  })
+})
+
+describe('a recorded protection', { tags: 'slow' }, () => {
+  const protect = (bucket: FolderBucket, folder: string) =>
+    run(bucket, folder, { deferPurge: true, localBytes: 1e9 }, { durability: 'bucket' })
+  const ALL = ["durability: 'bucket'", 'deferPurge', 'localBytes'].map((name) =>
+    expect.stringContaining(name),
+  )
+
+  test.each(['in place', 'on a new machine'])('is dropped with a warning %s', async (where) => {
+    const [bucket, first] = [new FolderBucket(), temporaryFolder()]
+    await protect(bucket, first)
+    expect((await tetralog(['compact', first, '--bucket', bucket.url])).stderr).toBe('')
+    const folder = where === 'in place' ? first : temporaryFolder()
+    expect(await run(bucket, folder)).toEqual(ALL)
+    expect(await run(bucket, folder)).toEqual([])
+  })
+
+  test('is changed without a warning', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await protect(bucket, folder)
+    const given = { deferPurge: false, localBytes: 2e9 }
+    expect(await run(bucket, folder, given, { durability: 'sync' })).toEqual([])
+  })
+
+  test('applies as soon as a sharing process opens with it, and one without it is warned', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const first = await bucket.open({ shared: true }, folder)
+    const given = { ...bucket.quiet, historyMs: 90 * DAY, deferPurge: true, localBytes: 1e9 }
+    const service = await bucket.open({ shared: true, bucket: given, durability: 'bucket' }, folder)
+    await first.append(EVENT)
+    expect(recordedIn(bucket)).toMatchObject({ historyMs: 90 * DAY, deferPurge: true })
+    const join = () =>
+      Store.open(folder, { shared: true, bucket: bucket.quiet }).then((store) => store.close())
+    expect(await warningsOf('TETRALOG_SETTINGS', join)).toEqual(ALL)
+    await first.close().then(() => service.close())
+  })
+})
+
+describe("a writer without the store's bucket", { tags: 'slow' }, () => {
+  const command = async (folder: string) =>
+    storeOf(await openForCommand(folder, storeOptions({ create: false })))
+
+  test.each([
+    ['a shared store', (folder: string) => openStore(folder, { shared: true })],
+    ['a command', command],
+  ])('that is %s gives up its role, and each append is stored once', async (_, open) => {
+    allowWarnings('TETRALOG_BUCKET')
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await run(bucket, folder)
+    await using other = await open(folder)
+    let [count, isOver] = [0, false]
+    const lanes = [1, 2, 3].map(async () => {
+      while (!isOver) await other.append({ ...EVENT, payload: count++ })
+    })
+    for (const _ of [1, 2]) {
+      const service = await bucket.open({ shared: true }, folder)
+      expect((await service.stats()).bucket).toMatchObject({ url: bucket.url, problem: undefined })
+      await service.upload().then(() => service.close())
+      await eventually(async () => expect((await other.stats()).bucket).toBeUndefined())
+    }
+    const service = await bucket.open({ shared: true }, folder)
+    isOver = true
+    await Promise.all(lanes).then(() => service.upload())
+    const events = await (await bucket.restored()).all({ after: 0 }).toArray()
+    expect(events.map(({ payload }) => payload as number).sort((a, b) => a - b)).toEqual(
+      Array.from({ length: count }, (_, nth) => nth),
+    )
+    await other.close()
+  })
+
+  test('does not keep it after a failover', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const first = await bucket.open({ shared: true }, folder)
+    const other = await openStore(folder, { shared: true })
+    const second = await bucket.open({ shared: true }, folder)
+    await first.close()
+    await other.append(EVENT)
+    await second.upload()
+    expect(await (await bucket.restored()).head()).toBe(0)
+  })
+
+  test('shows in the statistics, if it cannot give up its role', async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await (await openStore(folder)).close()
+    await using writer = await command(folder)
+    const service = await bucket.open({ shared: true }, folder)
+    expect((await service.stats()).bucket?.problem?.reason).toBe('unconfigured')
+    await writer.close()
+    await service.upload()
+    expect((await service.stats()).bucket?.problem).toBeUndefined()
+  })
+})
