@@ -218,6 +218,7 @@ test.each([/seg\.zst$/, /^increments/])(
 )
 
 test('restores and copies do without indexes and cold files', async () => {
+  allowWarnings('TETRALOG_SETTINGS')
   const [bucket, copy] = [new FolderBucket(), new FolderBucket()]
   await coldStore(bucket)
   lose(bucket, /1\.idx\.zst$|2\.seg\.cold\.zst$/)

@@ -7,8 +7,9 @@ import {
   RetryLater,
   type Store,
 } from '../../index.js'
+import { twoNodes } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
-import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 
@@ -105,6 +106,24 @@ describe.each([
     expect(handled).toEqual([])
   })
 
+  testOfWriter('changes its order between two nodes, and back', { tags: 'slow' }, async () => {
+    const { a, b } = await twoNodes()
+    const fail = ({ position }: RecordedEvent) => position < 2 && new Error('no')
+    const old = await release(a.store, kind, fail)
+    await a.store.append(eventsOf('xyxyz'))
+    await eventually(() => expect(old.handled).toEqual([4]))
+    const next = await release(
+      b.store,
+      { order: 'scope', ...kind },
+      (one) => one.position === 1 && new Error('no'),
+    )
+    await old.consumer.close()
+    await eventually(() => expect(next.handled).toEqual([0, 2]))
+    const back = await release(a.store, kind)
+    await next.consumer.close()
+    await eventually(() => expect(back.handled).toEqual([1, 3]))
+  })
+
   describe('on standby', { tags: 'slow' }, () => {
     async function overlapping() {
       const folder = temporaryFolder()
@@ -151,22 +170,26 @@ describe.each([
   })
 })
 
-test('thousands of keys change their order in several commits', { tags: 'slow' }, async () => {
-  const store = await memoryStore()
-  const count = 9000
-  await store.append(
-    Array.from({ length: count }, (_, nth) => ({
-      entity: `${nth}`,
-      scope: `${nth + 8990}`,
-      ...FACT,
-    })),
-  )
-  const old = await release(store, {}, () => new PermanentError('bad'))
-  await old.consumer.upTo()
-  await old.consumer.close()
-  await (await release(store, { order: 'scope' })).consumer.close()
-  const { consumer, handled } = await release(store, { order: 'scope' })
-  expect(await store.consumers.retry('c')).toBe(count)
-  await consumer.upTo()
-  expect(sorted(handled)).toEqual(Array.from({ length: count }, (_, nth) => nth))
-})
+testOfWriter(
+  'thousands of keys change their order in several commits',
+  { tags: 'slow' },
+  async () => {
+    const store = await memoryStore()
+    const count = 9000
+    await store.append(
+      Array.from({ length: count }, (_, nth) => ({
+        entity: `${nth}`,
+        scope: `${nth + 8990}`,
+        ...FACT,
+      })),
+    )
+    const old = await release(store, {}, () => new PermanentError('bad'))
+    await old.consumer.upTo()
+    await old.consumer.close()
+    await (await release(store, { order: 'scope' })).consumer.close()
+    const { consumer, handled } = await release(store, { order: 'scope' })
+    expect(await store.consumers.retry('c')).toBe(count)
+    await consumer.upTo()
+    expect(sorted(handled)).toEqual(Array.from({ length: count }, (_, nth) => nth))
+  },
+)
