@@ -226,6 +226,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
 test('followers that wait for cold events say why, in stats() and in one warning', {
   tags: 'slow',
 }, async () => {
+  allowWarnings('TETRALOG_SETTINGS')
   shrinkTimeouts({ longWait: 100 })
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open({ bucket: bucket.quiet })
@@ -260,6 +261,7 @@ test('a store that is opened without its bucket says so at a cold read', {
 test('localBytes keeps the newest segments, and removing it downloads nothing', {
   tags: 'slow',
 }, async () => {
+  allowWarnings('TETRALOG_SETTINGS')
   const [bucket, folder] = [new WatchedBucket(), temporaryFolder()]
   const open = (localBytes?: number) =>
     openStore(folder, { ...SMALL, bucket: { url: bucket.url, localBytes } })
