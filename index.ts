@@ -191,6 +191,7 @@ export type {
   TraceBase,
   TransferOptions,
   Transferred,
+  UnreadableState,
   Upcast,
   UpToOptions,
   UpToTarget,

@@ -3,7 +3,13 @@
 import process from 'node:process'
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import type { BucketReason, Damage, KeyReason, PayloadIssue } from '../types/index.js'
+import type {
+  BucketReason,
+  Damage,
+  KeyReason,
+  PayloadIssue,
+  UnreadableState,
+} from '../types/index.js'
 import {
   CodedError,
   coded,
@@ -231,6 +237,21 @@ export function historyHidden(entity: string, version: number): TetralogError {
     'ERR_HISTORY_HIDDEN',
     `A retention rule has hidden events of ${whose} up to version ${version}, and no snapshot of the fold contains them: use partial: true to load the state from the remaining events.`,
     { entity, version },
+  )
+}
+
+/** The only record of expired events is a state that another runtime has saved. */
+export function stateUnreadable(
+  state: UnreadableState,
+  entity: string,
+  version: number,
+  advice = 'run the program with that runtime. To start over without those events, use another name and partial: true',
+): TetralogError {
+  const of = state.entity === undefined ? '' : ` of '${state.entity}'`
+  return coded(
+    'ERR_HISTORY_HIDDEN',
+    `The saved state '${state.name}'${of} may be the only record of expired events, and ${state.runtime} has saved it in a format that this runtime cannot read: ${advice}.`,
+    { entity, version, unreadableStates: [state] },
   )
 }
 

@@ -30,4 +30,19 @@ export interface Compacted {
    * only if there are any.
    */
   readonly filesLeft?: number
+  /**
+   * The saved states that may still contain deleted data, because an earlier release has saved them on another runtime.
+   * Compact once with that runtime as the writer. Present only if there are any.
+   */
+  readonly unreadableStates?: readonly UnreadableState[]
+}
+
+/** A saved state in a format that this runtime cannot read. Bun's format differs from that of Node.js and Deno. */
+export interface UnreadableState {
+  /** The name of the fold or snapshot. */
+  readonly name: string
+  /** Absent for the state of a projection or query. */
+  readonly entity?: string
+  /** The runtime that has saved it, such as `'Bun 1.5.0'`. For a state of an earlier release, it has no version. */
+  readonly runtime: string
 }

@@ -6,6 +6,7 @@ import type {
   JournalReason,
   KeyReason,
   PayloadIssue,
+  UnreadableState,
 } from './index.js'
 
 /**
@@ -90,9 +91,14 @@ export interface ErrorDetails {
   /**
    * A state needs events that have expired or were lost, and no snapshot includes them. `entity` and `version` identify
    * the newest missing event, and `entity` is empty if its name is no longer known. The option `partial` builds the
-   * state from the remaining events.
+   * state from the remaining events. `unreadableStates` is present if a saved state has them, but only another runtime
+   * can read it.
    */
-  ERR_HISTORY_HIDDEN: { entity: string; version: number }
+  ERR_HISTORY_HIDDEN: {
+    entity: string
+    version: number
+    unreadableStates?: readonly UnreadableState[]
+  }
   /** The operating system failed to read or write `path`. `errno` is its error code, such as `'EACCES'`. */
   ERR_IO: { path: string; errno: string }
   /** The disk that holds `path` is full. */

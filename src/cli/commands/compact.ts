@@ -45,7 +45,12 @@ loses its earlier restore points too, unless the service defers that.`,
           ? ''
           : `, except for ${counted(filesLeft, 'old one that is', 'old ones that are')} in use`
       const keys = rekey && !dryRun && left === '' ? '; all files have the first key now' : ''
-      await terminal.result(text + left + keys, compacted)
+      const { length } = compacted.unreadableStates ?? []
+      const unreadable =
+        length === 0
+          ? ''
+          : `; ${counted(length, 'unreadable saved state', 'unreadable saved states')} of another runtime may still contain deleted data`
+      await terminal.result(text + left + keys + unreadable, compacted)
       const aside = dryRun ? foldersSetAside(args[0] as string) : []
       if (aside.length > 0)
         terminal.note(

@@ -16,7 +16,7 @@ import { removalMark } from '../../log/removal-mark.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
 import { runWithProgress } from '../../native/progress.js'
-import type { Compacted, Progress } from '../../types/index.js'
+import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
 import type { DeletionContext } from './context.js'
 import { withBucketPurge } from './purge-bucket.js'
@@ -52,6 +52,7 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
       writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
     )
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
+    if (compacted.unreadableStates && !dryRun) warnOfUnreadable(compacted.unreadableStates)
     return compacted
   }
   try {
@@ -81,20 +82,21 @@ export async function compactHere(
   const { signal } = call
   const onProgress = (progress: Progress): void => reportProgress(call, progress)
   if (dryRun) {
-    const bytes = await removeOutdatedStates(context, dryRun, signal)
+    const { bytes, unreadable } = await removeOutdatedStates(context, dryRun, signal)
     const { deletionEpoch } = session.native
     const compacted = await compactFiles(session, what, deletionEpoch, {
       dryRun,
       signal,
       onProgress,
     })
-    return { ...compacted, bytes: compacted.bytes + bytes }
+    return withUnreadable({ ...compacted, bytes: compacted.bytes + bytes }, unreadable)
   }
   const { result, purged } = await andPurgeBucket(context, what, async () => {
     for (;;) {
-      const deletionEpoch = await purgeStates(context, signal)
+      const { deletionEpoch, unreadable } = await purgeStates(context, signal)
       try {
-        return await compactFiles(session, what, deletionEpoch, { signal, onProgress })
+        const compacted = await compactFiles(session, what, deletionEpoch, { signal, onProgress })
+        return withUnreadable(compacted, unreadable)
       } catch (error) {
         // Another node undeleted something meanwhile, so start again.
         if (!isOutdatedDecision(error)) throw error
@@ -131,6 +133,18 @@ function warnOfFilesLeft(files: number): void {
   warn(
     'TETRALOG_FILES_LEFT',
     `The compaction could not remove ${files} of the old files, which still contain deleted data. They are removed at the next opening or compaction, when no read and no other process uses them.`,
+  )
+}
+
+const withUnreadable = (compacted: Compacted, states: readonly UnreadableState[]): Compacted =>
+  states.length === 0 ? compacted : { ...compacted, unreadableStates: states }
+
+/** Entities are not named, because their names may be personal data. */
+function warnOfUnreadable(states: readonly UnreadableState[]): void {
+  const kinds = [...new Set(states.map(({ name, runtime }) => `'${name}' (${runtime})`))]
+  warn(
+    'TETRALOG_STATE_UNREADABLE',
+    `The compaction has kept saved states that may contain deleted data, because it cannot read their format: ${kinds.join(', ')}. Compact once more, with the runtime that has saved them as the writer.`,
   )
 }
 

@@ -1,6 +1,7 @@
 // Removes the traces of deleted events from the state log before a compaction purges them: saved states that contain
 // them, and names, tags and values in the filters of saved states, projections and consumers.
 
+import { stateUnreadable } from '../../base/errors.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readVersion } from '../../log/read/single-events.js'
@@ -8,6 +9,8 @@ import { ruleRecords } from '../../log/state/rule-records.js'
 import {
   decodeHead,
   filtersInName,
+  hasPortableHead,
+  isUnreadable,
   type ListedState,
   listSavedStates,
   plainKeyOf,
@@ -16,9 +19,12 @@ import {
   STATES_OF_ENTITIES,
   STATES_OF_QUERIES,
   type StateKey,
+  unreadableState,
 } from '../../log/state/saved-states.js'
+import type { UnreadableState } from '../../types/index.js'
 import { eraseFilterTerms, passDeletedEvents } from '../consumers/compaction.js'
 import { finishSaves } from '../folds/saving.js'
+import { MAX_IDLE_MS } from '../folds/state-records.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { FilterTerms } from '../snapshots/filter-terms.js'
 import { isOutdated } from '../snapshots/outdated.js'
@@ -26,46 +32,59 @@ import { renewStates } from '../snapshots/renewal.js'
 import type { DeletionContext } from './context.js'
 
 /**
- * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged.
+ * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged,
+ * and the states that it could not judge.
  */
 export async function purgeStates(
   context: DeletionContext,
   signal: AbortSignal | undefined,
-): Promise<number> {
+): Promise<{ readonly deletionEpoch: number; readonly unreadable: readonly UnreadableState[] }> {
   const { session, state, info, projections } = context
   const { deletionEpoch, hasExpired } = session.native
   // The engine will refuse the compaction anyway.
-  if (info.readOnly) return deletionEpoch
+  if (info.readOnly) return { deletionEpoch, unreadable: [] }
   await state.beginPurge(deletionEpoch)
   if (deletionEpoch > 0 || hasExpired)
     await Promise.all([passDeletedEvents(context), finishSaves(context)])
   await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
   await projections.removeExcess()
-  await removeOutdatedStates(context, false, signal)
+  const { unreadable } = await removeOutdatedStates(context, false, signal)
   if (deletionEpoch > 0 || hasExpired) await eraseTerms(context, deletionEpoch, signal)
-  return deletionEpoch
+  return { deletionEpoch, unreadable }
 }
 
 /**
  * Removes the saved states that contain deleted or redacted events, and returns their size in bytes. The remaining
  * states of queries get the current deletion epoch, because after the purge it is unknown what a deleted event matched.
+ * States without a readable head stay, and are returned, because they may be the only record of expired events.
  */
 export async function removeOutdatedStates(
   context: DeletionContext,
   dryRun: boolean,
   signal: AbortSignal | undefined,
-): Promise<number> {
+): Promise<{ readonly bytes: number; readonly unreadable: readonly UnreadableState[] }> {
   const { session, state, recentStates } = context
   // Folds save their states in the background, so wait for those writes.
   await state.settled()
   let bytes = 0
   const { deletionEpoch } = session.native
-  if (deletionEpoch === 0) return bytes
-  const examine = async ({ name, value, head, entity }: ListedState): Promise<void> => {
+  if (deletionEpoch === 0) return { bytes, unreadable: [] }
+  /** A snapshot that is kept under several versions is listed once. */
+  const unreadable = new Map<string, UnreadableState>()
+  const examine = async (listed: ListedState): Promise<void> => {
+    const { name, value, head, entity } = listed
     if (value === undefined || head === undefined) {
-      const isUseless = () =>
-        entity === undefined ? context.projections.isLeftOver(name) : isDeleted(context, entity)
-      if (!dryRun && (await isUseless())) await state.set('snapshot', name, undefined, -1)
+      const isUseless =
+        entity === undefined
+          ? !dryRun && (await context.projections.isLeftOver(name))
+          : await isDeleted(context, entity)
+      if (isUseless) {
+        if (!dryRun) await state.set('snapshot', name, undefined, -1)
+      } else if (isUnreadable(listed)) {
+        const described = unreadableState(name, listed.value)
+        if (!dryRun && entity === undefined) await refuseIfNeeded(context, name, described)
+        unreadable.set(name.split('\0', 3).join('\0'), described)
+      }
       return
     }
     // A state that is limited to some facts survives the deletion of others. But its key contains the entity's name, so
@@ -79,9 +98,11 @@ export async function removeOutdatedStates(
       if (await state.replace('snapshot', name, value, undefined))
         return removeParts(state, name as StateKey, head.parts)
     } else {
-      if (dryRun || entity !== undefined || (head.forgettings ?? 0) >= deletionEpoch) return
-      if (await state.replace('snapshot', name, value, renewedState(value, head, deletionEpoch)))
-        return
+      const { forgettings = 0 } = head
+      const epoch = entity === undefined ? Math.max(forgettings, deletionEpoch) : forgettings
+      // A state of an earlier release gets a portable head, so that any runtime can judge it from now on.
+      if (dryRun || (epoch === forgettings && hasPortableHead(value))) return
+      if (await state.replace('snapshot', name, value, renewedState(value, head, epoch))) return
     }
     // The value changed. A concurrent compaction may have renewed it to an earlier epoch, so examine it again.
     await state.settled()
@@ -93,7 +114,23 @@ export async function removeOutdatedStates(
     await Promise.all(page.map(examine))
   }
   if (!dryRun) recentStates.clear()
-  return bytes
+  const keys = [...unreadable.keys()].sort()
+  return { bytes, unreadable: keys.map((key) => unreadable.get(key) as UnreadableState) }
+}
+
+/**
+ * An unreadable state cannot get the current deletion epoch, so a projection could not use it after the purge. If it is
+ * the only record of expired events, this rejects for as long as retention rules would wait for the projection.
+ */
+async function refuseIfNeeded(
+  { projections, time }: DeletionContext,
+  key: string,
+  state: UnreadableState,
+): Promise<void> {
+  const { model, usedAt = 0 } = (await projections.records.read(key as StateKey)) ?? {}
+  if (model?.hidden === undefined || usedAt + MAX_IDLE_MS <= time.now()) return
+  const advice = 'nothing was purged, so compact once with that runtime as the writer'
+  throw stateUnreadable(state, model.hidden.entity, model.hidden.version, advice)
 }
 
 /**

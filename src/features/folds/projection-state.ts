@@ -16,6 +16,7 @@ import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
+import { explained, unreadableRecord } from '../snapshots/unreadable.js'
 import {
   BEGIN_PROJECTION,
   type ProjectionStart,
@@ -315,6 +316,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
         : await lossAmong(this.#context.session, this.filters, { after })
       if (loss !== undefined) throw loss
       if (key === undefined) continue
+      if (plain === undefined) await this.#refuseUnreadable(key)
       const start = { key, name: this.fold, filters: this.filters, position: after, partial, seen }
       const savedSince = await this.#registerStart(start).catch(async (error: unknown) => {
         const [saved] = hasCode(error, 'ERR_HISTORY_HIDDEN') ? await read() : []
@@ -331,6 +333,18 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (key !== undefined && this.#maySave) this.#startHeartbeat(key)
     this.#hasBegun = true
     return snapshot
+  }
+
+  /**
+   * Rejects if another runtime has saved the only record of expired events. That holds even for a partial start, which
+   * would replace it.
+   */
+  async #refuseUnreadable(key: StateKey): Promise<void> {
+    const unreadable = await unreadableRecord(this.#context, key)
+    if (unreadable === undefined) return
+    await this.#context.writer.call(REFUSE_LOST_STATE, { key, hasState: false }).catch((error) => {
+      throw explained(error, unreadable)
+    })
   }
 
   /**

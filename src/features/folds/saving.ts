@@ -16,6 +16,7 @@ import type { Call } from '../../log/writer.js'
 import { isEncryptedSnapshot } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { isKept, keepsStored } from '../snapshots/replacing.js'
+import { isNeededElsewhere } from '../snapshots/unreadable.js'
 import type { EncodedState, ProjectionCopy } from './calls.js'
 import type { FoldContext } from './context.js'
 
@@ -31,7 +32,14 @@ export async function saveState(
   const mayBeLate = isOverRpc || context.state.hasRivals
   const isLate = () => isOutdated(context.session, head, entityOfState(key))
   if (mayBeLate && (await isLate())) return
-  const keeps = keepsStored(context, key, head, ({ savedAt }) => !mayBeLate || savedAt < openedAt)
+  const isBetter = keepsStored(
+    context,
+    key,
+    head,
+    ({ savedAt }) => !mayBeLate || savedAt < openedAt,
+  )
+  const keeps: KeepExisting = async (present, read) =>
+    (await isNeededElsewhere(context, key, present, bytes)) || isBetter(present, read)
   // A node may learn of a deletion only while this write waits for the journal.
   const unless: KeepExisting = context.state.hasRivals
     ? async (present, read) => (await isLate()) || keeps(present, read)

@@ -11,6 +11,7 @@ import {
   PAYLOAD_MAX_BYTES,
   snapshotNeeded,
   stateLost,
+  stateUnreadable,
   wrapThrown,
 } from '../../base/errors.js'
 import { entityName } from '../../base/validate/entity-name.js'
@@ -37,15 +38,17 @@ import {
   type StateKey,
   saveEncoded,
   statesOf,
+  unreadableState,
 } from '../../log/state/saved-states.js'
 import type { StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
-import { newestHeldAlone } from './encrypted.js'
+import { isEncryptedSnapshot, newestHeldAlone, type SnapshotSource } from './encrypted.js'
 import { expiryToken, newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 import { keepsStored } from './replacing.js'
 import { leastSerialisedBytes } from './size.js'
+import { mayHoldExpired, warnOfLeftOut } from './unreadable.js'
 
 interface SnapshotContext extends WriterContext {
   readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
@@ -88,10 +91,14 @@ export function snapshotsOf(context: StoreContext): Snapshots {
     async load<S>(entity: string, options?: { atMost?: number; name?: string }) {
       const of = entityName(entity, 'snapshots')
       const { version = MAX, name = '' } = selectionOf(options, 'atMost')
-      for await (const { head, value } of entries(log, of, name)) {
-        const saved = head.version <= version ? decodeState(value) : undefined
-        if (saved === undefined || (await isOutdated(session, saved, of))) continue
-        return { ...toInfo(of, saved), state: saved.state as S }
+      for await (const { head, value, name: key } of entries(log, of, name)) {
+        if (head && (head.version > version || (await isOutdated(session, head, of)))) continue
+        const saved = decodeState(value)
+        if (saved !== undefined) return { ...toInfo(of, saved), state: saved.state as S }
+        // A fold's encrypted state is of no use to this call, on any runtime.
+        if (isEncryptedSnapshot(key)) continue
+        await refuseIfNeeded(context, of, key, value)
+        warnOfLeftOut(unreadableState(key, value))
       }
       return undefined
     },
@@ -101,7 +108,11 @@ export function snapshotsOf(context: StoreContext): Snapshots {
       const { name } = selectionOf(options)
       return new Listing(`snapshots of ${wanted ?? 'all entities'}`, async function* () {
         let last = ''
-        for await (const { head, name: key } of entries(log, wanted, name)) {
+        for await (const { head, value, name: key } of entries(log, wanted, name)) {
+          if (head === undefined) {
+            warnOfLeftOut(unreadableState(key, value))
+            continue
+          }
           const of = entityOfState(key) as string
           // The same snapshot may be stored twice: as the newest state, and under its version.
           const identity = keptName(keyOfEntity(of, head.name), head.version)
@@ -121,6 +132,18 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         .finally(() => recentStates.clear())
     },
   }
+}
+
+/** Rejects if a snapshot that this runtime cannot read may be the only record of expired events. */
+async function refuseIfNeeded(
+  context: SnapshotSource,
+  entity: string,
+  key: string,
+  value: Uint8Array,
+): Promise<void> {
+  if (!(await mayHoldExpired(context, key, value))) return
+  const version = await newestExpired(context.session, entity)
+  throw stateUnreadable(unreadableState(key, value), entity, version)
 }
 
 async function positionOfVersion(
@@ -148,15 +171,14 @@ async function* entries(
   entity: string | undefined,
   name: string | undefined,
   onLost?: (key: string) => void,
-): AsyncGenerator<StateEntry & { readonly head: SavedHead }> {
+): AsyncGenerator<StateEntry & { readonly head: SavedHead | undefined }> {
   const startOf = (own: string): string =>
     name === undefined ? statesOf(own) : keyOfEntity(own, name)
   const start = entity === undefined ? STATES_OF_ENTITIES : startOf(entity)
   for await (const page of listSavedStates(log, start)) {
     for (const { name: key, value, head } of page) {
-      if (value !== undefined) {
-        if (head !== undefined) yield { name: key, value, head }
-      } else if (onLost !== undefined) onLost(key)
+      if (value !== undefined) yield { name: key, value, head }
+      else if (onLost !== undefined) onLost(key)
       else {
         const of = entity ?? entityOfState(key) ?? ''
         // No fold reads the unnamed newest state, and it is also stored under its version, so its loss does not matter.
@@ -190,10 +212,18 @@ async function deleteUnlessNeeded(
   // Folds save their states in the background, so wait for those writes.
   await log.settled()
   const fencingTokens = log.hasRivals ? [await expiryToken(log)] : []
+  const isNamed = (key: string): boolean =>
+    version === undefined || key.endsWith(keptName('' as StateKey, version))
   const removeLost = (key: string): void => {
-    if (version === undefined || key.endsWith(keptName('' as StateKey, version))) keys.push(key)
+    if (isNamed(key)) keys.push(key)
   }
-  for await (const { head, name: key } of entries(log, of, name, removeLost)) {
+  for await (const { head, value, name: key } of entries(log, of, name, removeLost)) {
+    if (head === undefined) {
+      if (!isNamed(key)) continue
+      await refuseIfNeeded(context, of, key, value)
+      keys.push(key)
+      continue
+    }
     if (version !== undefined && head.version !== version) continue
     const needed = await newestHeldAlone(context, key, head)
     if (needed >= 0 && !(await isOutdated(session, head, of))) {

@@ -2,10 +2,12 @@
 // list of filters, which each save replaces. Snapshots that the application saves itself are kept beside it, under
 // their versions.
 import { hash } from 'node:crypto'
-import { deserialize, serialize } from 'node:v8'
+import { serialize } from 'node:v8'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
+import type { UnreadableState } from '../../types/index.js'
 import type { CheckedFilter } from '../read/filter.js'
+import { deserialised, joinSections, RUNTIME, runtimeOfFormat, sectionsOf } from './state-format.js'
 import type { KeepExisting, StateLog, ValueSetter } from './state-log.js'
 
 /** The header that is stored in front of a state. */
@@ -18,7 +20,11 @@ export interface SavedHead {
    * covers.
    */
   readonly version: number
+  /** Undefined if this runtime cannot read the native head, although `hasMetadata` is set. */
   readonly metadata?: unknown
+  readonly hasMetadata?: true
+  /** The runtime that has serialised the state. Older releases do not record this. */
+  readonly runtime?: string
   /** Milliseconds since 1970. */
   readonly savedAt: number
   /** The deletion epoch at which the events were read. The field's name is stored, so it must not change. */
@@ -206,7 +212,7 @@ export async function loadCopy(
 ): Promise<CopiedState | undefined> {
   const head = decodeHead(bytes)
   if (head === undefined) return undefined
-  if (head.parts === undefined) return { head, state: bytes.subarray(4 + lengthOf(bytes)) }
+  if (head.parts === undefined) return { head, state: sectionsOf(bytes).state }
   const { set, count } = head.parts
   const parts: Uint8Array[] = []
   for (let nth = 0; nth < count; nth++) {
@@ -217,9 +223,9 @@ export async function loadCopy(
   return { head, state: Buffer.concat(parts) }
 }
 
-/** Deserialises a copy that the caller owns. Returns undefined if this version of Node.js cannot read it. */
+/** Deserialises a copy that the caller owns. Returns undefined if this runtime cannot read it. */
 export function readCopy({ head, state }: CopiedState): SavedState | undefined {
-  const decoded = read(state, 0, undefined)
+  const decoded = deserialised(state)
   return decoded && { ...head, state: decoded.value }
 }
 
@@ -299,49 +305,72 @@ export interface CopiedState {
 
 /** Encodes a state with its head. Like `structuredClone()`, it throws for a value that cannot be copied. */
 export function encodeState({ state, ...head }: SavedState): Uint8Array {
-  return withHead(head, serialize(state))
+  return withHead({ ...head, runtime: RUNTIME }, serialize(state))
 }
 
-/** Returns a saved state with its deletion epoch updated. */
+/** Returns a saved state with its deletion epoch updated, and with a portable head. */
 export function renewedState(
   bytes: Uint8Array,
   head: SavedHead,
   deletionEpoch: number,
 ): Uint8Array {
-  return withHead({ ...head, forgettings: deletionEpoch }, bytes.subarray(4 + lengthOf(bytes)))
+  const { nativeHead, state } = sectionsOf(bytes)
+  const renewed = { ...head, forgettings: deletionEpoch }
+  // The runtime that has saved the state must still be able to read its native head.
+  const isKept = deletionEpoch === (head.forgettings ?? 0) || deserialised(nativeHead) === undefined
+  return joinSections(isKept ? nativeHead : serialize(renewed), portableOf(renewed), state)
 }
 
-/** Encodes a saved value: the length of the head, the head, and the serialised state. */
+/** Encodes a saved value from a head and a serialised state. */
 export function withHead(head: SavedHead, state: Uint8Array): Uint8Array {
-  const headBytes = serialize(head)
-  const length = Buffer.alloc(4)
-  length.writeUInt32LE(headBytes.length)
-  return Buffer.concat([length, headBytes, state])
+  return joinSections(serialize(head), portableOf(head), state)
 }
 
+/** Metadata need not be JSON, so only the native head has it. */
+const portableOf = ({ metadata, ...head }: SavedHead): string =>
+  stringifyJson(metadata === undefined ? head : { ...head, hasMetadata: true })
+
+export const hasPortableHead = (bytes: Uint8Array): boolean =>
+  sectionsOf(bytes).portableHead !== undefined
+
+/** Returns undefined if this runtime cannot read the state. */
 export function decodeState(bytes: Uint8Array): SavedState | undefined {
   const head = decodeHead(bytes)
-  const state = head && read(bytes, 4 + lengthOf(bytes), undefined)
-  return state && { ...head, state: state.value }
+  return head && readCopy({ head, state: sectionsOf(bytes).state })
 }
 
-/** Decodes only the head of a saved value. */
+/** Decodes only the head of a saved value. Every runtime can do that, unless an earlier release has saved it. */
 export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
-  return read(bytes, 4, 4 + lengthOf(bytes))?.value as SavedHead | undefined
+  const { nativeHead, portableHead } = sectionsOf(bytes)
+  if (portableHead === undefined) return nativeHeadOf(nativeHead)
+  const head = parseJson(portableHead) as { -readonly [K in keyof SavedHead]: SavedHead[K] }
+  if (head.filters !== undefined) head.filters = head.filters.map(withClockBytes)
+  if (head.hasMetadata) head.metadata = nativeHeadOf(nativeHead)?.metadata
+  return head
 }
 
-const lengthOf = (bytes: Uint8Array): number =>
-  new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true)
+function nativeHeadOf(bytes: Uint8Array): SavedHead | undefined {
+  const head = deserialised(bytes)?.value as SavedHead | null | undefined
+  return typeof head?.version === 'number' ? head : undefined
+}
 
-/** Deserialises a value. Returns undefined if it is unreadable, as when a newer version of Node.js wrote it. */
-function read(
-  bytes: Uint8Array,
-  from: number,
-  to: number | undefined,
-): { value: unknown } | undefined {
-  try {
-    return { value: deserialize(bytes.subarray(from, to)) }
-  } catch {
-    return undefined
+/** Describes a saved value whose head or state this runtime cannot read. */
+export function unreadableState(name: string, value: Uint8Array): UnreadableState {
+  const { nativeHead, state } = sectionsOf(value)
+  const head = decodeHead(value)
+  const entity = entityOfState(name)
+  return {
+    name: name.split('\0')[2] ?? '',
+    ...(entity !== undefined && { entity }),
+    runtime: head?.runtime ?? runtimeOfFormat(head && state.length > 0 ? state : nativeHead),
   }
 }
+
+/** Whether a listed value is a state of which this runtime cannot even tell which events it covers. */
+export const isUnreadable = (
+  listed: ListedState,
+): listed is ListedState & { readonly value: Uint8Array } =>
+  listed.value !== undefined &&
+  listed.head === undefined &&
+  (listed.entity !== undefined ||
+    (listed.name.startsWith(STATES_OF_QUERIES) && isKeyOfNewest(listed.name)))

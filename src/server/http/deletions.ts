@@ -157,7 +157,13 @@ export const DELETION_ROUTES: readonly Route[] = [
     answers: {
       200: json(
         'What was purged.',
-        objectOf({ events: COUNT, bytes: COUNT, segments: COUNT, 'filesLeft?': COUNT }),
+        objectOf({
+          events: COUNT,
+          bytes: COUNT,
+          segments: COUNT,
+          'filesLeft?': COUNT,
+          'unreadableStates?': listOf(objectOf({ name: TEXT, 'entity?': TEXT, runtime: TEXT })),
+        }),
       ),
     },
     problems: WRITE_PROBLEMS,

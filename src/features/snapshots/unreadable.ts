@@ -1,0 +1,86 @@
+// Handles saved states that another runtime has serialised. One that is only a cache is rebuilt. One that may be the
+// only record of expired events stays, and the calls that need it name its runtime.
+
+import { stateUnreadable, type TetralogError } from '../../base/errors.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
+import { EVERYTHING } from '../../log/read/filter.js'
+import { querySpec } from '../../log/read/spec.js'
+import {
+  decodeHead,
+  entityOfState,
+  filtersInName,
+  loadCopy,
+  readCopy,
+  type StateKey,
+  unreadableState,
+} from '../../log/state/saved-states.js'
+import { canRead, sectionsOf } from '../../log/state/state-format.js'
+import type { UnreadableState } from '../../types/index.js'
+import { newestHeldAlone, type SnapshotSource } from './encrypted.js'
+import { newestExpired } from './expired.js'
+import { isOutdated } from './outdated.js'
+
+/** Whether a saved value may be the only record of expired events. Its head need not be readable. */
+export async function mayHoldExpired(
+  context: SnapshotSource,
+  name: string,
+  value: Uint8Array,
+): Promise<boolean> {
+  const { session } = context
+  if (!session.native.hasExpired) return false
+  const [head, entity] = [decodeHead(value), entityOfState(name)]
+  if (head !== undefined && (await isOutdated(session, head, entity))) return false
+  if (entity !== undefined)
+    return (
+      (await (head ? newestHeldAlone(context, name, head) : newestExpired(session, entity))) >= 0
+    )
+  const filters = head?.filters ?? filtersInName(name) ?? EVERYTHING
+  return session.native.mayHaveExpired(querySpec(filters, { asOf: head?.version }, undefined))
+}
+
+/** Whether a stored state must stay, because the runtime that has computed `next` could not start from it. */
+export async function isNeededElsewhere(
+  context: SnapshotSource,
+  name: string,
+  stored: Uint8Array | undefined,
+  next: Uint8Array,
+): Promise<boolean> {
+  if (stored === undefined) return false
+  if (canRead(sectionsOf(next).nativeHead, sectionsOf(stored).nativeHead)) return false
+  return mayHoldExpired(context, name, stored)
+}
+
+/** Describes the state under a key if this runtime cannot read it, and it may be the only record of expired events. */
+export async function unreadableRecord(
+  context: SnapshotSource,
+  key: StateKey,
+): Promise<UnreadableState | undefined> {
+  const { session, state, isLimited } = context
+  if (!session.native.hasExpired || isLimited) return undefined
+  const value = await state.get('snapshot', key).catch(() => undefined)
+  if (value === undefined || !(await mayHoldExpired(context, key, value))) return undefined
+  if (decodeHead(value) !== undefined) {
+    const copy = await loadCopy(state, key, value).catch(() => undefined)
+    if (copy === undefined || readCopy(copy) !== undefined) return undefined
+  }
+  return unreadableState(key, value)
+}
+
+/** Replaces an ERR_HISTORY_HIDDEN by one that names the runtime which can read the state, if that is its cause. */
+export function explained(
+  hidden: TetralogError,
+  state: UnreadableState | undefined,
+): TetralogError {
+  return state !== undefined && hidden.code === 'ERR_HISTORY_HIDDEN'
+    ? stateUnreadable(state, hidden.entity, hidden.version)
+    : hidden
+}
+
+/** Warns that a result leaves out a state. Its entity is not named, because that may be personal data. */
+export function warnOfLeftOut({ name, runtime }: UnreadableState): void {
+  if (!isFirstWarning('unreadable state', name)) return
+  warn(
+    'TETRALOG_STATE_UNREADABLE',
+    `A saved state of '${name}' is left out, because ${runtime} has saved it in a format that this runtime cannot read. Use that runtime to load it.`,
+  )
+}
