@@ -34,7 +34,7 @@ const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-ef
 const OVER_RPC = {
   shared: `${WRITING_TESTS} erasing waking`,
   connected: `${WRITING_TESTS} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
-    reading schemas transfer upcasting values`,
+    missing-fields reading schemas transfer upcasting values`,
 }
 
 const filesOf = (names: string): string[] =>

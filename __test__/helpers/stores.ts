@@ -41,7 +41,7 @@ export async function memoryStore(options?: { maxPayloadBytes?: number }): Promi
 /** Gives a client of a store, whose `close()` closes both. The server runs in this thread, which saves starting one. */
 async function inWay(
   store: Store,
-  { upcast, schemas, encryption }: StoreOptions = {},
+  { upcast, schemas, onMissingField, encryption }: StoreOptions = {},
 ): Promise<Store> {
   if (WAY !== 'connected') return store
   const { listen } = await import('../../src/server/listen.js')
@@ -50,6 +50,7 @@ async function inWay(
     token: server.token,
     upcast,
     schemas,
+    onMissingField,
     encryption,
   })
   const closeClient = client.close.bind(client)

@@ -95,6 +95,18 @@ export function upcastFailed(
   )
 }
 
+/** The message has no entity and no value, so it may be logged. */
+export function missingField(
+  { position, fact }: { readonly position: number; readonly fact: string },
+  field: string,
+): TetralogError {
+  return coded(
+    'ERR_MISSING_FIELD',
+    `The '${fact}' event at position ${position} lacks ${field}, which its schema requires. If an earlier release wrote it, supply the field in upcast. If a later one did, deploy that release here.`,
+    { position, fact, field },
+  )
+}
+
 /** An imported file or stream has a mistake. A `column` of 0 means that `line` counts events, not lines. */
 export function importRefused(
   path: string | undefined,

@@ -35,6 +35,7 @@ const KEYS = [
   'signal',
   'upcast',
   'schemas',
+  'onMissingField',
   'encryption',
 ] as const
 

@@ -130,6 +130,8 @@ export function newContext(
   const durability = new BucketDurability({ writer, shutdown, info }, bucketLevel)
   queue.durability = durability
   session.declarations = queue.declarations
+  session.requiredFields = queue.schemas?.requiredFields
+  queue.declarations.hasUpcast = session.hasUpcast
   if (session.hasUpcast) queue.declarations.onFilters = upcastRenameCheck(weakRef(session))
   return {
     durability,

@@ -13,7 +13,7 @@ import {
 import { progressListener } from '../base/validate/progress.js'
 import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
 import { durabilityNumber } from '../log/append/durability.js'
-import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { type PayloadSchemas, programSchemas } from '../log/append/payload-schemas.js'
 import { notOnNodes, withoutBucket } from '../log/bucket-durability.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeOptions } from '../native/binding.js'
@@ -42,6 +42,7 @@ const MEMORY_KEYS = [
   'segmentMaxBytes',
   'upcast',
   'schemas',
+  'onMissingField',
   'encryption',
   'integrity',
 ] as const
@@ -145,7 +146,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     segmentMaxBytes: number('segmentMaxBytes', MIB, 4096 * MIB - 1),
     networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
     upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
-    schemas: schemas === undefined ? undefined : new PayloadSchemas(schemas),
+    schemas: programSchemas(schemas, fields.onMissingField),
     ...(fields.compressAfterBytes !== undefined && {
       compressAfterBytes: number('compressAfterBytes', 0, MAX_INTEGER),
     }),

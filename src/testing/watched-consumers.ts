@@ -3,6 +3,7 @@
 
 import { fail } from 'node:assert'
 import type { Store } from '../../index.js'
+import { isRecord } from '../base/describe.js'
 import { isRetryLater } from '../base/handler-errors.js'
 import type {
   Consumer,
@@ -89,7 +90,10 @@ export class WatchedConsumers {
       }
     }
     const { consume } = Object.getPrototypeOf(this.#store) as Store
-    const consumer = await consume.call(this.#store, name, filter, watching, options)
+    // An event that lacks a required field never reaches the handler, and is only reported to this listener.
+    const onRetry: ConsumerOptions['onRetry'] = ({ error }) => this.#fail(error)
+    const listening = isRecord(options ?? {}) ? { ...options, onRetry } : options
+    const consumer = await consume.call(this.#store, name, filter, watching, listening)
     this.#running.set(consumer, watched)
     consumer.stopped.then(() => this.#running.delete(consumer), this.#fail)
     return consumer

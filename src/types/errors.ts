@@ -55,6 +55,11 @@ export interface ErrorDetails {
   /** The store's `upcast` function threw for this event. Its error is the `cause`. */
   ERR_UPCAST: { position: number; entity: string; version: number }
   /**
+   * The event at `position` lacks a `field`, such as `payload.lines[].sku`, that the schema of its `fact` requires. It
+   * needs the option `onMissingField: 'fail'`.
+   */
+  ERR_MISSING_FIELD: { position: number; fact: string; field: string }
+  /**
    * The `position` is beyond `head`, the position of the newest event. If it was the `after` of an append condition,
    * `index` is that condition's index in `unless`.
    */

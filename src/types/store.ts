@@ -36,6 +36,12 @@ export interface MemoryOptions<P = never> {
    */
   readonly schemas?: Schemas | undefined
   /**
+   * What happens if a fold, consumer or projection meets an event that, after `upcast`, lacks a field which its schema
+   * requires. `'warn'` warns once for each fact. With `'fail'`, a fold rejects with `ERR_MISSING_FIELD`, and a consumer
+   * waits without using up attempts. The schemas must implement Standard JSON Schema. Default: `'warn'`.
+   */
+  readonly onMissingField?: 'warn' | 'fail' | undefined
+  /**
    * Encrypts personal data with a key for each person, and enables {@link Store.erase} and {@link Store.rewrap}. Only
    * this `Store` object sees the plaintext.
    */
@@ -190,7 +196,7 @@ export interface Connection {
  * @typeParam P The type of `encryption.personal`, as in `ConnectOptions<typeof personal>`.
  */
 export interface ConnectOptions<P = never>
-  extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'encryption'> {
+  extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'onMissingField' | 'encryption'> {
   /**
    * The access token. A server that listens only on loopback may allow reading and appending without one.
    *

@@ -216,7 +216,7 @@ export class Tables {
     checkpoint: Checkpoint,
     undecryptable?: ReadonlySet<RecordedEvent>,
   ): Promise<boolean> {
-    const { keys } = this.#context.session
+    const { keys, requiredFields } = this.#context.session
     const tracked = keys && new Attempt(keys, this.rowUse?.at(this.state))
     const { apply } = this.#definition
     const next = { ...this.state, checkpoint }
@@ -228,6 +228,7 @@ export class Tables {
         throwIfClosing()
         current = event
         tracked?.add(keyOfEvent(event))
+        requiredFields?.admit(event)
         const work = (sql: unknown) =>
           tracked ? tracked.run(apply, sql, event) : apply(sql, event)
         if (undecryptable?.has(event)) {

@@ -12,6 +12,7 @@ import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { admits } from '../../log/read/patterns.js'
 import { Cursor } from '../../log/read/reading.js'
+import type { RequiredFields } from '../../log/read/required-fields.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { SkippedEvents } from '../../log/read/undecryptable.js'
 import type { Window } from '../../log/read/window.js'
@@ -86,6 +87,8 @@ export interface FoldInput<E extends EventType> {
   readonly isProjection?: boolean
   /** Set for a projection, which skips undecryptable events. A load rejects, because commands depend on it. */
   readonly skipped?: SkippedEvents | undefined
+  /** Set if the store has schemas. */
+  readonly requiredFields?: RequiredFields | undefined
   /** Creates a cursor that reads the input's events. */
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>>
   rangeAfter(offset: number, bounds: Bounds): InputRange | Promise<InputRange>
@@ -137,6 +140,10 @@ abstract class Input<E extends EventType> {
     this.hasPlaintext = context.session.keys !== undefined && decrypt !== false
     this.context = context
     this.#decrypt = decrypt
+  }
+
+  get requiredFields(): RequiredFields | undefined {
+    return this.context.session.requiredFields
   }
 
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>> {

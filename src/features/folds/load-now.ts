@@ -39,7 +39,7 @@ export function loadNow<S, E extends EventType>(
   const sizes = new EventSizes()
   sizes.addAll(events)
   const loaded = {
-    state: applyEvents(fold, initialOf(fold, input), events),
+    state: applyEvents(fold, initialOf(fold, input), events, input),
     keys: undefined,
     stamp,
     sizes,

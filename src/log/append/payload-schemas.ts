@@ -1,6 +1,6 @@
 // Validates payloads against a store's schemas. Every payload passes through here while its event is packed, whichever
 // call appends it. Payloads are never validated when they are read: they either passed on the way in, or predate the
-// schemas.
+// schemas. They are only searched for missing fields, by `read/required-fields.ts`.
 
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
@@ -24,8 +24,10 @@ import type { Schemas, StandardSchemaResult, StandardSchemaV1 } from '../../type
 import { isEnvelopeType } from '../codec/envelope.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
+import type { JsonSchema } from '../codec/required-members.js'
 import type { Declarations } from '../read/declarations.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
+import { RequiredFields } from '../read/required-fields.js'
 import { withOriginalDigits } from './schema-digits.js'
 
 /** The output of an asynchronous schema. The wrapper keeps it from being validated a second time. */
@@ -71,7 +73,43 @@ export interface EnvelopeRules {
   readonly personal: Declarations
 }
 
+/** Validates the options `schemas` and `onMissingField` of a program's own store. */
+export function programSchemas(
+  given: unknown,
+  onMissingField: unknown,
+): PayloadSchemas | undefined {
+  const argument = 'options.onMissingField'
+  if (onMissingField !== undefined && onMissingField !== 'warn' && onMissingField !== 'fail')
+    throw invalidArgument(argument, `must be 'warn' or 'fail', not ${describe(onMissingField)}`)
+  const fails = onMissingField === 'fail'
+  if (given === undefined) {
+    if (!fails) return undefined
+    throw invalidArgument(argument, 'needs options.schemas, which say what fields are required')
+  }
+  const schemas = new PayloadSchemas(given)
+  const schemaOf = (fact: string) => schemas.outputOf(fact, LENIENT)
+  schemas.requiredFields = new RequiredFields(schemas.facts, schemaOf, fails)
+  return schemas
+}
+
+/** Asks zod, arktype and valibot to leave out the parts that JSON Schema cannot express, instead of throwing. */
+const LENIENT = {
+  unrepresentable: 'any',
+  override({ zodSchema, jsonSchema }: ZodConversion): void {
+    if (zodSchema?._zod?.def?.type === 'date') jsonSchema.type = 'string'
+  },
+  fallback: () => ({}),
+  errorMode: 'ignore',
+}
+
+interface ZodConversion {
+  readonly zodSchema?: { readonly _zod?: { readonly def?: { readonly type?: string } } }
+  readonly jsonSchema: { type?: string }
+}
+
 export class PayloadSchemas {
+  /** Undefined in a server, which has no folds or handlers of the program. */
+  requiredFields: RequiredFields | undefined
   /** Errors must not quote the payloads of declared facts. */
   declarations: KnownDeclarations | undefined
   /** A server lowers this to its store's limit. */
@@ -108,10 +146,16 @@ export class PayloadSchemas {
 
   /** Returns all fields that a payload of a fact can have, if its schema lists them as Standard JSON Schema. */
   fieldsOf(fact: string): string[] | undefined {
+    const { additionalProperties, properties } = this.outputOf(fact) ?? {}
+    return additionalProperties === false ? properties && Object.keys(properties) : undefined
+  }
+
+  /** Describes what the schema of a fact returns, if it implements Standard JSON Schema. */
+  outputOf(fact: string, libraryOptions?: object): JsonSchema | undefined {
     try {
       const standard = this.#byFact?.get(fact)?.['~standard'] as JsonSchemaSource | undefined
-      const schema = standard?.jsonSchema?.output({ target: 'draft-07' })
-      return schema?.additionalProperties === false ? Object.keys(schema.properties) : undefined
+      const options = { target: 'draft-07', ...(libraryOptions && { libraryOptions }) }
+      return standard?.jsonSchema?.output(options)
     } catch {
       // Not every schema can be written as JSON Schema.
       return undefined
@@ -258,7 +302,7 @@ export class PayloadSchemas {
 
 interface JsonSchemaSource {
   readonly jsonSchema?: {
-    output(options: { target: string }): { properties: object; additionalProperties?: unknown }
+    output(options: { target: string }): JsonSchema
   }
 }
 

@@ -23,6 +23,26 @@ import { noteUse } from './key-use.js'
 
 const UNREAD = Symbol('unread')
 
+/**
+ * Examines a payload when it is first read, and returns the error that reading it throws, if any. Until then it takes
+ * the payload's place in the event, so events that are not checked are no larger.
+ */
+export class PayloadCheck {
+  readonly examine: (event: RecordedEvent, payload: unknown) => Error | undefined
+  /** Set in the check that replaces a refused payload. */
+  readonly refusal: Error | undefined
+
+  constructor(examine: PayloadCheck['examine'], refusal?: Error) {
+    this.examine = examine
+    this.refusal = refusal
+  }
+}
+
+/** Makes the next read of an event's payload run a check. */
+export let checkOnRead: (event: RecordedEvent, check: PayloadCheck) => void
+/** Returns the error that a check has thrown, which the reader may have caught. */
+export let refusalOf: (event: RecordedEvent) => Error | undefined
+
 /** An event as exports need it, with payload and metadata as they are stored. */
 export interface StoredFields {
   /** The fields of its toJSON(), without payload and metadata. */
@@ -168,11 +188,10 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   get payload(): unknown {
     const batch = this.#intact()
-    if (this.#payload === UNREAD) {
-      const { upcast } = batch
-      this.#payload = this.#decodePayload(batch, batch.encoding(this.#row))
-      if (upcast !== undefined) this.#upcast(upcast)
-    } else {
+    const known = this.#payload
+    if (known === UNREAD) this.#read(batch, known)
+    else if (known instanceof PayloadCheck) this.#readChecked(batch, known)
+    else {
       // Another attempt may have decrypted it. For an erased key, that may or may not have been before the erasure.
       const key = batch.keyOf(this.#row)
       if (key !== undefined && key !== WITHHELD) noteUse(key.isErased ? 'anybody' : key)
@@ -180,7 +199,23 @@ class LogEvent implements EventView<string, unknown, unknown> {
     return this.#payload
   }
 
-  #upcast(upcast: Upcast): void {
+  /** `unread` is what stands for the payload if it cannot be read. */
+  #read(batch: EventBatch, unread: unknown): void {
+    const { upcast } = batch
+    this.#payload = this.#decodePayload(batch, batch.encoding(this.#row))
+    if (upcast !== undefined) this.#upcast(upcast, unread)
+  }
+
+  #readChecked(batch: EventBatch, check: PayloadCheck): void {
+    if (check.refusal !== undefined) throw check.refusal
+    this.#read(batch, check)
+    const refusal = check.examine(this as RecordedEvent, this.#payload)
+    if (refusal === undefined) return
+    this.#payload = new PayloadCheck(check.examine, refusal)
+    throw refusal
+  }
+
+  #upcast(upcast: Upcast, unread: unknown): void {
     const stored = this.#payload
     if (stored === undefined && this.erased) return
     try {
@@ -188,7 +223,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       this.#payload = payload === undefined ? stored : payload
     } catch (error) {
       // Reset the cache, so that the next access throws too.
-      this.#payload = UNREAD
+      this.#payload = unread
       throw error
     }
   }
@@ -256,7 +291,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
 
   detach(): this {
     const batch = this.#intact().alone(this.#row)
-    return new LogEvent(batch, batch.row(0)) as this
+    const detached = new LogEvent(batch, batch.row(0))
+    if (this.#payload instanceof PayloadCheck) detached.#payload = this.#payload
+    return detached as this
   }
 
   /**
@@ -292,7 +329,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
     if (!(#batch in this)) return { ...(this as unknown as EventJson) }
     const batch = this.#intact()
     const isAsStored = batch.upcast === undefined && !batch.isEncrypted(this.#row)
-    const payload = isAsStored ? this.payload : this.#storedPayload()
+    const isUnchecked = !(this.#payload instanceof PayloadCheck)
+    const payload = isAsStored && isUnchecked ? this.payload : this.#storedPayload()
     return this.#toObject(payload, this.metadata, hex(this.previousLink))
   }
 
@@ -319,6 +357,13 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   static {
+    checkOnRead = (given, check) => {
+      ;(given as unknown as LogEvent).#payload = check
+    }
+    refusalOf = (given) => {
+      const payload = (given as unknown as LogEvent).#payload
+      return payload instanceof PayloadCheck ? payload.refusal : undefined
+    }
     asStored = (given) => {
       const event = given as unknown as LogEvent
       return new LogEvent(event.#intact().copying, event.#row) as unknown as RecordedEvent

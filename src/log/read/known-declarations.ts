@@ -18,6 +18,8 @@ export class KnownDeclarations {
   hasCopiedEnvelopes = false
   /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
   onPlaintext: ((fact: string) => void) | undefined
+  /** Whether payloads go through the option `upcast` when they are read. */
+  hasUpcast = false
   /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
   #index: BlindIndex | undefined

@@ -13,6 +13,7 @@ import type { KnownDeclarations } from './known-declarations.js'
 import type { PersonalData } from './personal.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
+import type { RequiredFields } from './required-fields.js'
 import { type FileHolder, retire } from './retiring.js'
 import { SharedSource, selfContainedSource } from './source.js'
 import { AddonWakeUps, type WakeUps } from './wake-ups.js'
@@ -45,6 +46,8 @@ export class Session {
   keys: DataKeys | undefined
   /** Set with the store's context. */
   declarations: KnownDeclarations | undefined
+  /** Set if the program has given the store schemas. */
+  requiredFields: RequiredFields | undefined
   /** Whether a subscription that misses events may still warn. Only one does, because a server's clients open many. */
   warnsOfMissed = true
   readonly health = new Health()

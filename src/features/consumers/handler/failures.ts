@@ -3,10 +3,10 @@
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { framesOf } from '../../../base/describe.js'
-import { hasCode } from '../../../base/errors.js'
-import { isPermanent, type RetryLater } from '../../../base/handler-errors.js'
+import { hasCode, type TetralogError } from '../../../base/errors.js'
+import { isPermanent, isRetryLater } from '../../../base/handler-errors.js'
 import { queueMicrotask } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
+import { isFirstWarning, warn } from '../../../base/warnings.js'
 import { asStored } from '../../../log/read/event.js'
 import type { KeyUse } from '../../../log/read/key-use.js'
 import { isUndecryptable, SkippedEvents } from '../../../log/read/undecryptable.js'
@@ -31,8 +31,27 @@ export function causeOf(error: unknown, event: RecordedEvent): 'permanent' | 'ev
   return isErased ? 'event' : 'unknown'
 }
 
-export const deferralOf = ({ when }: RetryLater): Deferral =>
-  typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
+/** An event that lacks a field waits for a process that understands it, which then gets it within this time. */
+export const MISSING_FIELD_DEFERRAL: Deferral = { retryAfterMs: 1000 }
+
+/** Returns the ERR_MISSING_FIELD that an error is, or wraps. A handler's own commands may throw it too. */
+const missingFieldIn = (error: unknown): TetralogError<'ERR_MISSING_FIELD'> | undefined =>
+  [error, Object(error).cause].find((one) => hasCode(one, 'ERR_MISSING_FIELD'))
+
+/** Returns when to deliver an event again, if the error uses up no attempt. */
+export function deferralOf(error: unknown): Deferral | undefined {
+  if (!isRetryLater(error)) return missingFieldIn(error) && MISSING_FIELD_DEFERRAL
+  const { when } = error
+  return typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
+}
+
+export function warnOfMissingField(
+  consumer: string,
+  { fact, message }: TetralogError<'ERR_MISSING_FIELD'>,
+): void {
+  if (isFirstWarning('waits for a field', `${consumer}\0${fact}`))
+    warn('TETRALOG_MISSING_FIELD', `The consumer '${consumer}' is waiting. ${message}`)
+}
 
 export class FailureReports {
   readonly #name: string
@@ -52,6 +71,15 @@ export class FailureReports {
     const isSkipped = (order === 'log' || onExhausted === 'stop') && isUndecryptable(error, event)
     if (isSkipped) this.#skipped.add(event)
     return isSkipped
+  }
+
+  /** Reports a deferral, unless the handler has asked for it. */
+  deferred(failure: Failure): void {
+    const error = isRetryLater(failure.error) ? undefined : missingFieldIn(failure.error)
+    if (error === undefined) return
+    const { onRetry } = this.#options
+    if (onRetry === undefined) warnOfMissingField(this.#name, error)
+    notify(onRetry, failure)
   }
 
   /** Calls the listeners for the outcome. Without a listener, the first failure and the first parking raise a warning instead. */

@@ -1,7 +1,6 @@
 // Delivers events to a handler in the process that owns the consumer. It takes keys from the schedule, calls the
 // handler, and reports each result to the retry policy in `run/retries.ts`.
 
-import { isRetryLater } from '../../../base/handler-errors.js'
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { isThenable } from '../../../base/thenable.js'
 import { syncStore } from '../../../log/close.js'
@@ -214,7 +213,7 @@ export class HandlerRunner implements DeliveryStrategy {
     }
     const onError = (error: unknown): Promise<void> | void => {
       tracked?.end()
-      if (tracked === undefined || isRetryLater(error))
+      if (tracked === undefined || deferralOf(error))
         return end(() => this.#threw(key, event, error))
       const failing = savedMessage(tracked, event, textOf(error)).then((message) =>
         end(() => this.#threw(key, event, error, message, tracked.use)),
@@ -237,9 +236,11 @@ export class HandlerRunner implements DeliveryStrategy {
   }
 
   #threw(key: Key, event: RecordedEvent, error: unknown, encrypted?: string, use?: KeyUse): void {
-    if (isRetryLater(error)) {
+    const deferral = deferralOf(error)
+    if (deferral !== undefined) {
+      this.#failures.deferred({ event, attempt: key.attempts + 1, error })
       this.#crashes.end(event.position, false)
-      this.#consumer.retries.defer(key, deferralOf(error))
+      this.#consumer.retries.defer(key, deferral)
     } else if (this.#failures.skips(event, error)) {
       this.#consumer.state.missed++
       this.#succeeded(key, event)

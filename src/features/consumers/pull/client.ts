@@ -1,6 +1,6 @@
 // `consumers.create()`, `receive()` and `settle()`, in the calling process. `pull-consumers.ts` is the writer's side.
 
-import { consumerRunning, readOnly } from '../../../base/errors.js'
+import { consumerRunning, readOnly, type TetralogError } from '../../../base/errors.js'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
@@ -17,6 +17,7 @@ import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
+import { MISSING_FIELD_DEFERRAL, warnOfMissingField } from '../handler/failures.js'
 import { consumerName } from '../options.js'
 import { warnOfRules } from '../timer-expiry.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
@@ -85,7 +86,10 @@ export function receiveEvents(
   )
 }
 
-/** Leases events, and renews the leases while `use` runs. If that returns nothing, it leases again. */
+/**
+ * Leases events, and renews the leases while `use` runs. If that returns an empty list, it leases again. If it returns
+ * undefined, because it has deferred the events, it does so only while there is time left to wait.
+ */
 export async function withLeases<T>(
   context: StoreContext,
   name: unknown,
@@ -94,7 +98,7 @@ export async function withLeases<T>(
     request: ReceiveRequest,
     received: ReceiveReply,
     signal: AbortSignal | undefined,
-  ) => Promise<T[]>,
+  ) => Promise<T[] | undefined>,
 ): Promise<T[]> {
   const given = readFields(options, 'options', ['limit', 'waitMs', 'worker', 'signal'])
   const { limit, waitMs, worker: caller = receptionsOf(context).worker } = given
@@ -114,7 +118,7 @@ export async function withLeases<T>(
       if (!received?.grants.length) return []
       const reading = use(receive, received, signal)
       const leases = await whileRenewing(context, receive.name, received, reading)
-      if (leases.length > 0) return leases
+      if (leases === undefined ? now() >= until : leases.length > 0) return leases ?? []
     }
   } finally {
     alive.set(false)
@@ -146,15 +150,40 @@ async function leasesOf(
   request: ReceiveRequest,
   received: ReceiveReply,
   signal?: AbortSignal,
-): Promise<Lease[]> {
+): Promise<Lease[] | undefined> {
   const { name } = request
   const events = await readLeased(context, name, received, signal)
+  if ((await deferIncomplete(context, name, events)) && events.size === 0) return undefined
   noteReceived(context, request, events.keys(), 'here')
   return [...events].map(([[position, attempt, id], event]) => ({
     event,
     attempt,
     lease: leaseText(name, position, id),
   }))
+}
+
+/** Defers the events that lack a required field, and removes them from the map. Returns whether there were any. */
+async function deferIncomplete(
+  { session: { requiredFields }, writer }: StoreContext,
+  name: string,
+  events: Map<Grant, RecordedEvent>,
+): Promise<boolean> {
+  if (requiredFields === undefined) return false
+  const incomplete: Grant[] = []
+  for (const [grant, event] of events) {
+    try {
+      requiredFields.admit(event)
+    } catch (error) {
+      warnOfMissingField(name, error as TetralogError<'ERR_MISSING_FIELD'>)
+      events.delete(grant)
+      incomplete.push(grant)
+    }
+  }
+  if (incomplete.length === 0) return false
+  const deferral = { action: 'defer', ...MISSING_FIELD_DEFERRAL } as const
+  const entries = releasesOf(incomplete).map((entry) => ({ ...entry, ...deferral }))
+  await writer.call(SETTLE, { name, entries })
+  return true
 }
 
 /**

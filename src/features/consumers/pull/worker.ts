@@ -3,7 +3,6 @@
 
 import { inspect } from 'node:util'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
-import { isRetryLater } from '../../../base/handler-errors.js'
 import { offAbort, onAbort, unlessAborted, withEither } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { isTemporary, longWait, Task } from '../../../base/loop/task.js'
@@ -244,13 +243,15 @@ export class Worker implements Consumer {
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       tracked?.end()
-      const isDeferred = isRetryLater(error) && received.canDefer
+      const deferral = received.canDefer ? deferralOf(error) : undefined
       const text = textOf(error)
-      const message = tracked && !isDeferred ? await savedMessage(tracked, event, text) : text
+      const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
       if (!this.#handlers.end(delivery)) return
       if (delivery.signal.aborted) return this.#leases.report({ ...lease, action: 'release' })
-      if (isDeferred)
-        return this.#leases.report({ ...lease, action: 'defer', ...deferralOf(error) })
+      if (deferral) {
+        this.#failures.deferred({ event, attempt, error })
+        return this.#leases.report({ ...lease, action: 'defer', ...deferral })
+      }
       if (this.#failures.skips(event, error))
         return this.#leases.report({ ...lease, action: 'done' })
       this.#leases.report(

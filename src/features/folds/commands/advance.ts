@@ -45,7 +45,7 @@ export function advance<S>(
   packed: Buffer,
 ): Advance<S> | undefined {
   if (own === undefined || own.isPrivate) return undefined
-  const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session.upcast)
+  const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session)
   if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
   // An entity on which commands queue is worth keeping.
   own.admit()

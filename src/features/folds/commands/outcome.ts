@@ -66,7 +66,8 @@ function outcomeAfter<S>(
   if (!needed || !isComplete || !isPlain || input.entity === undefined)
     return readAndApply(append, receipt, needed, isComplete)
   own?.entry.sizes.addAll(needed)
-  return applied(append, receipt, applyEvents(fold, stateBefore(append), needed), needed.length)
+  const state = applyEvents(fold, stateBefore(append), needed, input)
+  return applied(append, receipt, state, needed.length)
 }
 
 /** The events were applied before they were stored, which is of use only if they are stored as they were applied. */

@@ -1,0 +1,292 @@
+// Events that lack a field which the reader's schema requires, as when two releases of a service share a store.
+import { type } from 'arktype'
+import * as v from 'valibot'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import * as z from 'zod'
+import { type Failure, type Fold, type RecordedEvent, type Schemas, Store } from '../../index.js'
+import { given } from '../../src/testing/index.js'
+import { encryptingStore } from '../helpers/encryption.js'
+import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
+import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
+
+const [WARNING, ERROR] = ['TETRALOG_MISSING_FIELD', 'ERR_MISSING_FIELD'] as const
+const schemas: Schemas = { held: z.object({ seats: z.number() }) }
+const STRICT = { schemas, onMissingField: 'fail' } as const
+const toSeats = ({ payload }: RecordedEvent) =>
+  Object(payload).quantity && { seats: Object(payload).quantity }
+const held = (payload: unknown, entity = 'show:1') => ({ entity, fact: 'held', payload })
+const seatsOf = ({ payload }: RecordedEvent): number => Object(payload).seats
+const taken: Fold<number> = {
+  name: 'taken',
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (sum, event) => sum + seatsOf(event),
+}
+
+/** Returns a store whose event at position 1 has a renamed field. */
+async function renamed(fact = 'held'): Promise<string> {
+  const path = temporaryFolder()
+  const store = await openStore(path)
+  for (const payload of [{ seats: 1 }, { quantity: 3 }, { seats: 2 }])
+    await store.append({ ...held(payload), fact })
+  await store.close()
+  return path
+}
+
+/** Returns the field that a fold misses in a payload, which an upcast puts in place of a valid one. */
+async function missedIn(schema: unknown, payload: unknown): Promise<string | undefined> {
+  const path = temporaryFolder()
+  const writer = await Store.open(path, { durability: 'none' })
+  await writer.append(held(payload))
+  await writer.close()
+  await using store = await Store.open(path, { ...STRICT, schemas: { held: schema as never } })
+  const reading = {
+    initial: () => 0,
+    apply: (_: number, event: RecordedEvent) => void event.payload,
+  }
+  return await store.load(reading, 'show:1').then(
+    () => undefined,
+    (error) => error.field ?? Promise.reject(error),
+  )
+}
+
+describe('by default', () => {
+  test('a fold uses the event, and warns once for its fact', async () => {
+    const store = await openStore(await renamed('a'), { schemas: { a: schemas.held as never } })
+    const warnings = await warningsOf(WARNING, async () => {
+      for (const _ of [1, 2])
+        expect((await store.load({ ...taken, name: undefined } as never, 'show:1')).state).toBeNaN()
+    })
+    expect(warnings).toEqual([
+      expect.stringMatching(/'a' event at position 1 lacks payload\.seats/),
+    ])
+  })
+
+  test('a consumer gets the event, and warns', async () => {
+    const store = await openStore(await renamed('b'), { schemas: { b: schemas.held as never } })
+    const seen: unknown[] = []
+    const warnings = await warningsOf(WARNING, async () => {
+      await (await store.consume('mail', {}, (event) => void seen.push(seatsOf(event)))).upTo()
+    })
+    expect([seen, warnings.length]).toEqual([[1, undefined, 2], 1])
+  })
+})
+
+describe("with onMissingField: 'fail'", () => {
+  const catching = (handle: () => undefined): Fold<number> => ({
+    ...taken,
+    apply(sum, event) {
+      try {
+        return sum + seatsOf(event)
+      } catch {
+        return handle()
+      }
+    },
+  })
+
+  test.each([
+    ['reads the payload', taken],
+    ['catches the error', catching(() => undefined)],
+    ['throws another error instead', catching(() => expect.unreachable())],
+  ])('if apply %s, all calls fail, and nothing is appended or saved', async (_, fold) => {
+    const store = await openStore(await renamed(), STRICT)
+    const details = { position: 1, fact: 'held', field: 'payload.seats' }
+    for (const _ of [1, 2]) {
+      await rejected(() => store.execute(fold, 'show:1', () => held({ seats: 1 })), ERROR, details)
+      await rejected(() => store.load(fold, 'show:1'), ERROR, details)
+      await rejected(() => store.load(fold, { fact: 'held' }), ERROR, details)
+      await rejected(() => store.project(fold).upTo(), ERROR, details)
+    }
+    expect([await store.head(), await store.snapshots.list().toArray()]).toEqual([2, []])
+  })
+
+  test('a cached state does not pass over the event of another release', async () => {
+    const path = temporaryFolder()
+    await using old = await Store.open(path, { ...STRICT, shared: true })
+    await using next = await Store.open(path, { shared: true })
+    const hold = () => old.execute(taken, 'show:1', () => held({ seats: 1 }))
+    for (const _ of [1, 2, 3]) await hold()
+    await next.append(held({ quantity: 3 }))
+    await Promise.all([1, 2, 3].map(() => rejected(hold, ERROR, { position: 3 })))
+    expect(await next.head()).toBe(3)
+  })
+
+  test('an upcast repairs the event, and reads that do not decide are not checked', async () => {
+    const path = await renamed()
+    const strict = await openStore(path, STRICT)
+    const count = { initial: () => 0, apply: (n: number) => n + 1 }
+    expect((await strict.load(count, 'show:1')).state).toBe(3)
+    expect((await strict.event(1))?.payload).toEqual({ quantity: 3 })
+    await strict.close()
+    const store = await openStore(path, { ...STRICT, upcast: toSeats })
+    expect((await store.load(taken, 'show:1')).state).toBe(6)
+  })
+
+  test("no command decides on an earlier command's event that an upcast has spoiled", async () => {
+    const upcast = ({ payload }: RecordedEvent) => ({ seats: Object(payload).quantity })
+    const store = await openStore(temporaryFolder(), { ...STRICT, upcast })
+    const hold = () => store.execute(taken, 'show:1', () => held({ seats: 1 }))
+    const errors = await Promise.all([1, 2, 3].map(() => hold().catch(({ code }) => code)))
+    expect([errors, await store.head()]).toEqual([[ERROR, ERROR, ERROR], 0])
+  })
+
+  test('erased and redacted events, and folds that do not decrypt, lack fields legitimately', async () => {
+    const { store } = await encryptingStore(STRICT)
+    await store.append({ ...held({ seats: 1 }), encrypt: { subject: 'ada' } })
+    const { position } = await store.append(held({ seats: 2 }))
+    const all = {
+      initial: (): unknown[] => [],
+      apply: (list: unknown[], event: RecordedEvent) => [...list, seatsOf(event)],
+    }
+    expect((await store.load({ ...all, decrypt: false }, 'show:1')).state).toEqual([undefined, 2])
+    await store.erase('ada')
+    await store.redact({ id: (await store.event(position))?.id as string }, {
+      members: ['seats'],
+    } as never)
+    expect((await store.load(all, 'show:1')).state).toEqual([undefined, undefined])
+  })
+
+  test.each([{}, { distribute: true }])(
+    'a consumer with %o waits without using up attempts, and the next release continues',
+    { tags: 'slow' },
+    async (options) => {
+      const path = await renamed()
+      const [seen, failures] = [[] as number[], [] as Failure[]]
+      const handler = (event: RecordedEvent) => void seen.push(seatsOf(event))
+      const old = await openStore(path, STRICT)
+      const onRetry = (failure: Failure) => void failures.push(failure)
+      await old.consume('mail', {}, handler, { ...options, attempts: 1, onRetry })
+      await expect.poll(() => failures.length, { timeout: 20_000 }).toBeGreaterThan(1)
+      expect([seen, failures[1]]).toMatchObject([[1], { attempt: 1, error: { code: ERROR } }])
+      await old.close()
+      const next = await openStore(path, { ...STRICT, upcast: toSeats })
+      await (await next.consume('mail', {}, handler, { ...options, attempts: 1 })).upTo()
+      expect(seen).toEqual([1, 3, 2])
+    },
+  )
+
+  test("a consumer waits if its handler's command meets such an event", async () => {
+    const store = await openStore(await renamed(), STRICT)
+    await store.append(held({ seats: 1 }, 'order:1'))
+    const warning = nextWarning(WARNING)
+    await store.consume(
+      'orders',
+      { entity: 'order:1' },
+      (_, { execute }) => execute(taken, 'show:1', () => held({ seats: 1 })),
+      { attempts: 1, onParked: () => expect.unreachable() },
+    )
+    expect(await warning).toMatch(/consumer 'orders' is waiting.*position 1 lacks payload\.seats/)
+    expect(await store.head()).toBe(3)
+  })
+
+  test('receive() leaves the event to another receiver', { tags: 'slow' }, async () => {
+    allowWarnings(WARNING)
+    const path = await renamed()
+    const old = await openStore(path, STRICT)
+    await old.consumers.create('jobs', {}, { attempts: 1, order: 'none' })
+    const positions: number[] = []
+    while (positions.length < 2) {
+      const leases = await old.consumers.receive('jobs', { limit: 1, waitMs: 20_000 })
+      positions.push(...leases.map(({ event }) => event.position))
+      await old.consumers.settle('jobs', { done: leases.map(({ lease }) => lease) })
+    }
+    expect([positions, await old.consumers.receive('jobs', { waitMs: 0 })]).toEqual([[0, 2], []])
+    await old.close()
+    const next = await openStore(path, { ...STRICT, upcast: toSeats })
+    const leases = await next.consumers.receive('jobs', { waitMs: 20_000 })
+    expect(leases).toMatchObject([{ attempt: 1, event: { payload: { seats: 3 } } }])
+  })
+
+  test('a SQL projection stops before the event', async () => {
+    const store = await openStore(await renamed(), STRICT)
+    const database = memoryDatabase()
+    const errors: unknown[] = []
+    const projection = await counting(store, database, {
+      onRetry: ({ error }) => void errors.push(error),
+    })
+    onTestFinished(() => projection.close())
+    await expect
+      .poll(() => errors[0], { timeout: 20_000 })
+      .toMatchObject({ code: ERROR, position: 1 })
+    expect(countsIn(database)).toEqual({ 'show:1': 1 })
+  })
+
+  testOfWriter('a scenario fails instead of waiting for its consumer', async () => {
+    const start = (store: Store) => store.consume('mail', {}, () => {})
+    const scenario = given(held({ seats: 1 })).with({ ...STRICT, upcast: () => ({}), start })
+    await expect(scenario.appends()).rejects.toMatchObject({ code: ERROR })
+  })
+})
+
+const line = z.object({ sku: z.string() })
+const tree = z.object({
+  name: z.string(),
+  get children() {
+    return z.array(tree)
+  },
+})
+const payment = z.discriminatedUnion('by', [
+  z.object({ by: z.literal('card'), last4: z.string() }),
+  z.object({ by: z.literal('cash') }),
+])
+
+testOfWriter.each<[string, unknown, unknown, string | undefined]>([
+  [
+    'null and a wrong type',
+    z.object({ a: z.string(), b: z.string() }),
+    { a: null, b: 1 },
+    undefined,
+  ],
+  ['an optional field', z.object({ a: line.optional() }), {}, undefined],
+  ['a default', z.object({ a: z.string().default('') }), {}, 'payload.a'],
+  ['a date', z.object({ a: z.coerce.date() }), {}, 'payload.a'],
+  [
+    'what may be undefined',
+    z.object({
+      a: z.unknown(),
+      b: z.string().transform(() => undefined),
+      c: z.string().or(z.undefined()),
+    }),
+    {},
+    undefined,
+  ],
+  [
+    'a field beside a transform',
+    z.object({ a: z.string().transform(Number), b: z.string() }),
+    { a: 1 },
+    'payload.b',
+  ],
+  ['a nested field', z.object({ a: line.nullable() }), { a: {} }, 'payload.a.sku'],
+  ['null for an object', z.object({ a: line.nullable() }), { a: null }, undefined],
+  ['a number for an object', line, 3, 'payload.sku'],
+  ['no payload', line.optional(), undefined, undefined],
+  ['a list', z.object({ a: z.array(line) }), { a: [{ sku: '' }, {}] }, 'payload.a[].sku'],
+  ['a tuple', z.tuple([z.string(), line]), ['', {}], 'payload[1].sku'],
+  ['a record', z.record(z.string(), line), { 'ada@example.org': {} }, 'payload.*.sku'],
+  ['a tree', tree, { name: '', children: [{ children: [] }] }, 'payload.children[].name'],
+  ['a variant', payment, { by: 'card' }, 'payload.last4'],
+  ['a complete variant', payment, { by: 'cash' }, undefined],
+  ['a discriminator', payment, { with: 'cash' }, 'payload.by'],
+  ['one of two shapes', line.or(z.object({ ean: z.string() })), { ean: '' }, undefined],
+  ['a string or an object', line.or(z.string()), 'x', undefined],
+  [
+    'arktype',
+    type({ a: 'string.date.parse', b: { c: 'number' }, 'd?': 'string' }),
+    { a: '', b: {} },
+    'payload.b.c',
+  ],
+  ['valibot, which has no JSON Schema', v.object({ a: v.string() }), {}, undefined],
+])('the missing field is found for %s', async (_, schema, payload, field) => {
+  expect(await missedIn(schema, payload)).toBe(field)
+})
+
+test('the option needs schemas, and a known value', async () => {
+  const argument = 'options.onMissingField'
+  await rejectedArgument(() => Store.memory({ onMissingField: 'fail' }), argument)
+  await rejectedArgument(
+    () => Store.memory({ schemas, onMissingField: 'throw' as never }),
+    argument,
+  )
+})
