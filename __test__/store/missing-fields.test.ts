@@ -4,6 +4,7 @@ import * as v from 'valibot'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import * as z from 'zod'
 import { type Failure, type Fold, type RecordedEvent, type Schemas, Store } from '../../index.js'
+import type { SqlFailure } from '../../src/sql/index.js'
 import { given } from '../../src/testing/index.js'
 import { encryptingStore } from '../helpers/encryption.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
@@ -57,7 +58,7 @@ describe('by default', () => {
     const store = await openStore(await renamed('a'), { schemas: { a: schemas.held as never } })
     const warnings = await warningsOf(WARNING, async () => {
       for (const _ of [1, 2])
-        expect((await store.load({ ...taken, name: undefined } as never, 'show:1')).state).toBeNaN()
+        expect((await store.load(taken, 'show:1')).state).toBeNaN()
     })
     expect(warnings).toEqual([
       expect.stringMatching(/'a' event at position 1 lacks payload\.seats/),
@@ -96,7 +97,7 @@ describe("with onMissingField: 'fail'", () => {
     for (const _ of [1, 2]) {
       await rejected(() => store.execute(fold, 'show:1', () => held({ seats: 1 })), ERROR, details)
       await rejected(() => store.load(fold, 'show:1'), ERROR, details)
-      await rejected(() => store.load(fold, { fact: 'held' }), ERROR, details)
+      await rejected(() => store.load(fold, [{ fact: 'held' }]), ERROR, details)
       await rejected(() => store.project(fold).upTo(), ERROR, details)
     }
     expect([await store.head(), await store.snapshots.list().toArray()]).toEqual([2, []])
@@ -104,7 +105,7 @@ describe("with onMissingField: 'fail'", () => {
 
   test('a cached state does not pass over the event of another release', async () => {
     const path = temporaryFolder()
-    await using old = await Store.open(path, { ...STRICT, shared: true })
+    await using old: Store = await Store.open(path, { ...STRICT, shared: true })
     await using next = await Store.open(path, { shared: true })
     const hold = () => old.execute(taken, 'show:1', () => held({ seats: 1 }))
     for (const _ of [1, 2, 3]) await hold()
@@ -144,7 +145,7 @@ describe("with onMissingField: 'fail'", () => {
     await store.erase('ada')
     await store.redact({ id: (await store.event(position))?.id as string }, {
       members: ['seats'],
-    } as never)
+    })
     expect((await store.load(all, 'show:1')).state).toEqual([undefined, undefined])
   })
 
@@ -204,7 +205,7 @@ describe("with onMissingField: 'fail'", () => {
     const database = memoryDatabase()
     const errors: unknown[] = []
     const projection = await counting(store, database, {
-      onRetry: ({ error }) => void errors.push(error),
+      onRetry: ({ error }: SqlFailure) => void errors.push(error),
     })
     onTestFinished(() => projection.close())
     await expect
