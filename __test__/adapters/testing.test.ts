@@ -4,6 +4,9 @@ import { z } from 'zod'
 import { type Delivery, RetryLater, type Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { keys, personal, registered } from '../helpers/encryption.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
 const paid = { entity: 'order:1', fact: 'paid' }

@@ -8,6 +8,8 @@ import { eventsOf, facts, memoryStore, positions, versions } from '../helpers/st
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 
+allowWarnings('TETRALOG_VALUE_CHANGED')
+
 const sum: Fold<number> = {
   initial: () => 0,
   apply: (total, { payload }) => total + Number(payload ?? 0),

@@ -2,8 +2,10 @@
 import { deepStrictEqual } from 'node:assert'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Fold, Store } from '../../index.js'
-import { nextWarning } from '../helpers/warnings.js'
+import { allowWarnings, nextWarning } from '../helpers/warnings.js'
 import { MODES } from './modes.js'
+
+allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const repeated = { a: 1 }
 let reads = 0

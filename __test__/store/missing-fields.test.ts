@@ -57,8 +57,7 @@ describe('by default', () => {
   test('a fold uses the event, and warns once for its fact', async () => {
     const store = await openStore(await renamed('a'), { schemas: { a: schemas.held as never } })
     const warnings = await warningsOf(WARNING, async () => {
-      for (const _ of [1, 2])
-        expect((await store.load(taken, 'show:1')).state).toBeNaN()
+      for (const _ of [1, 2]) expect((await store.load(taken, 'show:1')).state).toBeNaN()
     })
     expect(warnings).toEqual([
       expect.stringMatching(/'a' event at position 1 lacks payload\.seats/),
@@ -143,9 +142,12 @@ describe("with onMissingField: 'fail'", () => {
     }
     expect((await store.load({ ...all, decrypt: false }, 'show:1')).state).toEqual([undefined, 2])
     await store.erase('ada')
-    await store.redact({ id: (await store.event(position))?.id as string }, {
-      members: ['seats'],
-    })
+    await store.redact(
+      { id: (await store.event(position))?.id as string },
+      {
+        members: ['seats'],
+      },
+    )
     expect((await store.load(all, 'show:1')).state).toEqual([undefined, undefined])
   })
 

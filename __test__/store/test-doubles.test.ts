@@ -7,6 +7,9 @@ import { serialiseState } from '../../src/features/folds/copying.js'
 import { given } from '../../src/testing/index.js'
 import { run } from '../helpers/child.js'
 import { memoryStore } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_VALUE_CHANGED')
 
 afterEach(() => {
   vi.useRealTimers()

@@ -9,6 +9,9 @@ import { Packer } from '../../src/log/codec/packer.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_VALUE_CHANGED')
 
 function write(value: unknown): string {
   const packer = new Packer()

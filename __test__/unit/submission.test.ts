@@ -3,6 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { Submission } from '../../src/log/append/submission.js'
 import { type PackedAppend, readSubmission } from '../helpers/packed.js'
 import { refused, refusedArgument } from '../helpers/refusals.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const ID = '0190163D-8694-739B-AEA5-966C26F8AD91'
 
